@@ -219,7 +219,7 @@ def dump(
     if archive is not None and checkpoints:
         raise typer.BadParameter("an archive has no checkpoints")
     vfs = OsVfs()
-    sound = True
+    is_intact = True
     for path in paths:
         try:
             if archive is not None:
@@ -244,17 +244,17 @@ def dump(
                 if len(paths) > 1 and not json_output:
                     say(f"{path}:")
             for row in rows:
-                sound = sound and row.get("crc_ok", True)
-                shown = row_json(row) if json_output else row_text(row, full=full)
-                write(shown.encode("utf-8", "replace") + b"\n")
+                is_intact = is_intact and row.get("crc_ok", True)
+                line = row_json(row) if json_output else row_text(row, full=full)
+                write(line.encode("utf-8", "replace") + b"\n")
         except ConfigError as error:
             raise typer.BadParameter(str(error)) from None
         except (OttlaError, OSError) as error:
             flush()
             fail(_sentence(error))
-            sound = False
+            is_intact = False
     flush()
-    if not sound:
+    if not is_intact:
         raise typer.Exit(PROBLEMS_FOUND)
 
 
@@ -294,10 +294,12 @@ def replay(
     with common.admin(target) as admin:
         admin.describe_topic(to)
     written, problem = 0, None
-    with Producer(target.bootstrap, options=common.client_options(security=target.security)) as out:
+    with Producer(
+        target.bootstrap, options=common.client_options(security=target.security)
+    ) as producer:
         try:
             for record in committed_records(OsVfs(), folder, from_offset):
-                out.send(
+                producer.send(
                     to,
                     record.value,
                     record.key,

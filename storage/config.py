@@ -32,7 +32,9 @@ class TimestampType(Enum):
 
 @dataclass(frozen=True, slots=True)
 class SchemaRule:
-    """What a topic demands of its keys or of its values. The Produce handler applies it."""
+    """The schema validation that a topic requires for keys or values. The Produce handler applies
+    it.
+    """
 
     part: str
     """Either "key" or "value"."""
@@ -203,9 +205,9 @@ class LogConfig:
         )
 
 
-def _number(text: str | None, otherwise: _N, convert: Callable[[str], _N], rule: str) -> _N:
+def _number(text: str | None, fallback: _N, convert: Callable[[str], _N], rule: str) -> _N:
     if text is None:
-        return otherwise
+        return fallback
     try:
         return convert(text)
     except ValueError:

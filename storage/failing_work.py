@@ -21,7 +21,7 @@ LASTING_MS: Final = 60_000
 GRACE_MS: Final = 3_600_000
 """A failure is forgotten if its retry is this late, since the work is then no longer due."""
 LOGS_MAX: Final = 1_000
-"""For each kind of work. Further logs are followed once others have recovered."""
+"""The most logs that are tracked for each kind of work."""
 _ERROR_CHARACTERS_MAX: Final = 300
 
 
@@ -78,7 +78,7 @@ class _Failures:
 
 
 class FailingWork:
-    """The failures in one log directory."""
+    """Tracks the repeated failures of background work on the logs of one log directory."""
 
     def __init__(self) -> None:
         self._failures: dict[Task, dict[_Log, _Failures]] = {task: {} for task in Task}

@@ -87,10 +87,10 @@ _running: Final = _LookUp()
 
 
 async def when_cached(look_up: Callable[[], T], wait_ms_max: int | None = None) -> T:
-    """Return the result of `look_up`, which may run several times.
+    """Return the result of `look_up`. Whenever it lacks data, load that and run it again.
 
-    Other tasks run between the calls, but not between the last call and the return.
-    `wait_ms_max` shortens each wait for the archive or a repair.
+    Other tasks run between the calls, but not between the last call and the return. `wait_ms_max`
+    shortens each wait for the archive or a repair.
     """
     outcomes: dict[Hashable, Any] = {}
     loads = 0
@@ -145,11 +145,10 @@ def briefly(look_up: Callable[[], T]) -> T:
 
 
 def computed(key: Hashable, compute: Callable[[Pace], T]) -> T:
-    """Return the result of a part of a look-up that may take long. Equal keys must mean equal
-    results.
+    """Run a part of a look-up that may take long, and return its result.
 
-    The log may change or close while `compute` runs. `compute` may therefore use only files that
-    are already open, and only their committed batches.
+    Equal keys must mean equal results. The log may change or close while `compute` runs. `compute`
+    may therefore use only files that are already open, and only their committed batches.
     """
     outcomes = _running.outcomes
     if outcomes is None:

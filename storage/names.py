@@ -94,7 +94,7 @@ def base_offset_of(file_name: str) -> int | None:
 
 
 def final_path(path: str) -> str:
-    """The present path of a segment's file that was opened as `*.cleaned`."""
+    """Return the current path of a segment's file that was opened as `*.cleaned`."""
     return path.removesuffix(CLEANED_SUFFIX)
 
 

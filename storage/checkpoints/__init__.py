@@ -1,1 +1,1 @@
-"""The cache of what changes every second: recovery points, epochs, high watermarks, snapshots."""
+"""Checkpoints of logs: recovery points, leader epochs, high watermarks and producer snapshots."""

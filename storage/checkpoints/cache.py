@@ -5,7 +5,7 @@ hold:
 
 - its recovery point, log start offset and leader epochs, in one record, so that they agree;
 - its high watermark;
-- a copy of its manifest, by which a start notices that the file is lost or an older one;
+- a copy of its log manifest, by which a start notices a lost or older manifest file;
 - snapshots of its producers.
 
 A change is noted in memory and can be read at once. `commit` writes all noted changes durably, or
@@ -13,7 +13,7 @@ none of them. If the disk is full, the changes stay noted for the next commit.
 
 An *environment* is the set of files that holds the checkpoints. It has an identity, and the mark of
 each log directory repeats that identity. A broker therefore never trusts an older environment that
-was left behind. If the environment itself fails, the broker disowns it: the marks stop naming it,
+was left behind. If the environment itself fails, the broker abandons it: the marks stop naming it,
 and the checkpoints live in memory alone until the process ends. The next start then scans the logs.
 
 Keys, big endian; a log is directory id (16) + topic id (16) + partition (4):
@@ -185,12 +185,12 @@ class Checkpoints:
 
         Raises OSError if the disk fails.
         """
-        found = self._read(_IDENTITY_KEY)
-        if found is None:
-            found = uuid_text(random_uuid(random.SystemRandom())).encode("ascii")
-            self._note(_IDENTITY_KEY, found)
+        identity = self._read(_IDENTITY_KEY)
+        if identity is None:
+            identity = uuid_text(random_uuid(random.SystemRandom())).encode("ascii")
+            self._note(_IDENTITY_KEY, identity)
             self.commit()
-        return found.decode("ascii", "replace")
+        return identity.decode("ascii", "replace")
 
     def forget_directory(self, directory_id: Uuid) -> None:
         """Drop the checkpoints of all logs in a directory."""
@@ -367,7 +367,7 @@ class Checkpoints:
     def try_commit(self) -> bool:
         """Write all noted changes.
 
-        Returns False if the disk refuses, which housekeeping reports.
+        Returns False if the write fails. Housekeeping reports such failures.
         """
         try:
             self.commit()
@@ -430,15 +430,15 @@ class Checkpoints:
         self, prefix: bytes, noted: Mapping[bytes, bytes | None]
     ) -> dict[bytes, bytes]:
         """Return the stored values under `prefix`, with the changes in `noted` applied."""
-        found = {} if self._disowned else self._store.read_prefix(prefix)
+        values = {} if self._disowned else self._store.read_prefix(prefix)
         for key, value in noted.items():
             if not key.startswith(prefix):
                 continue
             if value is None:
-                found.pop(key, None)
+                values.pop(key, None)
             else:
-                found[key] = value
-        return found
+                values[key] = value
+        return values
 
 
 def _snapshot_key(key: LogKey, offset: int) -> bytes:

@@ -85,10 +85,10 @@ class LmdbStore:
             self._remember(entry for entry in transaction.cursor() if entry[0] != _SEAL_KEY)
         self._failure: OSError | None = None
         self._was_refused = False  # whether a full disk has refused the last commit
-        found = self.read(VERSION_KEY)
-        if found is None:
+        stored_version = self.read(VERSION_KEY)
+        if stored_version is None:
             self.write({VERSION_KEY: FORMAT_VERSION.to_bytes(4, "big")})
-        elif (version := int.from_bytes(found, "big")) > FORMAT_VERSION:
+        elif (version := int.from_bytes(stored_version, "big")) > FORMAT_VERSION:
             self.close()
             raise NewerFormat(path, version, FORMAT_VERSION)
 
@@ -203,10 +203,10 @@ class LmdbStore:
         if os.strerror(errno.EDQUOT) in str(error):
             return True
         try:
-            found = os.statvfs(self._path)
+            stats = os.statvfs(self._path)
         except OSError:
             return False
-        return found.f_bavail * found.f_frsize < _FULL_BYTES_MAX
+        return stats.f_bavail * stats.f_frsize < _FULL_BYTES_MAX
 
     def _grow(self) -> None:
         size = self._environment.info()["map_size"]
@@ -248,13 +248,17 @@ def _open(path: str, map_size: int) -> tuple[Any, int]:
         refuse_newer_lmdb(path)
         if not isinstance(error, _DAMAGE):  # the committed checkpoints stay where they are
             raise OSError(errno.EIO, f"LMDB: {error}", path) from error
-        aside = f"{path}.damaged"
+        damaged_path = f"{path}.damaged"
         number = 1
-        while os.path.exists(aside):
+        while os.path.exists(damaged_path):
             number += 1
-            aside = f"{path}.damaged.{number}"  # with a hyphen, it would be the name of a log
-        _log.warning("%s cannot be opened (%s): moved to %s, created anew", path, error, aside)
-        os.rename(path, aside)
+            damaged_path = (
+                f"{path}.damaged.{number}"  # with a hyphen, it would be the name of a log
+            )
+        _log.warning(
+            "%s cannot be opened (%s): moved to %s, created anew", path, error, damaged_path
+        )
+        os.rename(path, damaged_path)
         os.makedirs(path, mode=0o700)
         return _open_environment(path, map_size)
 

@@ -1,12 +1,12 @@
-"""Reads the sources of a pass as *chunks*: whole batches, all of them checked.
+"""Reads the source segments of a compaction pass as *chunks* of whole, checked batches.
 
 The CRC-32C of the file up to a *boundary* proves a chunk, without a look at its batches. A source
 with the checksums of blocks has such boundaries (segments/blocks.py). Any other source gets them
 from one check of all its batches, before any of those decides about a record.
 
-That check only recognizes a flawless segment. If it has a doubt, or if a chunk contradicts its
-boundary, the walk of checked_batches.py decides. The walk reports damage, or restores an offset
-that has moved within a gap.
+That check only recognizes a flawless segment. If it finds anything unusual, or if a chunk fails its
+CRC, the walk of checked_batches.py decides. The walk reports damage, or restores an offset that has
+moved within a gap.
 """
 
 from __future__ import annotations
@@ -62,11 +62,14 @@ class _Boundary(NamedTuple):
 
 
 class OtherBatches(DecodeError):
-    """A source contradicts its digest."""
+    """The batches of a source segment do not match the digest that was recorded for it."""
 
 
 class ChunkReader:
-    """Reads the sources of one pass, with one open file. `source` is the one that it read last."""
+    """Reads the source segments of one compaction pass, with one open file at a time.
+
+    `source` is the segment that was read last.
+    """
 
     def __init__(self, vfs: Vfs, job: CompactionJob) -> None:
         self._vfs = vfs
@@ -110,7 +113,7 @@ class ChunkReader:
         return os.path.join(self._job.folder, names.segment_name(self.source.base_offset) + suffix)
 
     def _boundaries_of(self, batches: Batches) -> list[_Boundary]:
-        """Return the end of each chunk, or nothing if the source needs the walk."""
+        """Return the end of each chunk, or an empty list if the source needs the walk."""
         boundaries = self._boundaries.get(self.source) or self._block_boundaries()
         if boundaries is None:
             boundaries = self._check(batches)
@@ -139,7 +142,10 @@ class ChunkReader:
         return self._digests[self.source] == digest
 
     def _check(self, batches: Batches) -> list[_Boundary]:
-        """Check all batches of the source. Return its boundaries, or nothing at the first doubt."""
+        """Check all batches of the source, and return its boundaries.
+
+        Returns an empty list if any batch is not flawless.
+        """
         source, epochs = self.source, self._job.epochs
         unpack, pack_digest = _FRAME.unpack_from, DIGEST_FIELDS.pack
         saved = read_entries(self._vfs, self._path(names.OFFSETS_SUFFIX), batches, 0)
@@ -196,7 +202,7 @@ class ChunkReader:
     def _walk(self, batches: Batches) -> Iterator[tuple[Buffer, BatchHeader]]:
         path = self._path(names.LOG_SUFFIX)
         saved = SavedOffsets(self._vfs, self._path(names.OFFSETS_SUFFIX), batches)
-        found = Sums.empty(self.source.base_offset, has_blocks=self.source.has_blocks)
+        sums = Sums.empty(self.source.base_offset, has_blocks=self.source.has_blocks)
         batch: Buffer | None
         for position, header in batches.walk():
             if isinstance(header, Damage) or (batch := batches.bytes_of(position, header)) is None:
@@ -204,9 +210,9 @@ class ChunkReader:
             if (offset := saved.offset_of(position, header)) != header.base_offset:
                 batch = offset.to_bytes(8) + batch[8:]
                 header = read_header(batch)
-            found.add(header, batch)
+            sums.add(header, batch)
             yield batch, header
-        if not self._is_expected(found.digest):
+        if not self._is_expected(sums.digest):
             raise OtherBatches(f"{path} has other batches than were written")
 
 

@@ -57,22 +57,22 @@ def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
     """
     reader = ChunkReader(vfs, job)
     try:
-        known = _find_latest(vfs, job, reader)
-        if known.end_offset <= job.dirty_offset < job.end_offset:
+        known_keys = _find_latest(vfs, job, reader)
+        if known_keys.end_offset <= job.dirty_offset < job.end_offset:
             yield Finished(job.dirty_offset, 0, 0, 0, 0)
             return
-        second = _SecondReading(job, reader, known)
-        aborted = {one.last_offset: one for one in job.aborted}
+        second_reading = _SecondReading(job, reader, known_keys)
+        aborted = {transaction.last_offset: transaction for transaction in job.aborted}
         bytes_before = bytes_after = 0
-        for group in groups(job, known.end_offset):
-            cleaned = _clean_group(vfs, job, group, second, aborted)
+        for group in groups(job, known_keys.end_offset):
+            cleaned = _clean_group(vfs, job, group, second_reading, aborted)
             bytes_before += sum(source.size for source in group)
             bytes_after += cleaned.content.size
             yield cleaned
-        batches = second.batches
+        batches = second_reading.batches
         records = batches.records_before, batches.records_after
         yield Finished(
-            known.end_offset,
+            known_keys.end_offset,
             bytes_before,
             bytes_after,
             *records,
@@ -88,7 +88,7 @@ def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
 
 def groups(job: CompactionJob, end_offset: int) -> list[list[Source]]:
     """Group the sources that begin below `end_offset`, so that each group fits into one segment."""
-    found: list[list[Source]] = []
+    grouped: list[list[Source]] = []
     size = index_size = 0
     for source in job.sources:
         if source.base_offset >= end_offset:
@@ -97,15 +97,15 @@ def groups(job: CompactionJob, end_offset: int) -> list[list[Source]]:
         size += source.size
         index_size += entries * OFFSET_ENTRY_SIZE
         if (
-            not found
+            not grouped
             or size > job.segment_bytes
             or index_size > job.segment_index_bytes
-            or source.next_offset - found[-1][0].base_offset > RELATIVE_OFFSET_MAX
+            or source.next_offset - grouped[-1][0].base_offset > RELATIVE_OFFSET_MAX
         ):
-            found.append([])
+            grouped.append([])
             size, index_size = source.size, entries * OFFSET_ENTRY_SIZE
-        found[-1].append(source)
-    return found
+        grouped[-1].append(source)
+    return grouped
 
 
 class _KnownKeys(NamedTuple):
@@ -165,8 +165,8 @@ def _collect_keys(
     for chunk in reader.read(sources):
         if chunk.next_offset <= first_offset:
             continue
-        for found, marks in scan.keys_in(chunk.data):
-            if (count := keys.put(found, marks)) < len(found):
+        for chunk_keys, marks in scan.keys_in(chunk.data):
+            if (count := keys.put(chunk_keys, marks)) < len(chunk_keys):
                 end_offset = max(first_offset, _batch_of(chunk, marks[count]).base_offset)
                 return _KnownKeys(keys, first_offset, end_offset, scan.unreadable)
         if scan.next_offset < chunk.next_offset:
@@ -176,7 +176,9 @@ def _collect_keys(
 
 
 def _batch_of(chunk: Chunk, mark: Mark) -> BatchHeader:
-    return next(one for _, one in iter_headers(chunk.data) if mark_of(one.next_offset) > mark)
+    return next(
+        header for _, header in iter_headers(chunk.data) if mark_of(header.next_offset) > mark
+    )
 
 
 def _marker_type_of(batch: bytes, header: BatchHeader) -> ControlRecordType | None:
@@ -219,7 +221,7 @@ class _SecondReading:
         self._only_epoch = job.epochs[0][0] if len(job.epochs) == 1 else None
 
     def runs_of(self, group: Sequence[Source]) -> Iterator[Buffer]:
-        """Yield what stays of the sources, as runs of whole batches."""
+        """Yield the retained parts of the source segments, as runs of whole batches."""
         self._runs.begin_segment(group[-1].next_offset, self._only_epoch)
         for chunk in self._reader.read(group):
             self._find_marks(chunk)
@@ -233,8 +235,8 @@ class _SecondReading:
         if chunk.base_offset < self._known.first_offset:
             assert isinstance(keys, KeyMap)  # sorted keys begin with the log
             latest = array("Q")
-            for found, marks in self._scan.keys_in(chunk.data):
-                latest.extend(keys.latest_among(found, marks))
+            for chunk_keys, marks in self._scan.keys_in(chunk.data):
+                latest.extend(keys.latest_among(chunk_keys, marks))
             self._runs.use_marks(iter(latest))
         elif not self._has_known_marks:
             first_mark = mark_of(chunk.base_offset)
@@ -270,7 +272,7 @@ def _clean_group(
 
 
 class _Output:
-    """A segment to which batches are added. They are written in large pieces."""
+    """Writes a cleaned segment. It buffers the batches and writes them in large pieces."""
 
     __slots__ = ("_aborted", "_interval", "_offsets", "_pending", "_pending_bytes", "_segment")
 

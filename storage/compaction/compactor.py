@@ -200,8 +200,7 @@ class Compactor:
         return max(urgencies, key=urgencies.__getitem__, default=None)
 
     async def _prepare(self, log: Log) -> None:
-        """Do the disk work that the plan needs: seal the active segment, and read
-        first timestamps."""
+        """Seal the active segment and read first timestamps, as far as the plan needs that."""
         try:
             if self._must_seal(log):
                 log.seal(log.active_segment)
@@ -228,7 +227,10 @@ class Compactor:
         )
 
     def _is_clean(self, log: Log) -> bool:
-        """Whether no plan is needed. Asking for the limits also reports to the other replicas."""
+        """Whether the log has nothing to compact.
+
+        As a side effect, the request for the limits reports this log's state to the other replicas.
+        """
         pending = log.deletions.pending
         if pending.end_offset or pending.expired_offset:
             return False
@@ -286,7 +288,7 @@ class Compactor:
 
     async def _compact(self, log: Log, plan: CompactionPlan) -> None:
         segments, truncations = log.segments[: len(plan.sources)], log.truncations
-        began = time.monotonic()
+        start_time = time.monotonic()
 
         def is_valid() -> bool:
             return _may_compact(log) and log.truncations == truncations
@@ -338,7 +340,7 @@ class Compactor:
         log.directory.failing_work.note_success(Task.COMPACTION, log)
         counts = self.counts
         counts.compactions += 1
-        counts.compaction_ns += int((time.monotonic() - began) * 1e9)
+        counts.compaction_ns += int((time.monotonic() - start_time) * 1e9)
         counts.compaction_bytes_read += outcome.bytes_before
         counts.compaction_bytes_written += outcome.bytes_after
         log.rewrites.note_clean_offset(min(outcome.clean_offset, log.log_end_offset))
@@ -358,7 +360,7 @@ class Compactor:
             outcome.bytes_after,
             outcome.records_before,
             outcome.records_after,
-            time.monotonic() - began,
+            time.monotonic() - start_time,
         )
 
     async def _take_outcomes(
@@ -472,12 +474,14 @@ async def _aborted_transactions(log: Log, plan: CompactionPlan) -> list[AbortedT
     """
     base_offset, end_offset = plan.sources[0].base_offset, plan.sources[-1].next_offset
     step = max(_SLICE_OFFSETS_MIN, (end_offset - base_offset) // _SLICES_MAX)
-    found: dict[int, AbortedTransaction] = {}
+    by_marker_offset: dict[int, AbortedTransaction] = {}
     for offset in range(base_offset, end_offset, step):
         find = partial(log.aborted_transactions, offset, min(offset + step, end_offset))
-        found.update((one.last_offset, one) for one in await when_cached(find))
+        by_marker_offset.update(
+            (transaction.last_offset, transaction) for transaction in await when_cached(find)
+        )
         await asyncio.sleep(0)
-    return [found[offset] for offset in sorted(found)]
+    return [by_marker_offset[offset] for offset in sorted(by_marker_offset)]
 
 
 def _is_internal(log: Log) -> bool:
@@ -489,11 +493,13 @@ def _may_compact(log: Log) -> bool:
 
 
 def _without_age(log: Log) -> list[Segment]:
-    """Return the segments whose first timestamp the plan needs, and that nobody has read yet."""
+    """Return the segments whose first timestamp the plan needs, but that is not loaded yet."""
     if log.config.max_compaction_lag_ms >= NEVER:
         return []
-    dirty = (one for one in log.segments[:-1] if one.next_offset > log.rewrites.clean_offset)
-    return [one for one in dirty if one.size and one.first_timestamp is None]
+    dirty = (
+        segment for segment in log.segments[:-1] if segment.next_offset > log.rewrites.clean_offset
+    )
+    return [segment for segment in dirty if segment.size and segment.first_timestamp is None]
 
 
 def _load_age(log: Log, segment: Segment) -> None:

@@ -79,8 +79,12 @@ class TransactionFilter:
     __slots__ = ("_aborted", "_committed", "_waiting")
 
     def __init__(self, aborted: Iterable[AbortedTransaction], first_offset: int) -> None:
-        relevant = [one for one in aborted if one.last_offset >= first_offset]
-        self._waiting = sorted(relevant, key=lambda one: one.first_offset, reverse=True)
+        relevant = [
+            transaction for transaction in aborted if transaction.last_offset >= first_offset
+        ]
+        self._waiting = sorted(
+            relevant, key=lambda transaction: transaction.first_offset, reverse=True
+        )
         self._aborted: dict[int, bool] = {}  # producer id -> whether the pass has found a record
         self._committed: set[int] = set()  # producers with records, before their marker
 
@@ -100,9 +104,9 @@ class TransactionFilter:
         if control_type is ControlRecordType.ABORT:
             return not self._aborted.pop(producer_id, False)
         if control_type is ControlRecordType.COMMIT:
-            left = producer_id in self._committed
+            has_records = producer_id in self._committed
             self._committed.discard(producer_id)
-            return not left
+            return not has_records
         return False
 
     def _begin_upto(self, offset: int) -> None:
@@ -355,7 +359,10 @@ def spans_of(batch: Buffer, header: BatchHeader) -> tuple[bytes, list[RecordSpan
 def _reads_back(
     rebuilt: Buffer, header: BatchHeader, data: bytes, spans: Sequence[RecordSpan]
 ) -> bool:
-    """Whether `rebuilt` has exactly the records at `spans` in `data`, the batch of `header`."""
+    """Whether `rebuilt` has exactly the records at `spans` in `data`.
+
+    `data` and `header` belong to the original batch.
+    """
     try:
         new_header = read_header(rebuilt)
         new_data, new_spans = spans_of(rebuilt, new_header)
@@ -374,13 +381,13 @@ def _reads_back(
 
 
 def _after_timestamp(data: bytes, span: RecordSpan) -> bytes:
-    """The offset delta, key, value and headers of a record."""
+    """Return the bytes of a record's offset delta, key, value and headers."""
     _, body = read_varint(data, span[0])
     return data[read_varint(data, body + 1)[1] : span[1]]
 
 
 def usual_marker_type(batch: bytes, header: BatchHeader) -> ControlRecordType | None:
-    """Return the type of a marker in the form that coordinators write, and None for all else."""
+    """Return the type of a transaction marker, or None if it lacks the coordinators' usual form."""
     match = _USUAL_MARKER.fullmatch(batch, _RECORD_COUNT_POSITION)
     if match is None or header.attributes & COMPRESSION_MASK:
         return None

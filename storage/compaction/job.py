@@ -78,7 +78,9 @@ class CompactionJob:
         try:
             fields = json.loads(text)
             fields["sources"] = tuple(Source(**source) for source in fields["sources"])
-            fields["aborted"] = tuple(AbortedTransaction(**one) for one in fields["aborted"])
+            fields["aborted"] = tuple(
+                AbortedTransaction(**transaction) for transaction in fields["aborted"]
+            )
             fields["producers"] = {
                 int(producer_id): LastBatch(**last)
                 for producer_id, last in fields["producers"].items()
@@ -141,7 +143,7 @@ _OUTCOMES: Mapping[str, type[CleanedSegment] | type[Finished] | type[Damaged]] =
 
 def encode_outcome(outcome: Outcome) -> str:
     """Return one line of JSON, without the line break."""
-    (kind,) = (name for name, found in _OUTCOMES.items() if found is type(outcome))
+    (kind,) = (name for name, outcome_type in _OUTCOMES.items() if outcome_type is type(outcome))
     # After an upgrade in place, a running older broker starts this worker, and rejects new fields.
     fields = {name: value for name, value in asdict(outcome).items() if value is not None}
     if isinstance(outcome, CleanedSegment) and not outcome.content.has_blocks:

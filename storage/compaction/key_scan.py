@@ -37,7 +37,7 @@ _LOW_BITS: Final = tuple(-(1 << 40) if byte & 1 else (byte & 0x7F) >> 1 for byte
 
 
 class KeyScan:
-    """Receives the chunks of one reading in order.
+    """Extracts the record keys from the chunks of a compaction pass, which it receives in order.
 
     It scans the records from `first_offset` (inclusive) on, in the batches that begin below
     `end_offset`, except for those of aborted transactions.

@@ -38,11 +38,12 @@ Mark: TypeAlias = int
 
 
 def mark_of(offset: int, *, is_tombstone: bool = False) -> Mark:
+    """Encode a record as one integer that sorts like its offset and has a bit for tombstones."""
     return offset * 2 + is_tombstone
 
 
 class LatestOffsets(Protocol):
-    """Receives the keys of a pass by rising offset."""
+    """Finds the last record of each key. It receives the keys of a pass in offset order."""
 
     def put(self, keys: Sequence[bytes], marks: Sequence[Mark]) -> int:
         """Store later marks of some keys, in order. Returns how many of them fit."""

@@ -1,8 +1,8 @@
 """Decides what compaction keeps of a chunk, mostly without reading a record. Pure.
 
-The marks of the latest records settle the usual batch. It is removed if it has none of them. It
-stays if all its records are latest and have a value, and neighbours that stay form one *run*.
-Every other batch goes to the `BatchFilter`, which has the rules.
+The marks of the latest records (latest_offsets.py) decide about most batches. A batch is removed if
+it has none of them. It stays if all its records are latest and have a value, and neighbours that
+stay form one *run*. Every other batch goes to the `BatchFilter`, which has the rules.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The broker's end of the process that compacts (worker.py)."""
+"""Starts the compaction process (worker.py), sends it jobs and receives their results."""
 
 from __future__ import annotations
 
@@ -84,9 +84,11 @@ async def _receive(process: Process) -> Outcome:
             return decode_outcome(line)
         except DecodeError as error:
             raise OSError(str(error)) from error
-    said = (await process.stderr.read(_ERROR_BYTES_MAX)).decode("utf-8", "replace").strip()
+    error_output = (await process.stderr.read(_ERROR_BYTES_MAX)).decode("utf-8", "replace").strip()
     await process.wait()
-    raise OSError(said.splitlines()[-1] if said else f"exit code {process.returncode}")
+    raise OSError(
+        error_output.splitlines()[-1] if error_output else f"exit code {process.returncode}"
+    )
 
 
 async def _end(process: Process) -> None:

@@ -1,1 +1,1 @@
-"""Finds the damaged ranges of an open log, and derives again what depends on them."""
+"""Finds the damaged ranges of an open log, and rebuilds the state that depends on them."""

@@ -174,8 +174,9 @@ def indexes_agree(segment: Segment, found: MatchingBlocks) -> bool:
 
 
 def _batch_of(data: memoryview, at: int, offset: int) -> tuple[int, int] | None:
-    """Return (last offset, largest timestamp) of the first batch from byte `at` on that reaches
-    `offset`.
+    """Return the last offset and largest timestamp of the first batch that reaches `offset`.
+
+    The search begins at byte `at`. Returns None if `data` has no such batch.
     """
     while at <= len(data) - _HEADER.size:
         base_offset, length, delta, timestamp = _HEADER.unpack_from(data, at)

@@ -1,9 +1,9 @@
 """Reads a piece of a log in a thread, marks its damage, and compares the indexes with it.
 
 The sparse indexes need no checksum: each entry repeats what a batch says. Pieces that are checked
-in order add up to the content of their segment, which is then compared with the manifest's. A piece
-whose blocks match needs no walk (block_check.py). A segment that lacks their checksums receives
-them at the end.
+in order add up to the content of their segment, which is then compared with the manifest's. A
+*walk* reads a piece batch by batch. A piece whose block checksums match needs no walk
+(block_check.py). A segment that lacks block checksums receives them at the end.
 """
 
 from __future__ import annotations
@@ -51,6 +51,8 @@ _PIECE_BYTES: Final = 8 << 20
 
 @dataclass(slots=True)
 class _Piece:
+    """The result of checking one piece of a segment."""
+
     next_offset: int
     size: int = 0
     damage: list[Damage] = field(default_factory=list)
@@ -68,7 +70,7 @@ class _Piece:
 
 
 class _Written(NamedTuple):
-    """What was written to a segment, as far as that is known."""
+    """The checksums and offsets that were recorded when a segment was written, if known."""
 
     content: Content | None
     blocks: Blocks | None
@@ -149,11 +151,11 @@ def _compare_walk(
     if piece.damage:  # an older copy may differ only near its end
         offset = min(offset, blocks.floor_offset(piece.damage[0].base_offset).offset - 1)
     while not piece.is_foreign and (
-        found := first_difference(
+        difference := first_difference(
             batches, blocks, offset, piece.next_offset, [*batches.known, *piece.damage]
         )
     ):
-        start, end = found
+        start, end = difference
         if not _explain_by_batches(segment, batches, written, start, end, piece):
             is_marked = _mark_blocks(batches, blocks, start, end, piece)
             if not (is_marked or written.may_change_file):
@@ -180,7 +182,7 @@ def _explain_by_batches(
             headers.append((position, item))
 
     block = _read(segment, batches, start.offset, end.offset, batches.size, visit)
-    new = [found for found in block.damage if found not in (*batches.known, *piece.damage)]
+    new = [damage for damage in block.damage if damage not in (*batches.known, *piece.damage)]
     piece.damage += new
     # Only a log that was compacted here has saved offsets. A copy of it has the checksums.
     proven = {} if new else flipped_offset(batches, start, end, headers)
@@ -194,9 +196,9 @@ def _mark_blocks(
     batches: Batches, blocks: Blocks, start: Boundary, end: Boundary, piece: _Piece
 ) -> bool:
     """Mark a block that differs as damaged. Returns False if the whole file may be foreign."""
-    if (found := among_matching(batches, blocks, start, end)) is None:
+    if (differing := among_matching(batches, blocks, start, end)) is None:
         return False
-    start, end = found
+    start, end = differing
     size, path = end.position - start.position, names.final_path(batches.file.path)
     reason = f"the {size} bytes at byte {start.position} of {path} differ from their checksum"
     piece.damage.append(Damage(start.offset, end.offset, start.position, size, reason))
@@ -294,10 +296,14 @@ async def check_piece(
 
 
 def _continued(segment: Segment, offset: int) -> Scrubbed | None:
-    """Return the sums to which a piece adds, or None if the pieces before `offset` were
-    not read."""
+    """Return the running checksums to which the piece at `offset` is added.
+
+    Returns None if the earlier pieces of the segment were not read.
+    """
     if offset == segment.base_offset:
-        headers, blocks = (Sums.empty(offset, has_blocks=one) for one in (False, True))
+        headers, blocks = (
+            Sums.empty(offset, has_blocks=has_blocks) for has_blocks in (False, True)
+        )
         return Scrubbed(headers, blocks, segment.changes)
     before = segment.scrubbed
     if before is None or before.changes != segment.changes:
@@ -318,10 +324,10 @@ def _compare_content(
     blocks: Blocks | None,
     scrubbed: Scrubbed,
 ) -> None:
-    """Compare a scrubbed segment with its recorded content.
+    """Compare the checksums of a completely scrubbed segment with its recorded content.
 
-    Call this once all batches are checked that the segment had when `recorded` and `blocks` were
-    read.
+    `recorded` and `blocks` describe the segment at one moment. Call this after all batches that
+    existed at that moment are checked.
     """
     if recorded not in (None, scrubbed.headers.content, scrubbed.blocks.content):
         _set_aside(log, segment)
@@ -343,9 +349,7 @@ def _note_content(log: DamagedLog, segment: Segment, sums: Sums) -> None:
 
 
 def _adopt(log: DamagedLog, segment: Segment, sums: Sums) -> None:
-    """Use `sums` as the segment's checksums. If the segment has grown since, it waits for the next
-    scrub.
-    """
+    """Use `sums` as the segment's checksums, unless the segment has grown meanwhile."""
     if segment.size == sums.size:
         sums.end_block()
         segment.checksums.replace(sums)
@@ -354,7 +358,7 @@ def _adopt(log: DamagedLog, segment: Segment, sums: Sums) -> None:
 
 
 async def learn_contents(log: DamagedLog) -> None:
-    """Read the segments of a small log whose content is unknown.
+    """Compute the missing checksums of the segments of a small log.
 
     A scrub does this for large logs.
     """
@@ -486,9 +490,13 @@ def _check(
     if not isinstance(batches.file, NoFile):
         batches.file = reopen(batches.file)
     blocks, sums = written.blocks, None if scrubbed is None else scrubbed.blocks
-    if blocks and not must_walk and (found := read_matching(batches, blocks, offset, size, sums)):
-        piece = _Piece(found.end.offset, len(found.data))
-        agree = partial(indexes_agree, segment, found)
+    if (
+        blocks
+        and not must_walk
+        and (matching := read_matching(batches, blocks, offset, size, sums))
+    ):
+        piece = _Piece(matching.end.offset, len(matching.data))
+        agree = partial(indexes_agree, segment, matching)
     else:
         entries = _Entries(segment, batches, written.saved_offsets(), scrubbed)
         piece = _read(segment, batches, offset, batches.end_offset or 0, size, entries.visit)
@@ -507,7 +515,7 @@ def _check(
 
 
 class _Entries:
-    """Collects the index entries that the batches of a piece allow."""
+    """Collects every index entry that would be valid for the batches of a piece."""
 
     def __init__(
         self, segment: Segment, batches: Batches, saved: SavedOffsets, scrubbed: Scrubbed | None
@@ -569,7 +577,7 @@ class _Entries:
             return False
 
         def is_damaged(at: int) -> bool:
-            return any(one.base_offset <= at < one.end_offset for one in damage)
+            return any(damaged.base_offset <= at < damaged.end_offset for damaged in damage)
 
         return all(map(is_damaged, wrong))
 

@@ -1,9 +1,9 @@
-"""All log directories of a broker: locked at the start, marked, and watched.
+"""Locks the log directories of a broker, writes their stop marks and tracks their free space.
 
-The checkpoints are in the first usable directory. Each directory's mark names the environment that
-holds the checkpoints of its logs. Checkpoints from any other environment are dropped: they may date
-from before a truncation, and their recovery point would lie above what is synced (SAFETY.md, rule
-17).
+The checkpoints are in the first usable directory. Each directory's mark (marks.py) names the LMDB
+environment that holds the checkpoints of its logs. Checkpoints from any other environment are
+dropped: they may date from before a truncation, and their recovery point would lie above what is
+synced (SAFETY.md, rule 17).
 """
 
 from __future__ import annotations
@@ -108,8 +108,9 @@ class Directories:
     # Marks
 
     def mark_running(self, broker_epoch: int) -> None:
-        """Mark each online directory as running, so that it accepts appends. See
-        `LogManager.mark_running`.
+        """Mark each online directory as running, so that it accepts appends.
+
+        See `LogManager.mark_running`.
         """
         self._broker_epoch = broker_epoch
         for directory in self.all:
@@ -136,8 +137,9 @@ class Directories:
             self.checkpoints.abandon(OSError(errno.EIO, home.failure, home.path))
 
     def note_stop(self, timestamp_ms: int) -> None:
-        """Note the broker epoch and time of the stop. Call this before the last commit of the
-        checkpoints.
+        """Note the broker epoch and the time of the stop in the checkpoints.
+
+        Call this before their last commit.
         """
         for directory in self.all:
             if directory.running:
@@ -173,8 +175,7 @@ class Directories:
         return damaged
 
     def use_manifests(self, directory: LogDirectory) -> None:
-        """Record durably that a directory's logs have manifests, and block checksums if those are
-        due.
+        """Record durably that a directory's logs have log manifests, and block checksums if wanted.
 
         Blocks. If the disk is full, the logs continue without them, and the next call tries again.
         """
@@ -196,7 +197,7 @@ class Directories:
                 directory.has_manifests, directory.has_blocks = True, meta.has_blocks
 
     def track_used_logs(self) -> None:
-        """Let each log that receives its first batch get an entry in `used-logs`."""
+        """Start to record in `used-logs` each log that receives its first batch."""
         self.tracks_used_logs = True
         for directory in self.all:
             if directory.used_logs is not None:
@@ -261,9 +262,9 @@ class Directories:
         return measured
 
     def tend_free_space(self, directory: LogDirectory) -> None:
-        """Fill the ballast, or let a full disk count what was freed. Blocks.
+        """Refill the ballast files. On a full disk, make the file system count freed space instead.
 
-        A directory without a reserve gets no ballast, nor does a removed one.
+        Blocks. A directory gets no ballast if it has no reserve, or if it was removed.
         """
         space = directory.free_space
         meta_path = os.path.join(directory.path, names.META_PROPERTIES)
@@ -292,12 +293,15 @@ class Directories:
         """
         return min(
             self._candidates(),
-            key=lambda one: (one.free_space.full, one.is_hanging, counts[one]),
+            key=lambda directory: (
+                directory.free_space.full,
+                directory.is_hanging,
+                counts[directory],
+            ),
         )
 
     def for_copy(self, planned_id: Uuid | None) -> LogDirectory:
-        """Choose the directory for a copy of another broker's log. The planned directory comes
-        first.
+        """Choose the directory for a copy of another broker's log, preferably the planned one.
 
         Without a plan the size is unknown, so each directory receives copies in proportion to its
         free space. Raises KAFKA_STORAGE_ERROR if all directories are offline.
@@ -370,11 +374,11 @@ def _forget_what_is_stale(directories: Sequence[LogDirectory], checkpoints: Chec
     for directory in directories:
         if directory.offline:
             continue
-        marked, used = (
+        marked_epoch, running_epoch = (
             directory.last_broker_epoch,
             checkpoints.running_epoch(directory.directory_id),
         )
-        if marked is not None and used is not None and marked < used:
+        if marked_epoch is not None and running_epoch is not None and marked_epoch < running_epoch:
             _log.warning(
                 "%s has an older %s: its logs will be scanned", directory.path, names.STOP_MARK
             )

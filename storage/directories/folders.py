@@ -33,7 +33,7 @@ logger = logging.getLogger(__name__)
 
 
 class Folders:
-    """The folders of logs. Its methods raise OSError if the disk fails."""
+    """Finds, creates and renames partition folders. Its methods raise OSError if the disk fails."""
 
     def __init__(self, vfs: Vfs) -> None:
         self._vfs = vfs
@@ -42,14 +42,14 @@ class Folders:
     def all_in(self, directory: LogDirectory) -> list[tuple[str, int]]:
         """Return (topic, partition) of each folder that is named like a log."""
         parsed = (names.parse_folder(name) for name in self._vfs.listdir(directory.path))
-        return [found for found in parsed if found is not None]
+        return [topic_partition for topic_partition in parsed if topic_partition is not None]
 
     def deleted_in(self, directory: LogDirectory) -> list[str]:
         """Return the paths of the folders whose deletion has begun."""
-        found = self._vfs.listdir(directory.path)
+        entries = self._vfs.listdir(directory.path)
         return [
             os.path.join(directory.path, name)
-            for name in found
+            for name in entries
             if name.endswith(names.DELETE_ENDING)
         ]
 
@@ -81,22 +81,22 @@ class Folders:
                 continue
             if not self._vfs.is_dir(folder):
                 continue
-            found = marks.read_partition_metadata(self._vfs, folder)
-            if found == topic_id:
+            stored_topic_id = marks.read_partition_metadata(self._vfs, folder)
+            if stored_topic_id == topic_id:
                 return directory
             self._check_case(directory, topic, partition)
-            if found is None and self._is_in_manifest(folder, topic_id, partition):
+            if stored_topic_id is None and self._is_in_manifest(folder, topic_id, partition):
                 logger.warning("%s has lost its topic id, which its manifest repeats", folder)
                 self.write_identity_again(directory, topic, partition, topic_id)
                 return directory
-            if found is None and not self.has_records(folder):
+            if stored_topic_id is None and not self.has_records(folder):
                 self._vfs.rmtree(folder)  # a crash or a full disk interrupted its creation
                 continue
-            if found is not None and displace is not None:
-                displace(directory, topic, partition, found)
+            if stored_topic_id is not None and displace is not None:
+                displace(directory, topic, partition, stored_topic_id)
                 continue
             path = self.rename_away(directory, topic, partition, names.STRAY_ENDING)
-            why = "has no topic id" if found is None else "belongs to another topic"
+            why = "has no topic id" if stored_topic_id is None else "belongs to another topic"
             logger.warning("%s %s: renamed to %s", folder, why, path)
         return None
 
@@ -107,7 +107,7 @@ class Folders:
             partition,
         )
 
-    def keys_in(self, directory: LogDirectory) -> Iterator[tuple[Uuid, int]]:
+    def list_partition_ids(self, directory: LogDirectory) -> Iterator[tuple[Uuid, int]]:
         """Yield (topic id, partition) of each folder that is in use or kept, if it has an id."""
         for name in self._vfs.listdir(directory.path):
             if (kept := names.parse_kept(name)) is not None:
@@ -118,7 +118,7 @@ class Folders:
                 if topic_id := self.topic_id(directory, topic, partition):
                     yield topic_id, partition
 
-    def others(
+    def other_directories_with(
         self,
         directories: Sequence[LogDirectory],
         first: LogDirectory,
@@ -126,8 +126,9 @@ class Folders:
         partition: int,
         topic_id: Uuid,
     ) -> list[LogDirectory]:
-        """Return the directories besides `first` that hold the partition, except as the target of a
-        move.
+        """Return the directories besides `first` that hold the partition.
+
+        The target of an unfinished move does not count.
         """
         return [
             directory
@@ -141,14 +142,14 @@ class Folders:
 
     def some_topic_ids(self, directories: Sequence[LogDirectory], most: int) -> tuple[Uuid, ...]:
         """Return the ids of up to `most` topics that have folders. Skips directories that fail."""
-        found: dict[str, Uuid] = {}
+        ids_by_topic: dict[str, Uuid] = {}
         for directory in directories:
             with contextlib.suppress(OSError, NewerFormat):
                 for topic, partition in [] if directory.offline else self.all_in(directory):
-                    is_wanted = topic not in found and len(found) < most
+                    is_wanted = topic not in ids_by_topic and len(ids_by_topic) < most
                     if is_wanted and (topic_id := self.topic_id(directory, topic, partition)):
-                        found[topic] = topic_id
-        return tuple(found.values())
+                        ids_by_topic[topic] = topic_id
+        return tuple(ids_by_topic.values())
 
     def clear(self, directory: LogDirectory, topic: str, partition: int) -> None:
         """Remove or rename a folder that is in the way of a new one.
@@ -253,15 +254,17 @@ class DivergedFolders:
             if directory.offline:
                 continue
             with contextlib.suppress(OSError):  # the next use of the directory reports it
-                found = vfs.listdir(directory.path)
-                self._names[directory] = {n for n in found if n.endswith(names.DIVERGED_ENDING)}
+                entries = vfs.listdir(directory.path)
+                self._names[directory] = {n for n in entries if n.endswith(names.DIVERGED_ENDING)}
 
     def add(self, directory: LogDirectory, path: str) -> None:
         self._names.setdefault(directory, set()).add(os.path.basename(path))
 
     def by_directory(self) -> dict[LogDirectory, list[str]]:
         """The sorted names of the folders, for each directory whose folders are known."""
-        return {one: sorted(found.copy()) for one, found in self._names.copy().items()}
+        return {
+            directory: sorted(folders.copy()) for directory, folders in self._names.copy().items()
+        }
 
     def forget_removed(self) -> None:
         """Forget the folders that an operator has removed. Blocks.
@@ -271,15 +274,15 @@ class DivergedFolders:
         for directory, known in self.by_directory().items():
             if known and not (directory.offline or directory.is_hanging):
                 with contextlib.suppress(OSError):
-                    found = self._vfs.listdir(directory.path)
-                    if names.META_PROPERTIES in found:
-                        self._names[directory] -= {*known}.difference(found)
+                    entries = self._vfs.listdir(directory.path)
+                    if names.META_PROPERTIES in entries:
+                        self._names[directory] -= {*known}.difference(entries)
 
     def problems(self) -> Iterator[Problem]:
         paths = [
             os.path.join(directory.path, name)
-            for directory, found in self.by_directory().items()
-            for name in found
+            for directory, folders in self.by_directory().items()
+            for name in folders
         ]
         with contextlib.suppress(OSError):
             paths = [*dropwhile(lambda path: not self._vfs.is_dir(path), paths)]
@@ -295,7 +298,9 @@ class DivergedFolders:
     def _steps(self, path: str) -> list[Step]:
         topic, index = names.parse_set_aside(os.path.basename(path)) or ("records", 0)
         steps = saving_steps(path, topic)
-        replicas = (os.path.join(home.path, f"{topic}-{index}") for home in self.by_directory())
+        replicas = (
+            os.path.join(directory.path, f"{topic}-{index}") for directory in self.by_directory()
+        )
         with contextlib.suppress(OSError):
             if replica := next(filter(self._vfs.is_dir, replicas), None):
                 compare = shlex.join(["ottla", "log", "verify", "--compare", "-v", path, replica])

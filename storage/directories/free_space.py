@@ -118,7 +118,7 @@ class FreeSpace:
         raise self.error()
 
     def refused(self) -> DiskFull:
-        """Return the error to raise after the disk refused a write, whatever was measured."""
+        """Note that the disk has refused a write, and return the error to raise."""
         if self._measure is not None:
             with contextlib.suppress(OSError):
                 self.free = self._measure()
@@ -127,8 +127,9 @@ class FreeSpace:
         return self.error()
 
     def retry_now(self) -> None:
-        """Accept appends at once if there is space, even soon after a refused write. Raises
-        OSError.
+        """Accept appends at once if there is space, even soon after a refused write.
+
+        Raises OSError if the disk fails.
         """
         self._held_until_ms = 0
         self.note(self.measure())

@@ -50,11 +50,11 @@ def read_kafka_directory(vfs: Vfs, path: str) -> KafkaDirectory | None:
 
     Raises OSError if the disk fails.
     """
-    found = {name for name in FILES if vfs.exists(os.path.join(path, name))}
-    if not found or vfs.exists(os.path.join(path, names.STOP_MARK)):
+    kafka_files = {name for name in FILES if vfs.exists(os.path.join(path, name))}
+    if not kafka_files or vfs.exists(os.path.join(path, names.STOP_MARK)):
         return None
     points = read_checkpoint(vfs, os.path.join(path, RECOVERY_POINTS))
-    return KafkaDirectory(CLEAN_STOP in found, points)
+    return KafkaDirectory(CLEAN_STOP in kafka_files, points)
 
 
 def read_checkpoint(vfs: Vfs, path: str) -> dict[tuple[str, int], int]:

@@ -109,12 +109,12 @@ def is_foreign(vfs: Vfs, directory: str, directory_id: Uuid) -> bool:
     """
     try:
         values = _parse(read_file(vfs, os.path.join(directory, names.META_PROPERTIES)))
-        found = uuid_from_text(values.get("directory.id", ""))
+        stored_id = uuid_from_text(values.get("directory.id", ""))
     except FileNotFoundError:
         return True
     except ValueError:
         return False
-    return sum(a != b for a, b in zip(found, directory_id, strict=True)) > len(found) // 2
+    return sum(a != b for a, b in zip(stored_id, directory_id, strict=True)) > len(stored_id) // 2
 
 
 def repair(vfs: Vfs, path: str, content: bytes, is_ours: Callable[[], bool] = lambda: True) -> bool:
@@ -129,8 +129,8 @@ def repair(vfs: Vfs, path: str, content: bytes, is_ours: Callable[[], bool] = la
     except FileNotFoundError:
         return False
     with closing(file):
-        found = _parse(read_uncached(file, file.size(), 0), equals)
-        if _parse(content, equals).items() <= found.items() or not is_ours():
+        stored = _parse(read_uncached(file, file.size(), 0), equals)
+        if _parse(content, equals).items() <= stored.items() or not is_ours():
             return False
         if file.pwrite(content, 0) != len(content):
             raise OSError(errno.ENOSPC, "the file was only partly written", path)

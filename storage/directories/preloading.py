@@ -52,8 +52,8 @@ def _is_cold(vfs: Vfs, folder: str) -> bool:
 
 
 def _preload(vfs: Vfs, folder: str) -> None:
-    of_segments = [name for name in vfs.listdir(folder) if name.endswith(_SUFFIXES)]
-    for name in [names.PARTITION_METADATA, *of_segments[-SEGMENT_FILES_MAX:], names.MANIFEST]:
+    segment_files = [name for name in vfs.listdir(folder) if name.endswith(_SUFFIXES)]
+    for name in [names.PARTITION_METADATA, *segment_files[-SEGMENT_FILES_MAX:], names.MANIFEST]:
         with contextlib.closing(vfs.open(os.path.join(folder, name), OpenMode.READ)) as file:
             read_ahead(file.fileno(), 0, END_BYTES)
             if (size := file.size()) > END_BYTES:

@@ -100,8 +100,10 @@ def _lock(vfs: Vfs, path: str) -> VfsLock:
 
 
 def _check_owner(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> Uuid | None:
-    """Return the directory's id, or None if it is new. Raise ConfigError if it belongs to another
-    cluster or node. Changes nothing."""
+    """Return the directory's id, or None if the directory is new. Changes nothing.
+
+    Raises ConfigError if the directory belongs to another cluster or node.
+    """
     marks.refuse_newer(vfs, path)
     meta = marks.read_meta(vfs, path)
     if meta is None:

@@ -104,7 +104,7 @@ class UsedLogs:
             self._store(key, entry._replace(offset=offset), is_durable=False)
 
     def note_synced(self, key: _Key) -> None:
-        """Record that no power cut can explain the absence of the log's folder."""
+        """Record that the log's folder is synced, so that a power cut cannot remove it."""
         with self._lock:
             if (entry := self._entries.get(key)) is not None and not entry.is_synced:
                 self._store(key, entry._replace(is_synced=True), is_durable=True)

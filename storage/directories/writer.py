@@ -74,7 +74,7 @@ TICK_MS: Final = 1_000
 
 
 class Written(Protocol):
-    """What a writer needs of a log."""
+    """The part of a log that a `DirectoryWriter` needs."""
 
     on_written: Callable[[bool], object]
 
@@ -84,8 +84,10 @@ class Written(Protocol):
 
 
 class Worker(Protocol):
-    """Runs one job at a time away from the event loop, and then calls `done` on the loop, perhaps
-    before `start` returns."""
+    """Runs one job at a time away from the event loop, and then calls `done` on the loop.
+
+    `done` may be called before `start` returns.
+    """
 
     def start(self, job: Callable[[], object], done: Callable[[], object]) -> None: ...
     def close(self) -> None: ...
@@ -383,8 +385,7 @@ class DirectoryWriter:
         return max(meter.running_ms for meter in self._meters)
 
     def take_sample(self) -> tuple[int, int]:
-        """Return the longest round of appends that has ended since the last call,
-        and `stalled_ms`."""
+        """Return the time of the longest round of appends since the last call, and `stalled_ms`."""
         return max(meter.take_sample()[0] for meter in self._meters), self.stalled_ms
 
     async def catch_up(self) -> None:
@@ -467,10 +468,10 @@ class DirectoryWriter:
             self._resolve_backlog()
 
     def write_if_alone(self) -> bool:
-        """Write a lone small append now, instead of in the next turn of the loop. Returns whether
-        there was such an append.
+        """Write a lone small append at once, instead of in the next turn of the loop.
 
-        `note_written` may be called before this returns, so the append must be complete.
+        Returns whether there was such an append. `note_written` may be called before this returns,
+        so the append must be complete.
         """
         return self.is_running and self._small.start_if_alone()
 
@@ -490,7 +491,7 @@ class DirectoryWriter:
                 log.on_written(False)
 
     def _follow_up(self, log: Written) -> None:
-        """Finish the round of a log that has more to do than to report its progress."""
+        """Finish a round for a log with queued steps, a refused write or a due write-back."""
         writes = log.writes
         self._count(writes)
         log.note_written()

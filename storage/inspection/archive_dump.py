@@ -58,15 +58,17 @@ def dump_archive(
                 "end_offset": partition.end_offset,
             }
             for extent in _extents(runner, store, partition, first):
-                at = extent.location
-                batches = _batches(at.key, runner.run(read_location(store, at)), at.position)
+                location = extent.location
+                batches = _batches(
+                    location.key, runner.run(read_location(store, location)), location.position
+                )
                 yield {
                     "type": "extent",
-                    "key": at.key,
+                    "key": location.key,
                     "base_offset": extent.base_offset,
                     "end_offset": extent.end_offset,
                 }
-                yield from batch_rows(at.key, batches, first, records=records)
+                yield from batch_rows(location.key, batches, first, records=records)
 
 
 async def _manifest(store: Store, cluster_id: str | None, point: str | None) -> Manifest:
@@ -78,31 +80,32 @@ async def _manifest(store: Store, cluster_id: str | None, point: str | None) -> 
         raise ArchiveError(f"{store.url} has no manifest yet")
     if point is None:
         return latest[1]
-    found = find_point(latest[1], point)
-    if found is None:
+    restore_point = find_point(latest[1], point)
+    if restore_point is None:
         raise unknown_point(store, point)
-    return await read_message(store, Manifest, found.manifest_key)
+    return await read_message(store, Manifest, restore_point.manifest_key)
 
 
 def _partitions(manifest: Manifest, name: str) -> list[tuple[str, int, Partition]]:
-    """Return the partitions that `name` selects. A topic's name takes precedence over a
-    partition's.
+    """Return the partitions that `name` selects.
+
+    If `name` could mean a topic or a partition, it means the topic.
     """
     known = [
         (topic.name, index, partition)
         for topic in manifest.topics
         for index, partition in enumerate(topic.partitions)
     ]
-    found = [(topic, index, partition) for topic, index, partition in known if topic == name]
-    if not found:
-        found = [
+    selected = [(topic, index, partition) for topic, index, partition in known if topic == name]
+    if not selected:
+        selected = [
             (topic, index, partition)
             for topic, index, partition in known
             if f"{topic}-{index}" == name
         ]
-    if not found:
+    if not selected:
         raise ArchiveError(f"generation {manifest.generation} has no topic or partition '{name}'")
-    return found
+    return selected
 
 
 def _extents(

@@ -1,4 +1,4 @@
-"""What the check of a log receives besides the log: its options, and the facts of its directory."""
+"""The inputs of `LogCheck`: the user's options, and the facts about the log's directory."""
 
 from __future__ import annotations
 

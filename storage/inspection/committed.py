@@ -26,12 +26,14 @@ def committed_records(vfs: Vfs, source: str, from_offset: int) -> Iterator[Recor
         header = batch.header
         is_wanted = header.next_offset > from_offset and header.base_offset not in uncommitted
         if is_wanted and not header.is_control:
-            yield from (one for one in _records(path, batch) if one.offset >= from_offset)
+            yield from (record for record in _records(path, batch) if record.offset >= from_offset)
 
 
 def _segments(vfs: Vfs, folder: str, from_offset: int) -> list[str]:
-    found = vfs.listdir(folder) if vfs.is_dir(folder) else []
-    paths = [os.path.join(folder, n) for n in sorted(found) if names.base_offset_of(n) is not None]
+    file_names = vfs.listdir(folder) if vfs.is_dir(folder) else []
+    paths = [
+        os.path.join(folder, n) for n in sorted(file_names) if names.base_offset_of(n) is not None
+    ]
     if not paths:
         raise ConfigError(f"{folder} is not the folder of a log: it has no files like 0….log")
     while len(paths) > 1 and int(os.path.basename(paths[1])[:20]) <= from_offset:
@@ -40,14 +42,14 @@ def _segments(vfs: Vfs, folder: str, from_offset: int) -> list[str]:
 
 
 def _uncommitted(vfs: Vfs, paths: list[str]) -> set[int]:
-    """The base offsets of the batches of aborted and unfinished transactions."""
+    """Return the base offsets of the batches of aborted and unfinished transactions."""
     aborted: set[int] = set()
     undecided: dict[int, list[int]] = {}
     try:
         for path, batch in _batches(vfs, paths):
             header = batch.header
             if header.is_control:
-                kinds = [control_record_type(one.key) for one in _records(path, batch)]
+                kinds = [control_record_type(record.key) for record in _records(path, batch)]
                 offsets = undecided.pop(header.producer_id, [])
                 if ControlRecordType.COMMIT not in kinds:
                     aborted.update(offsets)

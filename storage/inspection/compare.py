@@ -100,20 +100,20 @@ class Comparison:
         return self.difference is not None and self.harmless is None
 
     def sentence(self) -> str:
-        one, other = self.folders
-        both = f"{self.name}: {one} and {other}"
+        first, other = self.folders
+        both = f"{self.name}: {first} and {other}"
         if self.end_offset <= self.start_offset:
             return f"{both} have no offsets in common"
         between = f"offsets {self.start_offset} to {self.end_offset - 1}"
         if self.difference is None:
             return f"{both} are the same in {between}"
-        found = self.difference
-        places = " and ".join(f"{path}, byte {position}" for path, position in found.places)
-        text = f"{both} differ first at offset {found.offset} ({places}): {found.what}"
+        difference = self.difference
+        places = " and ".join(f"{path}, byte {position}" for path, position in difference.places)
+        text = f"{both} differ first at offset {difference.offset} ({places}): {difference.what}"
         return f"{text}; {self.harmless}" if self.harmless else f"error: {text}"
 
     def as_json(self) -> dict[str, Any]:
-        found = self.difference
+        difference = self.difference
         return {
             "log": self.name,
             "folders": list(self.folders),
@@ -121,11 +121,13 @@ class Comparison:
             "end_offset": self.end_offset,
             "differs": self.differs,
             "difference": None
-            if found is None
+            if difference is None
             else {
-                "offset": found.offset,
-                "what": found.what,
-                "places": [{"path": path, "position": at} for path, at in found.places],
+                "offset": difference.offset,
+                "what": difference.what,
+                "places": [
+                    {"path": path, "position": position} for path, position in difference.places
+                ],
                 "harmless": self.harmless,
             },
         }
@@ -136,17 +138,17 @@ GroupOf: TypeAlias = Callable[[LogReport], tuple[str, int] | None]
 
 
 def by_topic_id(log: LogReport) -> tuple[str, int] | None:
-    """Compare logs with the same topic id and partition, as the cluster identifies them."""
+    """Group logs by topic id and partition, as the cluster identifies them."""
     return None if log.topic_id is None else (log.topic_id, log.partition)
 
 
 def by_name(log: LogReport) -> tuple[str, int] | None:
-    """Compare logs whose folders have the same name, even if their topic ids differ."""
+    """Group logs by the names of their folders, even if their topic ids differ."""
     return log.topic, log.partition
 
 
 def all_together(log: LogReport) -> tuple[str, int] | None:
-    """Compare all given logs with each other."""
+    """Put all logs into one group, so that they are compared with each other."""
     return "", 0
 
 
@@ -176,15 +178,15 @@ def compare_replicas(
     return comparisons
 
 
-def _compare(vfs: Vfs, name: str, one: LogReport, other: LogReport) -> Comparison:
+def _compare(vfs: Vfs, name: str, first: LogReport, other: LogReport) -> Comparison:
     """Compare two replicas. Start again if a broker removes or replaces segments meanwhile."""
-    folders = (one.folder, other.folder)
+    folders = (first.folder, other.folder)
     for _ in range(_TRIES):
         try:
             segments = [segment_offsets(vfs, folder) for folder in folders]
-            firsts = [found[0] for found in segments if found]
-            start = max(one.first_offset, other.first_offset, *firsts)
-            comparison = _compare_once(vfs, name, (one, other), start)
+            first_offsets = [base_offsets[0] for base_offsets in segments if base_offsets]
+            start = max(first.first_offset, other.first_offset, *first_offsets)
+            comparison = _compare_once(vfs, name, (first, other), start)
             if (
                 not comparison.differs
                 or [segment_offsets(vfs, folder) for folder in folders] == segments
@@ -196,20 +198,20 @@ def _compare(vfs: Vfs, name: str, one: LogReport, other: LogReport) -> Compariso
 
 
 def _compare_once(vfs: Vfs, name: str, logs: tuple[LogReport, LogReport], start: int) -> Comparison:
-    one, other = logs
-    end = min(one.log_end_offset, other.log_end_offset)
-    folders = (one.folder, other.folder)
+    first, other = logs
+    end = min(first.log_end_offset, other.log_end_offset)
+    folders = (first.folder, other.folder)
     difference = _first_difference(vfs, folders, start, end) if start < end else None
     if difference is None:
         return Comparison(name, folders, start, end)
     harmless: str | None = None
-    marks = [log.high_watermark for log in (one, other) if log.high_watermark is not None]
-    if one.compacted or other.compacted or difference.thinned:
+    watermarks = [log.high_watermark for log in (first, other) if log.high_watermark is not None]
+    if first.compacted or other.compacted or difference.thinned:
         difference, harmless = _by_keys(vfs, folders, start, end, difference)
-    if harmless is None and len(marks) == 2 and difference.offset >= max(marks):
+    if harmless is None and len(watermarks) == 2 and difference.offset >= max(watermarks):
         harmless = (
-            f"it lies above the high watermark {max(marks)}, and a replica truncates it when it "
-            "follows the leader again"
+            f"it lies above the high watermark {max(watermarks)}, and a replica truncates it "
+            "when it follows the leader again"
         )
     return Comparison(name, folders, start, end, difference, harmless)
 
@@ -221,22 +223,24 @@ def _by_keys(
         return (batch for _, batch in replica_batches(vfs, folder, start))
 
     try:
-        found = first_disagreement(lambda: batches(folders[0]), lambda: batches(folders[1]), end)
+        disagreement = first_disagreement(
+            lambda: batches(folders[0]), lambda: batches(folders[1]), end
+        )
     except DecodeError as error:
         what = f"{difference.what}; the last values of their keys cannot be compared: {error}"
         return Difference(difference.offset, what, difference.places), None
-    if found is None:
+    if disagreement is None:
         return difference, "compaction explains it: the last value of every key is the same"
-    offset, what = found
+    offset, what = disagreement
     return Difference(offset, what, difference.places), None
 
 
 def _first_difference(
     vfs: Vfs, folders: tuple[str, str], start: int, end: int
 ) -> Difference | None:
-    one, other = (_until(vfs, folder, start, end) for folder in folders)
+    first, other = (_until(vfs, folder, start, end) for folder in folders)
     last = [(folder, 0) for folder in folders]
-    for left, right in zip_longest(one, other):
+    for left, right in zip_longest(first, other):
         if left is None or right is None:
             path, batch = left or right
             what = "one replica has no batch here"
@@ -266,15 +270,15 @@ def _until(vfs: Vfs, folder: str, start: int, end: int) -> Iterator[tuple[str, S
         return
 
 
-def _what_differs(one: StoredBatch, other: StoredBatch) -> str | None:
+def _what_differs(first: StoredBatch, other: StoredBatch) -> str | None:
     differing = [
         f"{field.replace('_', ' ')} {left} and {right}"
         for field in _FIELDS
-        if (left := getattr(one.header, field)) != (right := getattr(other.header, field))
+        if (left := getattr(first.header, field)) != (right := getattr(other.header, field))
     ]
     if differing:
         return ", ".join(differing)
     # Compare as bytes: Python compares memory views item by item.
-    if one.data is not None and other.data is not None and bytes(one.data) != bytes(other.data):
+    if first.data is not None and other.data is not None and bytes(first.data) != bytes(other.data):
         return "bytes of the same length and CRC"
     return None

@@ -60,10 +60,12 @@ def check_directories(
             facts[-1] = replace(facts[-1], checkpoints_lost=True)
         else:
             stores += [] if store is None else [store]
-    for selection, report, known in zip(selections, reports, facts, strict=True):
+    for selection, report, directory_facts in zip(selections, reports, facts, strict=True):
         for log in selection.logs:
             on_log(log)
-            report.logs.append(_check_log(vfs, log, report, stores, known, options, progress))
+            report.logs.append(
+                _check_log(vfs, log, report, stores, directory_facts, options, progress)
+            )
     return reports
 
 
@@ -121,7 +123,7 @@ def _check_log(
     stopped_cleanly = facts.stop is StopState.CLEAN
     try:
         for tries_left in reversed(range(_TRIES)):
-            before = {} if stopped_cleanly else _segment_sizes(vfs, log.path)
+            sizes_before = {} if stopped_cleanly else _segment_sizes(vfs, log.path)
             stored = _stored(vfs, log, directory, stores)
             try:
                 report = LogCheck(vfs, log, facts, stored, options, progress).run()
@@ -129,14 +131,14 @@ def _check_log(
                 if stopped_cleanly or not tries_left:
                     raise
                 continue
-            if report.is_sound or stopped_cleanly or _segment_sizes(vfs, log.path) == before:
+            if report.is_sound or stopped_cleanly or _segment_sizes(vfs, log.path) == sizes_before:
                 break
         return report
     except (OSError, NewerFormat) as error:
         report = LogReport(log.path, log.topic, log.partition, None)
-        gone = isinstance(error, FileNotFoundError) and not vfs.exists(log.path)
-        message = "removed while it was read" if gone else f"cannot be read: {error}"
-        report.findings.add(Severity.INFO if gone else Severity.ERROR, log.path, message)
+        is_removed = isinstance(error, FileNotFoundError) and not vfs.exists(log.path)
+        message = "removed while it was read" if is_removed else f"cannot be read: {error}"
+        report.findings.add(Severity.INFO if is_removed else Severity.ERROR, log.path, message)
         return report
 
 

@@ -24,43 +24,49 @@ def snapshot_faults(
     remaining batches may have an older epoch, or begin later.
     """
     for producer_id, stored in snapshot.items():
-        own = rebuilt.get(producer_id)
-        if own is None:
+        logged = rebuilt.get(producer_id)
+        if logged is None:
             if not compacted and any(b.base_offset >= first_offset for b in stored.batches):
                 yield f"producer {producer_id} has no batch in the log"
             continue
-        if own.batches and (
-            stored.producer_epoch < own.producer_epoch
-            or (stored.producer_epoch > own.producer_epoch and not compacted)
+        if logged.batches and (
+            stored.producer_epoch < logged.producer_epoch
+            or (stored.producer_epoch > logged.producer_epoch and not compacted)
         ):
             yield (
                 f"producer {producer_id} has epoch {stored.producer_epoch}, but its last batch has "
-                f"{own.producer_epoch}"
+                f"{logged.producer_epoch}"
             )
-        elif not compacted and not _ends_alike(stored, own, first_offset):
+        elif not compacted and not _ends_alike(stored, logged, first_offset):
             yield f"the last batches of producer {producer_id} differ from those of the log"
-        elif not _open_alike(stored, own, first_offset, compacted=compacted):
+        elif not _open_alike(stored, logged, first_offset, compacted=compacted):
             yield (
                 f"the open transaction of producer {producer_id} begins at "
-                f"{stored.transaction_first_offset}, in the log at {own.transaction_first_offset}"
+                f"{stored.transaction_first_offset}, in the log at "
+                f"{logged.transaction_first_offset}"
             )
 
 
-def _open_alike(stored: Producer, own: Producer, first_offset: int, *, compacted: bool) -> bool:
+def _open_alike(stored: Producer, logged: Producer, first_offset: int, *, compacted: bool) -> bool:
     """Whether both have the same open transaction. In the log, it may begin later."""
-    known, found = stored.transaction_first_offset, own.transaction_first_offset
-    if known is None or known == found:
-        return known == found
-    return known < first_offset or (compacted and (found is None or known < found))
+    stored_offset, log_offset = stored.transaction_first_offset, logged.transaction_first_offset
+    if stored_offset is None or stored_offset == log_offset:
+        return stored_offset == log_offset
+    return stored_offset < first_offset or (
+        compacted and (log_offset is None or stored_offset < log_offset)
+    )
 
 
-def _ends_alike(stored: Producer, own: Producer, first_offset: int) -> bool:
+def _ends_alike(stored: Producer, logged: Producer, first_offset: int) -> bool:
     """Whether the last batches match.
 
     A producer that expired and returned has fewer batches in the snapshot.
     """
-    known = _batches(stored, first_offset)
-    return known == _batches(own, first_offset)[-len(known) :] or not known
+    stored_batches = _batches(stored, first_offset)
+    return (
+        stored_batches == _batches(logged, first_offset)[-len(stored_batches) :]
+        or not stored_batches
+    )
 
 
 def _batches(producer: Producer, first_offset: int) -> list[tuple[int, int, int, int]]:
@@ -128,22 +134,22 @@ class History:
         for leader_epoch, start_offset in self._epochs.entries:
             if not checkpoint.log_start_offset <= start_offset < checkpoint.recovery_point:
                 continue
-            known = stored.epoch_at(start_offset)
-            if known != leader_epoch:
+            epoch = stored.epoch_at(start_offset)
+            if epoch != leader_epoch:
                 yield (
-                    f"the checkpoint has leader epoch {known} for offset {start_offset}, but the "
+                    f"the checkpoint has leader epoch {epoch} for offset {start_offset}, but the "
                     f"batch there has {leader_epoch}"
                 )
         for leader_epoch, start_offset in stored.entries:
-            known = self._epochs.epoch_at(start_offset)
-            if start_offset < self._first_offset or known is None:
+            epoch = self._epochs.epoch_at(start_offset)
+            if start_offset < self._first_offset or epoch is None:
                 continue
             # The older epoch must have ended before `start_offset`, even if compaction removed the
             # first batches of `leader_epoch`.
-            if known > leader_epoch or (
-                known < leader_epoch and self._epoch_ends[known] > start_offset
+            if epoch > leader_epoch or (
+                epoch < leader_epoch and self._epoch_ends[epoch] > start_offset
             ):
                 yield (
                     f"in the checkpoint, leader epoch {leader_epoch} begins at offset "
-                    f"{start_offset}, but the log has epoch {known} there"
+                    f"{start_offset}, but the log has epoch {epoch} there"
                 )

@@ -121,20 +121,20 @@ class OffsetIndexCheck:
         """Compare the next batch of the segment with the entries."""
         entries = self._entries
         while entries.next is not None and entries.next[2] <= position:
-            at, relative, named = entries.next
+            at, relative, target = entries.next
             offset = self._base_offset + relative
-            if named < position:
-                self._report(at, f"the entry points to byte {named}, where no batch begins")
+            if target < position:
+                self._report(at, f"the entry points to byte {target}, where no batch begins")
             elif offset < header.last_offset or (self._exact and offset != header.last_offset):
                 self._report(
                     at,
-                    f"the entry has end offset {offset} for the batch at byte {named}, which ends "
-                    f"at {header.last_offset}",
+                    f"the entry has end offset {offset} for the batch at byte {target}, which "
+                    f"ends at {header.last_offset}",
                 )
             entries.advance()
 
     def finish(self) -> int | None:
-        """End the batches.
+        """Finish the check after the last batch.
 
         Returns the position of the first entry that belongs to no batch, or None.
         """
@@ -185,7 +185,7 @@ class TimeIndexCheck:
             entries.advance()
 
     def finish(self) -> int | None:
-        """End the batches.
+        """Finish the check after the last batch.
 
         Returns the position of the first entry that belongs to no batch, or None.
         """
@@ -228,14 +228,14 @@ class TransactionIndexCheck:
         at, stored = entry
         # If the start of the log was deleted, transactions that were open there are only partly
         # known.
-        alike = stored == found
+        is_match = stored == found
         if compacted or self._first_known:
-            alike = (
+            is_match = (
                 stored.producer_id == found.producer_id
                 and stored.first_offset <= found.first_offset
                 and stored.last_stable_offset <= found.last_stable_offset
             )
-        if not alike:
+        if not is_match:
             self._report(at, f"the entry {_shown(stored)} should be {_shown(found)}")
 
     def aborted_unknown(self, producer_id: int, marker_offset: int) -> None:

@@ -37,8 +37,9 @@ Batches = Callable[[], Iterator[StoredBatch]]
 
 @dataclass(slots=True)
 class _Last:
-    """The last record of a key below the end offset. `later` means that the key also has a record
-    above.
+    """The last record of a key below the end offset.
+
+    `later` means that the key also has a record at or above the end offset.
     """
 
     offset: int
@@ -51,7 +52,7 @@ class _TooManyKeys(Exception):
 
 
 def first_disagreement(
-    one: Batches, other: Batches, end_offset: int, keys_max: int = KEYS_MAX
+    first: Batches, other: Batches, end_offset: int, keys_max: int = KEYS_MAX
 ) -> tuple[int, str] | None:
     """Return (offset, difference) of the lowest offset where last records differ, or None.
 
@@ -60,40 +61,40 @@ def first_disagreement(
     parts = 1
     while True:
         try:
-            found = [
-                _disagreement(one, other, end_offset, part, parts, keys_max)
+            disagreements = [
+                _disagreement(first, other, end_offset, part, parts, keys_max)
                 for part in range(parts)
             ]
         except _TooManyKeys:
             parts *= 2
             continue
-        return min((item for item in found if item is not None), default=None)
+        return min((item for item in disagreements if item is not None), default=None)
 
 
 def _disagreement(
-    one: Batches, other: Batches, end_offset: int, part: int, parts: int, keys_max: int
+    first: Batches, other: Batches, end_offset: int, part: int, parts: int, keys_max: int
 ) -> tuple[int, str] | None:
-    left = _last_records(one, end_offset, part, parts, keys_max)
+    left = _last_records(first, end_offset, part, parts, keys_max)
     right = _last_records(other, end_offset, part, parts, keys_max)
     lowest: tuple[int, str] | None = None
     for key in left.keys() | right.keys():
-        found = _differ(left.get(key), right.get(key))
-        if found is not None and (lowest is None or found < lowest):
-            lowest = found
+        difference = _differ(left.get(key), right.get(key))
+        if difference is not None and (lowest is None or difference < lowest):
+            lowest = difference
     return lowest
 
 
-def _differ(one: _Last | None, other: _Last | None) -> tuple[int, str] | None:
-    if one is None or other is None:
-        only = one or other
+def _differ(first: _Last | None, other: _Last | None) -> tuple[int, str] | None:
+    if first is None or other is None:
+        only = first or other
         if only is None or only.value is None or only.later:
             return None
         return only.offset, "only one replica has the last record of its key"
-    if (one.offset, one.value) == (other.offset, other.value) or one.later or other.later:
+    if (first.offset, first.value) == (other.offset, other.value) or first.later or other.later:
         return None
-    if one.offset == other.offset:
-        return one.offset, "the last records of its key have different values"
-    older, newer = sorted((one, other), key=lambda last: last.offset)
+    if first.offset == other.offset:
+        return first.offset, "the last records of its key have different values"
+    older, newer = sorted((first, other), key=lambda last: last.offset)
     return older.offset, f"the last record of its key is at offset {newer.offset} in the other"
 
 
@@ -101,7 +102,7 @@ def _last_records(
     batches: Batches, end_offset: int, part: int, parts: int, keys_max: int
 ) -> dict[bytes, _Last]:
     aborted = _aborted(batches)
-    found: dict[bytes, _Last] = {}
+    last_records: dict[bytes, _Last] = {}
     for batch in batches():
         header = batch.header
         if header.is_control or not header.record_count:
@@ -118,21 +119,21 @@ def _last_records(
             key = blake2b(record.key, digest_size=_DIGEST_SIZE).digest()
             if int.from_bytes(key[:8], "big") % parts != part:
                 continue
-            known = found.get(key)
+            previous = last_records.get(key)
             if record.offset >= end_offset:
-                if known is not None:
-                    known.later = True
+                if previous is not None:
+                    previous.later = True
                 else:
-                    found[key] = _Last(record.offset, None, True)
+                    last_records[key] = _Last(record.offset, None, True)
             else:
                 value = record.value
                 digest = (
                     None if value is None else blake2b(value, digest_size=_DIGEST_SIZE).digest()
                 )
-                found[key] = _Last(record.offset, digest, False)
-            if len(found) > keys_max:
+                last_records[key] = _Last(record.offset, digest, False)
+            if len(last_records) > keys_max:
                 raise _TooManyKeys
-    return found
+    return last_records
 
 
 def _is_aborted(ranges: Sequence[tuple[int, int]], offset: int) -> bool:
@@ -143,7 +144,7 @@ def _is_aborted(ranges: Sequence[tuple[int, int]], offset: int) -> bool:
 
 def _aborted(batches: Batches) -> dict[int, list[tuple[int, int]]]:
     """Return (first offset, offset of the marker) of the aborted transactions by producer id."""
-    found: dict[int, list[tuple[int, int]]] = {}
+    by_producer: dict[int, list[tuple[int, int]]] = {}
     producers = ProducerState()
     for batch in batches():
         header = batch.header
@@ -151,6 +152,6 @@ def _aborted(batches: Batches) -> dict[int, list[tuple[int, int]]]:
             continue
         aborted = note_batch(producers, header, read_marker(batch.data, 0, header), 0)
         if aborted is not None:
-            ranges = found.setdefault(aborted.producer_id, [])
+            ranges = by_producer.setdefault(aborted.producer_id, [])
             ranges.append((aborted.first_offset, aborted.last_offset))
-    return found
+    return by_producer

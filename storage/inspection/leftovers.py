@@ -33,7 +33,7 @@ def leftovers_of_log(
     `completes_swap` means that the manifest records that a cleaned segment is replacing others.
     """
     segments = {names.segment_name(base) for base in bases}
-    alike: dict[tuple[Severity, str, str], list[str]] = {}
+    groups: dict[tuple[Severity, str, str], list[str]] = {}
     for name in sorted(found):
         stem, suffix = os.path.splitext(name)
         if name in (names.PARTITION_METADATA, names.MANIFEST):
@@ -45,18 +45,18 @@ def leftovers_of_log(
         severity, message = _fate(name, suffix, found)
         if completes_swap and suffix in (names.CLEANED_SUFFIX, *names.SEGMENT_SUFFIXES):
             severity, message = Severity.INFO, "the next start completes an interrupted compaction"
-        alike.setdefault((severity, message, suffix), []).append(name)
-    for (severity, message, suffix), same in alike.items():
-        shown = same[0] if len(same) == 1 else f"*{suffix}"
-        yield severity, shown, message if len(same) == 1 else f"{len(same)} times: {message}"
+        groups.setdefault((severity, message, suffix), []).append(name)
+    for (severity, message, suffix), group in groups.items():
+        shown = group[0] if len(group) == 1 else f"*{suffix}"
+        yield severity, shown, message if len(group) == 1 else f"{len(group)} times: {message}"
 
 
-def _fate(name: str, suffix: str, found: Collection[str]) -> tuple[Severity, str]:
+def _fate(name: str, suffix: str, file_names: Collection[str]) -> tuple[Severity, str]:
     if suffix in _OF_DAMAGE:
         return _OF_DAMAGE[suffix]
     if suffix in names.DERIVED_SUFFIXES:
         return Severity.WARNING, "an index without its segment; removed at the next start"
-    if (meaning := marker_files.explain(name, found)) is not None:
+    if (meaning := marker_files.explain(name, file_names)) is not None:
         return Severity.INFO, meaning
     if name == names.MOVING:
         what = "a copy that is to replace a log in another directory; the next start completes or"

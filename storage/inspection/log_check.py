@@ -51,8 +51,8 @@ class LogCheck:
         self._checkpoint = None if stored is None else stored.checkpoint
         self._stopped_cleanly = directory.stop is StopState.CLEAN
         topic_id = marks.read_partition_metadata(vfs, log.path)
-        shown = None if topic_id is None else uuid_text(topic_id)
-        report = self._report = LogReport(log.path, log.topic, log.partition, shown)
+        topic_id_text = None if topic_id is None else uuid_text(topic_id)
+        report = self._report = LogReport(log.path, log.topic, log.partition, topic_id_text)
         if directory.kafka is not None:
             report.recovery_point = directory.kafka.recovery_point(log.topic, log.partition)
         circumstances = self._circumstances(log, topic_id)
@@ -60,15 +60,15 @@ class LogCheck:
         self._scan = SegmentScan(vfs, report, self._verdicts, directory, stored, options, progress)
 
     def _circumstances(self, log: LogFolder, topic_id: Uuid | None) -> Circumstances:
-        """Return what a start would know about the log, as far as the disk shows it."""
+        """Return what recovery would know about the log at the next start, judging by the disk."""
         directory, stored = self._directory, self._stored or StoredLog.unknown()
-        found, partition = self._vfs.listdir(log.path), log.partition
-        own = ManifestFile(self._vfs, log.path).read()
-        if own is not None and not (topic_id and log.topic):  # a copy, or a folder set aside
-            topic_id, partition = own.topic_id, own.partition
+        file_names, partition = self._vfs.listdir(log.path), log.partition
+        manifest = ManifestFile(self._vfs, log.path).read()
+        if manifest is not None and not (topic_id and log.topic):  # a copy, or a folder set aside
+            topic_id, partition = manifest.topic_id, manifest.partition
         stop = directory.stop or StopState.UNCLEAN
         if stop is StopState.PROCESS_CRASH and (
-            stored.is_unclean or marker_files.says_unclean(found)
+            stored.is_unclean or marker_files.says_unclean(file_names)
         ):
             stop = StopState.UNCLEAN
         # Only the checkpoints distinguish a lost manifest from a log that is not imported yet.
@@ -81,8 +81,10 @@ class LogCheck:
             checkpoint=stored.checkpoint,
             cached=stored.manifest,
             checkpoints_lost=directory.checkpoints_lost,
-            expects_manifest=directory.has_manifests and is_known and names.MOVING not in found,
-            compacts=bool(stored.clean_offset or (own and own.gap_offset)),
+            expects_manifest=directory.has_manifests
+            and is_known
+            and names.MOVING not in file_names,
+            compacts=bool(stored.clean_offset or (manifest and manifest.gap_offset)),
             sealed_timestamp_ms=stored.stop_timestamp_ms if is_sealed else None,
         )
 
@@ -97,9 +99,9 @@ class LogCheck:
             point = checkpoint.recovery_point
             snapshots = {o: s for o, s in self._stored.snapshots.items() if o <= point}
         bases = self._check_files()
-        read = [base_offset for base_offset, is_read in bases.items() if is_read]
+        readable_bases = [base_offset for base_offset, is_read in bases.items() if is_read]
         report.segments = len(verdicts.survey.files)
-        report.first_offset = read[0] if read else report.log_start_offset or 0
+        report.first_offset = readable_bases[0] if readable_bases else report.log_start_offset or 0
         report.log_end_offset = self._scan.run(report.first_offset, bases, snapshots)
         if report.compacted:
             message = (
@@ -107,8 +109,8 @@ class LogCheck:
                 "batches with unused offsets, which is normal after compaction"
             )
             self._report.note(Severity.INFO, self._folder, message)
-        self._check_points(has_segments=bool(read))
-        report.verdicts.sort(key=lambda one: one.base_offset)
+        self._check_points(has_segments=bool(readable_bases))
+        report.verdicts.sort(key=lambda verdict: verdict.base_offset)
         return report
 
     # Whole files
@@ -117,15 +119,15 @@ class LogCheck:
         """Return the base offsets of the segments, ascending, and whether each is to be read."""
         report, verdicts, survey = self._report, self._verdicts, self._verdicts.survey
         bases = dict.fromkeys(survey.files, True)
-        for one in verdicts.of_files():
-            is_before_first = one.path == self._folder and one.end_offset is not None
+        for verdict in verdicts.of_files():
+            is_before_first = verdict.path == self._folder and verdict.end_offset is not None
             if is_before_first and (self._checkpoint is None or self._scan.has_interrupted_swap):
                 continue  # nothing shows where the log should begin
-            self._report.add_verdict(one)
-            if one.verdict in (Verdict.DELETED, Verdict.LEFTOVER):
-                del bases[one.base_offset]
-            elif one.path != self._folder:
-                bases[one.base_offset] = False
+            self._report.add_verdict(verdict)
+            if verdict.verdict in (Verdict.DELETED, Verdict.LEFTOVER):
+                del bases[verdict.base_offset]
+            elif verdict.path != self._folder:
+                bases[verdict.base_offset] = False
         self._check_manifest()
         for severity, name, message in leftovers_of_log(
             survey.names, survey.files, completes_swap=survey.completes_swap
@@ -203,8 +205,8 @@ class LogCheck:
         if not has_segments:
             end = judgement.manifest.start_offset
         if end >= synced or any(
-            one.verdict is not Verdict.INTACT and one.end_offset == synced
-            for one in report.verdicts
+            earlier.verdict is not Verdict.INTACT and earlier.end_offset == synced
+            for earlier in report.verdicts
         ):
             return
         verdict = self._verdicts.of_short_log(end)

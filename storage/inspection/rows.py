@@ -20,15 +20,15 @@ SHOWN_CHARACTERS_MAX = 100
 
 def row_json(row: Row) -> str:
     """Return one line of JSON. Bytes that are not UTF-8 appear as hex under the name `…_hex`."""
-    shown: dict[str, Any] = {}
+    fields: dict[str, Any] = {}
     for name, value in row.items():
         if isinstance(value, bytes):
-            shown.update(_json_bytes(name, value))
+            fields.update(_json_bytes(name, value))
         elif name == "headers":
-            shown[name] = [{"name": key, **_json_bytes("value", header)} for key, header in value]
+            fields[name] = [{"name": key, **_json_bytes("value", header)} for key, header in value]
         else:
-            shown[name] = value
-    return json.dumps(shown, ensure_ascii=False)
+            fields[name] = value
+    return json.dumps(fields, ensure_ascii=False)
 
 
 def row_text(row: Row, *, full: bool) -> str:

@@ -147,10 +147,10 @@ class SegmentIndexes:
 
     def close(self) -> None:
         """Add the faults to the findings, and close the files."""
-        for (path, severity), found in self._faults.items():
-            more = f" (and {found.more} more faults in this file)" if found.more else ""
-            message = found.message + more
-            self._findings.add(severity, path, message, position=found.position)
+        for (path, severity), faults in self._faults.items():
+            more = f" (and {faults.more} more faults in this file)" if faults.more else ""
+            message = faults.message + more
+            self._findings.add(severity, path, message, position=faults.position)
         self._faults.clear()
         for check in (self._offsets, self._times, self._transactions):
             if check is not None:
@@ -179,11 +179,11 @@ class SegmentIndexes:
     def _fault(
         self, severity: Severity, path: str, message: str, *, position: int | None = None
     ) -> None:
-        known = self._faults.get((path, severity))
-        if known is None:
+        faults = self._faults.get((path, severity))
+        if faults is None:
             self._faults[path, severity] = _Faults(message, position)
         else:
-            known.more += 1
+            faults.more += 1
 
     def _transaction_fault(self, position: int | None, message: str) -> None:
         # Unlike the others, this index is as durable as the log, up to the recovery point.

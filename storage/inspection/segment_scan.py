@@ -127,8 +127,8 @@ class SegmentScan:
             content = self._read_segment(path, file, size, base_offset, following)
             if following is not None and following > self._next_offset:
                 self._gap_between(size, following)
-        for one in self._unreported:
-            self._report.add_verdict(one)
+        for verdict in self._unreported:
+            self._report.add_verdict(verdict)
         if self._end is None and len(report.verdicts) == verdict_count:
             is_other = content not in (None, self._verdicts.content_of(base_offset))
             if is_other and (other := self._verdicts.of_other_content(base_offset)):
@@ -315,13 +315,13 @@ class SegmentScan:
             synced = self._report.recovery_point or 0
             is_open = following is None or following > synced
             is_killed = self._directory.stop not in (None, StopState.CLEAN)
-            made_again = self._stored is not None or (is_killed and is_open)
-            return Trust.MADE_AGAIN if made_again else Trust.UNKNOWN
+            is_rebuilt = self._stored is not None or (is_killed and is_open)
+            return Trust.MADE_AGAIN if is_rebuilt else Trust.UNKNOWN
         if following is None:  # only a clean stop saves the indexes of the last segment
-            believed = self._stopped_cleanly and self._checkpoint.index_point > base_offset
+            is_trusted = self._stopped_cleanly and self._checkpoint.index_point > base_offset
         else:
-            believed = following <= self._checkpoint.index_point
-        return Trust.BELIEVED if believed else Trust.MADE_AGAIN
+            is_trusted = following <= self._checkpoint.index_point
+        return Trust.BELIEVED if is_trusted else Trust.MADE_AGAIN
 
     def _judge_batches(
         self, file: VfsFile, size: int, base_offset: int, following: int | None, leader_epoch: int
@@ -334,20 +334,20 @@ class SegmentScan:
             return []
         judged = self._verdicts.of_batches(file, size, base_offset, following, leader_epoch)
         # A start closes the gap that another program's compaction has left after a segment.
-        is_ours = self._checkpoint is not None or self._verdicts.has_manifest
-        found = [one for one in judged if is_ours or one.size != 0]
-        if found and found[-1].end_offset is None:
-            self._end = found[-1]
-        self._unreported = [*found]
-        return found
+        is_ottla_log = self._checkpoint is not None or self._verdicts.has_manifest
+        verdicts = [verdict for verdict in judged if is_ottla_log or verdict.size != 0]
+        if verdicts and verdicts[-1].end_offset is None:
+            self._end = verdicts[-1]
+        self._unreported = [*verdicts]
+        return verdicts
 
     def _verdict_at(self, position: int) -> LogVerdict | None:
-        """The verdict on a byte of the current segment."""
-        found = self._bad_batches()
-        number = bisect_right(found, position, key=lambda one: one.position or 0)
-        if number and found[number - 1].covers(position):
-            return found[number - 1]
-        return None if found and found[-1] is self._end else self._end
+        """Return the verdict on the byte at `position` of the current segment, or None."""
+        verdicts = self._bad_batches()
+        number = bisect_right(verdicts, position, key=lambda verdict: verdict.position or 0)
+        if number and verdicts[number - 1].covers(position):
+            return verdicts[number - 1]
+        return None if verdicts and verdicts[-1] is self._end else self._end
 
     def _fault(self, path: str, position: int, offset: int, message: str) -> None:
         """Report a fault at the current end of the log."""

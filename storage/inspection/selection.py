@@ -22,8 +22,9 @@ class LogFolder:
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """A log directory and the logs in it to inspect. `whole` selects all logs and the directory
-    itself.
+    """A log directory and the logs in it to inspect.
+
+    `whole` selects all logs and the directory itself.
     """
 
     directory: str
@@ -40,17 +41,17 @@ def select_logs(vfs: Vfs, paths: Sequence[str]) -> list[Selection]:
     for path in dict.fromkeys(os.path.normpath(path) for path in paths):
         if not vfs.is_dir(path):
             raise ConfigError(f"{path} is not a folder")
-        found = vfs.listdir(path)
-        if _is_log(found):
+        entries = vfs.listdir(path)
+        if _is_log(entries):
             directory = os.path.dirname(path)
             known = selections.get(directory, Selection(directory, False, ()))
             if not known.whole:
                 selections[directory] = Selection(
                     directory, False, (*known.logs, _log_folder(path))
                 )
-        elif _is_directory(vfs, path, found):
+        elif _is_directory(vfs, path, entries):
             logs: list[LogFolder] = []
-            for name in found:
+            for name in entries:
                 folder = os.path.join(path, name)
                 parsed = names.parse_folder(name)
                 if parsed and vfs.is_dir(folder):
@@ -59,27 +60,27 @@ def select_logs(vfs: Vfs, paths: Sequence[str]) -> list[Selection]:
         else:
             raise ConfigError(
                 f"{path} is neither a log directory nor the folder of a partition"
-                + _hint(vfs, path, found)
+                + _hint(vfs, path, entries)
             )
     return list(selections.values())
 
 
-def _is_log(found: Sequence[str]) -> bool:
-    return not {names.PARTITION_METADATA, names.MANIFEST}.isdisjoint(found) or any(
-        names.base_offset_of(name) is not None for name in found
+def _is_log(entries: Sequence[str]) -> bool:
+    return not {names.PARTITION_METADATA, names.MANIFEST}.isdisjoint(entries) or any(
+        names.base_offset_of(name) is not None for name in entries
     )
 
 
-def _is_directory(vfs: Vfs, path: str, found: Sequence[str]) -> bool:
-    if names.META_PROPERTIES in found or names.STOP_MARK in found:
+def _is_directory(vfs: Vfs, path: str, entries: Sequence[str]) -> bool:
+    if names.META_PROPERTIES in entries or names.STOP_MARK in entries:
         return True
-    inside = [os.path.join(path, name) for name in found if names.parse_folder(name)]
+    inside = [os.path.join(path, name) for name in entries if names.parse_folder(name)]
     return any(vfs.is_dir(folder) and _is_log(vfs.listdir(folder)) for folder in inside)
 
 
-def _hint(vfs: Vfs, path: str, found: Sequence[str]) -> str:
+def _hint(vfs: Vfs, path: str, entries: Sequence[str]) -> str:
     """Return a hint if `path` is only the parent of a log directory: "data" for "data/log"."""
-    for name in found:
+    for name in entries:
         inner = os.path.join(path, name)
         if vfs.is_dir(inner) and names.META_PROPERTIES in vfs.listdir(inner):
             return f"; {inner} is a log directory"

@@ -62,14 +62,14 @@ def finding_lines(findings: Findings) -> Iterator[str]:
         for finding in findings.kept:
             if finding.severity is severity:
                 yield _line(finding)
-    if findings.left_out:
-        yield f"… and {findings.left_out} more of these"
+    if findings.omitted_count:
+        yield f"… and {findings.omitted_count} more of these"
 
 
 def first_lines(findings: Findings) -> Iterator[str]:
     """Yield the first error and the first warning, each with the number of others."""
     for severity in (Severity.ERROR, Severity.WARNING):
-        first = next((one for one in findings.kept if one.severity is severity), None)
+        first = next((finding for finding in findings.kept if finding.severity is severity), None)
         if first is not None:
             more = findings.counts[severity] - 1
             rest = f" (and {more} more {severity.value}{'s' * (more > 1)} here)" if more else ""
@@ -96,12 +96,13 @@ def _line(finding: Finding) -> str:
 
 
 def verdict_text(log: LogReport) -> str:
-    """Name each verdict of a log once. A log is intact only if it has no other verdict and no
-    error.
+    """List the distinct verdicts on a log.
+
+    A log is intact only if it has no other verdict and no error.
     """
-    found = {one.verdict for one in log.verdicts} - {Verdict.INTACT}
-    if found:
-        return ", ".join(one.value for one in Verdict if one in found)
+    verdicts = {log_verdict.verdict for log_verdict in log.verdicts} - {Verdict.INTACT}
+    if verdicts:
+        return ", ".join(verdict.value for verdict in Verdict if verdict in verdicts)
     return "?" if log.findings.errors else Verdict.INTACT.value
 
 
@@ -128,9 +129,9 @@ def size_text(size: int) -> str:
 
 
 def agreement(comparisons: Sequence[Comparison]) -> str:
-    """Say how many pairs of replicas agree."""
-    alike = sum(not comparison.differs for comparison in comparisons)
-    return f"{alike} of {len(comparisons)} pairs of replicas agree"
+    """Return a line that reports how many pairs of replicas agree."""
+    agreeing_count = sum(not comparison.differs for comparison in comparisons)
+    return f"{agreeing_count} of {len(comparisons)} pairs of replicas agree"
 
 
 def summary(directories: Sequence[DirectoryReport], differences: int) -> str:

@@ -38,13 +38,13 @@ class ReadOnlyStore:
     def __init__(self, path: str) -> None:
         self._path = path
         try:
-            found = self.read(VERSION_KEY)
+            stored_version = self.read(VERSION_KEY)
         except DecodeError:
             refuse_newer_lmdb(path)
             raise
-        if found is None:
+        if stored_version is None:
             raise DecodeError(f"{path} has no format version")
-        if (version := int.from_bytes(found, "big")) > FORMAT_VERSION:
+        if (version := int.from_bytes(stored_version, "big")) > FORMAT_VERSION:
             raise NewerFormat(path, version, FORMAT_VERSION)
 
     def read(self, key: bytes) -> bytes | None:
@@ -56,7 +56,7 @@ class ReadOnlyStore:
             raise DecodeError(f"{self._path}: {error}") from error
 
     def read_prefix(self, prefix: bytes) -> dict[bytes, bytes]:
-        found: dict[bytes, bytes] = {}
+        values: dict[bytes, bytes] = {}
         try:
             with self._open() as environment, environment.begin() as transaction:
                 cursor = transaction.cursor()
@@ -64,10 +64,10 @@ class ReadOnlyStore:
                     for key, value in cursor:
                         if not key.startswith(prefix):
                             break
-                        found[key] = value
+                        values[key] = value
         except lmdb.Error as error:
             raise DecodeError(f"{self._path}: {error}") from error
-        return found
+        return values
 
     def write(self, changes: Mapping[bytes, bytes | None]) -> None:
         raise OSError(f"{self._path} is open for reading only")
@@ -125,8 +125,8 @@ class StoredLog:
             except DecodeError:
                 snapshots[offset] = None
         if None in snapshots.values():  # the broker may also have removed some meanwhile
-            left = set(checkpoints.snapshot_offsets(key))
-            snapshots = {o: s for o, s in snapshots.items() if s is not None or o in left}
+            remaining = set(checkpoints.snapshot_offsets(key))
+            snapshots = {o: s for o, s in snapshots.items() if s is not None or o in remaining}
         return cls(
             checkpoints.log(key),
             checkpoints.high_watermark(key),

@@ -1,4 +1,4 @@
-"""Asks recovery for its verdicts on a log, without applying them.
+"""Predicts what recovery would decide about a log at the next start, and changes nothing.
 
 A start also knows whether the partition has other replicas. This module assumes that it has, and
 names what the only replica does differently.
@@ -49,20 +49,27 @@ def take_steady_survey(vfs: Vfs, folder: str, circumstances: Circumstances) -> S
     A broker writes the manifest before it changes a listed file. So a survey counts if the next one
     finds the same manifest and the same segments.
     """
-    before: Survey | None = None
+    previous: Survey | None = None
     for _ in range(_SURVEYS_MAX):
         with contextlib.suppress(FileNotFoundError):
             survey = take_survey(vfs, folder, circumstances)
             if circumstances.stop is StopState.CLEAN:
                 return survey
-            if before and (before.record, [*before.files]) == (survey.record, [*survey.files]):
-                return before
-            before = survey
+            if previous and (previous.record, [*previous.files]) == (
+                survey.record,
+                [*survey.files],
+            ):
+                return previous
+            previous = survey
     return take_survey(vfs, folder, circumstances)
 
 
 class Verdicts:
-    """The verdicts on one log. `synced_offset` is a recovery point that recovery does not read."""
+    """Computes recovery's verdicts on one log.
+
+    `synced_offset` is a recovery point from a source that recovery does not read, such as Kafka's
+    checkpoint file.
+    """
 
     def __init__(
         self, vfs: Vfs, folder: str, circumstances: Circumstances, synced_offset: int = 0
@@ -74,10 +81,10 @@ class Verdicts:
         self.judgement = judge(self.survey)
         self.synced_offset = max(self.judgement.synced_offset, synced_offset)
         self.has_manifest = self.survey.source is not Source.MARKERS
-        self._entries = {one.base_offset: one for one in self.judgement.manifest.segments}
+        self._entries = {entry.base_offset: entry for entry in self.judgement.manifest.segments}
 
     def path_of(self, base_offset: int) -> str:
-        """The segment's file, as it is named until a start completes a pending swap."""
+        """Return the path of a segment's file. During a pending swap, it ends in `.cleaned`."""
         path = os.path.join(self._folder, names.segment_name(base_offset) + names.LOG_SUFFIX)
         return path + names.CLEANED_SUFFIX * self.is_swapped(base_offset)
 
@@ -86,8 +93,9 @@ class Verdicts:
         return self.survey.completes_swap and swap is not None and swap[0] == base_offset
 
     def of_files(self) -> Iterator[LogVerdict]:
-        """Yield the verdicts on whole files. A short file is left to `of_batches`, which finds its
-        end.
+        """Yield the verdicts on whole files.
+
+        A file that is too short is left to `of_batches`, which finds its end.
         """
         for finding in self.judgement.findings:
             file = self.survey.files.get(finding.base_offset)
@@ -158,7 +166,9 @@ class Verdicts:
         )
         batches.recovery_point = self.synced_offset
         has_later_bytes = any(
-            one.size for base, one in self.survey.files.items() if base > base_offset
+            segment_file.size
+            for base, segment_file in self.survey.files.items()
+            if base > base_offset
         )
         end, offset = 0, base_offset
         for position, item in batches.walk(resolves=True, leader_epoch=leader_epoch):
@@ -208,7 +218,7 @@ class Verdicts:
         )
 
     def content_of(self, base_offset: int) -> Content | None:
-        """Return what the manifest records about the first bytes of a segment."""
+        """Return the size and digest that the log manifest records for a segment, or None."""
         entry = self._entries.get(base_offset)
         return entry.content if entry else None
 
@@ -233,7 +243,7 @@ class Verdicts:
         )
 
     def wrong_transaction_indexes(self) -> list[str]:
-        """The paths of the indexes of aborted transactions that contradict their checksums."""
+        """Return the paths of the transaction indexes that contradict their checksums."""
         sums = self.survey.transaction_sums
         wrong = [
             base_offset
@@ -242,8 +252,10 @@ class Verdicts:
             and not self.is_swapped(base_offset)
             and not self._matches(base_offset, sums[base_offset])
         ]
-        now = self._survey_again().transaction_sums if wrong else {}
-        return [self._index_path(one) for one in wrong if now.get(one) == sums[one]]
+        current_sums = self._survey_again().transaction_sums if wrong else {}
+        return [
+            self._index_path(offset) for offset in wrong if current_sums.get(offset) == sums[offset]
+        ]
 
     def _matches(self, base_offset: int, checksum: TransactionSum) -> bool:
         try:

@@ -1,4 +1,4 @@
-"""What a broker remembers of a log outside its folder, and what that means if the folder is absent.
+"""Decides what a broker does if the folder of a log is missing.
 
     the log                                      the broker (SAFETY.md, rule 62)
     was removed on purpose, and returns          forgets the old log, and creates a new one
@@ -28,7 +28,10 @@ That is 20 million records a second, since checkpoints are written every 5 s.
 
 
 class AbsentLogs:
-    """Judges and forgets logs without a folder. Its methods run in the threads that open logs."""
+    """Detects lost logs, and drops what is recorded about them.
+
+    Its methods run in the threads that open logs.
+    """
 
     def __init__(self, directories: Directories, checkpoints: Checkpoints) -> None:
         self._directories = directories

@@ -1,4 +1,4 @@
-"""The work that time makes due in a log: retention, rolls and the expiry of producers."""
+"""Schedules the time-based work on logs: retention, segment rolls and producer expiry."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ PRODUCER_CHECK_INTERVAL_MS = 600_000  # producer.id.expiration.check.interval.ms
 
 
 class Ageing:
-    """Owns the time at which each kind of work is next due in each directory.
+    """Runs retention, segment rolls and producer expiry when they are due in a directory.
 
     Its methods run on the event loop. `producer_expiration_ms` may change at any time.
     """
@@ -60,7 +60,7 @@ class Ageing:
         )
         self._roll_due_ms = dict.fromkeys(directories, clock.now_ms() + ROLL_INTERVAL_MS)
 
-    async def age(self, directory: LogDirectory, now_ms: int) -> None:
+    async def run_due_work(self, directory: LogDirectory, now_ms: int) -> None:
         """Apply retention, roll segments and expire producers, each at its interval."""
         if now_ms >= self._retention_due_ms[directory]:
             self._retention_due_ms[directory] = now_ms + self._retention_interval_ms
@@ -83,20 +83,20 @@ class Ageing:
         """Call `work` with each log that is due. `work` returns the log's next deadline."""
 
         def visit(log: Log) -> None:
-            if log.health.usable and self._logs.holds(log):
+            if log.health.usable and self._logs.is_open(log):
                 deadlines.set(log, work(log))
 
         await for_each(deadlines.take_due(timestamp_ms), visit)
 
     async def age_all(self) -> None:
-        """Age all logs, without waiting for intervals and deadlines."""
+        """Apply retention, roll segments and expire producers in all logs, due or not."""
 
-        def age(log: Log) -> None:
+        def run_all(log: Log) -> None:
             for work in (self._apply_retention, _roll, self._expire_producers):
                 if log.health.usable:
                     work(log)
 
-        await for_each(self._logs.all(), age)
+        await for_each(self._logs.all(), run_all)
 
     def _apply_retention(self, log: Log) -> int:
         self.delete_old(log, expiry_timestamp_ms(self._clock))
@@ -111,7 +111,7 @@ class Ageing:
         return NEVER if seen_ms is None else seen_ms
 
     def note_forgotten_producers(self, log: Log) -> None:
-        if self._logs.holds(log):
+        if self._logs.is_open(log):
             self._logs.agendas[log.directory].producer_entries.uncounted.add(log)
 
     async def count_producers(self) -> int:

@@ -7,7 +7,7 @@ A log reports two kinds of events, each with one dictionary operation:
     changed     Anything else: a roll, a sync, new settings, a failure. The log is then *watched*,
                 and visited in each round, until it is checkpointed and has no work left.
 
-Work that comes due with time has `Deadlines`. An event voids a log's deadline, and the next visit
+Work that comes due with time has `Deadlines`. An event makes a log due at once, and the next visit
 computes a new one. Only `changed` may be used outside the event loop's thread.
 """
 
@@ -23,7 +23,7 @@ from storage.log.replay_limit import Backlog
 
 
 class Deadlines:
-    """When each log needs the next visit of one kind, in wall time."""
+    """The wall time at which each log is next due for one kind of work."""
 
     def __init__(self) -> None:
         self._due: dict[Log, object] = {}
@@ -32,12 +32,13 @@ class Deadlines:
         self._taken_ms = -NEVER
 
     def void(self, logs: Mapping[Log, object]) -> None:
-        """Make the keys of `logs` due."""
+        """Make the logs that are the keys of `logs` due at once."""
         self._due.update(logs)
 
     def set(self, log: Log, deadline_ms: int) -> None:
-        """Set a log's next deadline. Call this after each visit. An early deadline only costs
-        another visit.
+        """Set a log's next deadline. Call this after each visit.
+
+        A deadline that is too early only costs another visit.
         """
         if deadline_ms <= self._taken_ms:
             self._due[log] = None
@@ -66,7 +67,7 @@ class Deadlines:
 
 
 class ProducerEntries:
-    """The sum of the numbers of producers that the logs remember."""
+    """The total number of producers in the producer states of a directory's logs."""
 
     def __init__(self) -> None:
         self.total = 0
@@ -86,8 +87,9 @@ class ProducerEntries:
 
 
 class Agenda:
-    """The housekeeping schedule of one directory. `is_open` returns whether the broker still has a
-    log open.
+    """The housekeeping schedule of one directory.
+
+    `is_open` returns whether the broker still has a log open.
     """
 
     def __init__(self, is_open: Callable[[Log], bool]) -> None:

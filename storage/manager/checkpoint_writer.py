@@ -18,8 +18,10 @@ T = TypeVar("T")
 
 
 class CheckpointWriter:
-    """Owns the thread that writes the checkpoints. `note` collects changes, and a commit writes
-    all changes that were noted before it."""
+    """Owns the thread that writes the checkpoints.
+
+    `note` collects changes, and a commit writes all changes that were noted before it.
+    """
 
     def __init__(self, logs: OpenLogs, checkpoints: Checkpoints) -> None:
         self._logs = logs
@@ -30,7 +32,7 @@ class CheckpointWriter:
 
     def note(self, log: Log) -> None:
         """Note the checkpoint of a log, and stop watching the log if it has no work left."""
-        if self._logs.holds(log):  # the checkpoint of a deleted log must not come back
+        if self._logs.is_open(log):  # the checkpoint of a deleted log must not come back
             # A replica that nobody reads would otherwise remember every transaction.
             log.producers.forget_decided(self._logs.high_watermark(log))
             log.checkpointer.note()

@@ -65,7 +65,7 @@ START_WAIT_MS_MAX = 60_000
 
 
 class Housekeeping:
-    """The rounds of one broker: which step is due, and the order of the steps."""
+    """Runs the periodic work on a broker's logs, in rounds that the module describes."""
 
     def __init__(
         self,
@@ -110,7 +110,7 @@ class Housekeeping:
             unlink=self._unlink_watched,
         )
         self._checkpoint_due_ms = clock.now_ms() + CHECKPOINT_INTERVAL_MS
-        self._snapshot_locks = {one: asyncio.Lock() for one in directories.all}
+        self._snapshot_locks = {directory: asyncio.Lock() for directory in directories.all}
         self._cold_due_ms = dict.fromkeys(directories.all, clock.now_ms() + COLD_INTERVAL_MS)
         self._imported: set[tuple[LogDirectory, bool]] = set()  # the bool is `wants_blocks`
         self._opened: asyncio.Event | None = None
@@ -158,7 +158,7 @@ class Housekeeping:
                 began_ns = time.monotonic_ns()
                 await self._threads.run(directory, _flush, log, work)
                 self.counts.note_flush(time.monotonic_ns() - began_ns)
-        await self.ageing.age(directory, now_ms)
+        await self.ageing.run_due_work(directory, now_ms)
         if directory.free_space.full:
             await self._reclaimer.free_space(directory)
         if not self._is_starting:
@@ -205,7 +205,7 @@ class Housekeeping:
         return self._directories.measure_free_space([directory]), find_missing(self._vfs, paths)
 
     async def _import(self, directory: LogDirectory) -> None:
-        """Have the logs of a directory write their manifests with their next sync."""
+        """Enable log manifests in a directory. Each log writes its manifest with its next sync."""
         await self._threads.run(directory, self._directories.use_manifests, directory)
         if self._directories.is_upgraded(directory):
             self._imported.add((directory, self._directories.wants_blocks))
@@ -214,10 +214,10 @@ class Housekeeping:
             )
 
     async def _rescue(self, log: Log) -> None:
-        if self._logs.holds(log) and is_removed(self._vfs, log):
+        if self._logs.is_open(log) and is_removed(self._vfs, log):
             rescue = Rescue(self._vfs, log)
             await self._threads.run(log.directory, rescue.copy)
-            if self._logs.holds(log):
+            if self._logs.is_open(log):
                 rescue.finish()
                 await self._threads.run(log.directory, rescue.sync)
 
@@ -265,7 +265,7 @@ class Housekeeping:
             for data in steps:
                 if data is None:
                     await asyncio.sleep(0)
-        if self._logs.holds(log) and log.health.usable and log.producers is producers:
+        if self._logs.is_open(log) and log.health.usable and log.producers is producers:
             await self._threads.run(
                 log.directory, _flush, log, log.durability.take_recovery_snapshot(data)
             )
@@ -274,8 +274,9 @@ class Housekeeping:
     # Retention
 
     async def apply_retention(self) -> None:
-        """Apply retention, roll, expire producers and take recovery snapshots in all logs, without
-        waiting for intervals and deadlines.
+        """Apply retention, roll, expire producers and take recovery snapshots in all logs.
+
+        This does not wait for intervals and deadlines.
         """
         await self.ageing.age_all()
         for directory in self._directories.all:
@@ -301,10 +302,12 @@ class Housekeeping:
 
     async def _record_starts(self, logs: Sequence[Log], directory: LogDirectory) -> bool:
         """Commit the manifests of the `logs` that are in `directory`."""
-        own = [log for log in logs if log.directory is directory and log.facts.record_start()]
-        if not own:
+        changed_logs = [
+            log for log in logs if log.directory is directory and log.facts.record_start()
+        ]
+        if not changed_logs:
             return True
-        written = await asyncio.to_thread(lambda: [_try_writing(log) for log in own])
+        written = await asyncio.to_thread(lambda: [_try_writing(log) for log in changed_logs])
         return all(written)
 
     # Files
@@ -351,8 +354,8 @@ def _flush_due(log: Log, now_ms: int) -> Callable[[], None] | None:
     if not log.health.usable:
         return None
     unflushed = log.log_end_offset - log.recovery_point
-    late = now_ms - log.durability.flushed_ms >= log.config.flush_ms
-    if unflushed and (late or unflushed >= log.config.flush_messages):
+    is_late = now_ms - log.durability.flushed_ms >= log.config.flush_ms
+    if unflushed and (is_late or unflushed >= log.config.flush_messages):
         return log.flush
     return log.flush_sealed if has_sealed_dirt(log) else None
 

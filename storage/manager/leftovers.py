@@ -1,4 +1,5 @@
-"""Measures what a low or full log directory contains besides its open logs, for the advice.
+"""Measures what a nearly full log directory contains besides its open logs. The broker uses this to
+advise the operator what to delete.
 
 A folder that ends in -stray may be the only copy of its records: its topic may be unknown, or its
 partition may have continued without it. It is *redundant* only if an open log of this broker begins
@@ -57,7 +58,10 @@ class _Survey:
 
 
 class Leftovers:
-    """The last survey of each directory that is low or full. Housekeeping renews it each round."""
+    """The space that deleted and set-aside folders use in each low or full directory.
+
+    Housekeeping measures it again in each round.
+    """
 
     def __init__(
         self, logs: OpenLogs, retired: RetiredFolders, threads: DirectoryThreads, vfs: Vfs
@@ -132,8 +136,8 @@ class Leftovers:
         return _Survey(folders, deleted_bytes, log_bytes)
 
     def _sizes(self, folder: str, suffix: str = "") -> list[int]:
-        found = (name for name in self._vfs.listdir(folder) if name.endswith(suffix))
-        return [self._size(os.path.join(folder, name)) for name in found]
+        file_names = (name for name in self._vfs.listdir(folder) if name.endswith(suffix))
+        return [self._size(os.path.join(folder, name)) for name in file_names]
 
     def _size(self, path: str) -> int:
         with contextlib.closing(self._vfs.open(path, OpenMode.READ)) as file:
@@ -170,11 +174,13 @@ class Leftovers:
         if log is None or log.directory.is_stuck or folder.compared_with == (log, log.truncations):
             return
         compared_with = log, log.truncations
-        ours, theirs = (
+        stray_batch, log_batch = (
             next(intact_batches(self._vfs, path, folder.last_offset), None)
             for path in (folder.path, log.folder)
         )
-        folder.is_continued = ours is not None and theirs is not None and ours[1] == theirs[1]
+        folder.is_continued = (
+            stray_batch is not None and log_batch is not None and stray_batch[1] == log_batch[1]
+        )
         folder.compared_with = compared_with
 
 

@@ -1,6 +1,6 @@
 """All logs of a broker: which there are, and in which folder of which directory.
 
-`open` takes the directories (directories.py). `mark_running` must be called before the first
+`open` locks the directories (directories.py). `mark_running` must be called before the first
 append. `opener` finds or creates the folder of each log (opener.py). While the logs serve,
 `run_writers` changes their files (writer.py), and `housekeeping` does the periodic work
 (housekeeping.py). `close` syncs everything and marks the directories clean.
@@ -105,7 +105,7 @@ class LogManager:
             producer_check_interval_ms=producer_check_interval_ms,
         )
         self.moving = MovingLogs(directories, self._folders, self.checkpoints, clock, vfs)
-        for path in self.moving.settle():
+        for path in self.moving.resolve_interrupted():
             self._retired.add(clock.now_ms(), path)
         self._retire_leftovers()
         self._note_unclean_logs()
@@ -184,8 +184,7 @@ class LogManager:
         self._directories.mark_running(broker_epoch)
 
     def use_manifests(self, *, with_blocks: bool = True) -> None:
-        """Let each log get a manifest soon, because the cluster has finalized `metadata.version`
-        29.
+        """Enable log manifests, because the cluster has finalized `metadata.version` 29.
 
         `with_blocks` means level 30, at which new segments get block checksums.
         """
@@ -240,14 +239,16 @@ class LogManager:
             yield from directory.failing_work.problems(self._clock.now_ms())
 
     def scrub_files(self, directory: LogDirectory) -> list[str]:
-        """Repair a directory's own files, and return the paths of the damaged files. See
-        `Directories.scrub`.
+        """Repair a directory's own files, and return the paths of the damaged files.
+
+        See `Directories.scrub`.
         """
         return self._directories.scrub(directory)
 
     def disk_space(self, directory: LogDirectory) -> tuple[int, int]:
-        """Return the total and the free bytes of a directory's disk. Blocks. Raises OSError if the
-        disk fails.
+        """Return the total and the free bytes of a directory's disk.
+
+        Blocks. Raises OSError if the disk fails.
         """
         return self.vfs.total_bytes(directory.path), self.vfs.free_bytes(directory.path)
 
@@ -303,9 +304,7 @@ class LogManager:
             return log
 
     def note_placed(self) -> None:
-        """Notify `placement` that logs were opened, or that a move between directories has begun or
-        ended.
-        """
+        """Notify `placement` that logs were opened, or that a move has begun or ended."""
         if self.placement is not None:
             self.placement.on_change()
 
@@ -373,8 +372,9 @@ class LogManager:
                 self._retired.add(self._clock.now_ms(), path)
 
     def release_log(self, topic_id: Uuid, partition: int) -> None:
-        """Take a log out of use, and leave its folder to `unused`. Does nothing if the log is not
-        open.
+        """Take a log out of use, and leave its folder to `unused`.
+
+        Does nothing if the log is not open.
         """
         if (log := self._logs.get((topic_id, partition))) is not None:
             self.moving.pending.remove((topic_id, partition))
@@ -382,10 +382,9 @@ class LogManager:
             self.unused.release(log)
 
     def delete_log(self, topic_id: Uuid, partition: int, why: str = "it is deleted") -> None:
-        """Take a log out of use, and rename its folder for deletion. Does nothing if the log is not
-        open.
+        """Take a log out of use, and rename its folder for deletion.
 
-        The files are removed after `file.delete.delay.ms`.
+        Does nothing if the log is not open. The files are removed after `file.delete.delay.ms`.
         """
         if (log := self._logs.get((topic_id, partition))) is not None:
             self.moving.pending.remove((topic_id, partition))
@@ -442,13 +441,14 @@ class LogManager:
     # High watermarks
 
     def high_watermark(self, log: Log) -> int:
-        """Return the last noted high watermark, limited to the log's offsets. If it is lost, return
-        the log start offset.
+        """Return the last noted high watermark, limited to the log's offsets.
+
+        Returns the log start offset if the high watermark is lost.
         """
         return self._logs.high_watermark(log)
 
     def hold(self, log: Log) -> Hold:
-        """What retention and compaction must leave in `log`."""
+        """Return which records retention and compaction must leave in `log`."""
         return self._logs.hold(log)
 
     def set_holds(self, hold: Callable[[Log], Hold]) -> None:
@@ -456,8 +456,9 @@ class LogManager:
         self._logs.hold = hold
 
     def note_high_watermark(self, topic_id: Uuid, partition: int, value: int) -> None:
-        """Note a log's high watermark, as `Log.note_high_watermark` does. A log that is not open is
-        ignored.
+        """Note a log's high watermark, as `Log.note_high_watermark` does.
+
+        Does nothing if the log is not open.
         """
         if (log := self._logs.get((topic_id, partition))) is not None:
             log.note_high_watermark(value)
@@ -506,7 +507,7 @@ class LogManager:
                 and directory.last_broker_epoch is not None
             ):
                 with contextlib.suppress(OSError):
-                    for key in self._folders.keys_in(directory):
+                    for key in self._folders.list_partition_ids(directory):
                         self.checkpoints.note_unclean(LogKey(directory.directory_id, *key), True)
         self.checkpoints.try_commit()
 

@@ -62,7 +62,9 @@ def take_over(copy: Log, log: Log) -> None:
     copy.lower_recovery_point(log.recovery_point)
     # A manifest from before the move must not count as the newer one.
     if generation := log.recorder.manifest.generation:
-        copy.facts.record(lambda own: replace(own, generation=max(own.generation, generation)))
+        copy.facts.record(
+            lambda manifest: replace(manifest, generation=max(manifest.generation, generation))
+        )
 
 
 class MovingLogs:
@@ -88,8 +90,8 @@ class MovingLogs:
         self._clock = clock
         self._vfs = vfs
 
-    def settle(self) -> list[str]:
-        """Settle all unfinished moves at the start of the broker. Blocks.
+    def resolve_interrupted(self) -> list[str]:
+        """Complete or discard the unfinished moves at the start of the broker. Blocks.
 
         Each copy either becomes the log, or its folder is renamed for deletion. Returns the paths
         of the renamed folders. The accepted moves are in `pending` afterwards.

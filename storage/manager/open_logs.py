@@ -31,7 +31,7 @@ _KEY = attrgetter("key")
 
 
 class OpenLogs:
-    """The open logs. This also holds which logs changed, and which high watermarks moved."""
+    """The open logs of a broker, with their recent changes and high watermarks."""
 
     def __init__(self, checkpoints: Checkpoints, directories: Iterable[LogDirectory]) -> None:
         self.hold: Callable[[Log], Hold] = lambda _: NO_HOLD
@@ -44,7 +44,7 @@ class OpenLogs:
         self._opening: set[PartitionKey] = set()
         self._high_watermarks: dict[Log, int] = {}
         self._counts: Counter[LogDirectory] = Counter()
-        self.agendas = {directory: Agenda(self.holds) for directory in directories}
+        self.agendas = {directory: Agenda(self.is_open) for directory in directories}
         self._compacted: dict[Log, None] = {}
 
     def __len__(self) -> int:
@@ -57,7 +57,7 @@ class OpenLogs:
     def get(self, key: PartitionKey) -> Log | None:
         return self._logs.get(key)
 
-    def holds(self, log: Log) -> bool:
+    def is_open(self, log: Log) -> bool:
         """Whether the log is still open: neither deleted, nor replaced by a copy."""
         return self._logs.get((log.topic_id, log.partition)) is log
 
@@ -87,7 +87,7 @@ class OpenLogs:
 
     def _note_settings(self, log: Log) -> None:
         with self._lock:
-            if log.config.compacts and self.holds(log):
+            if log.config.compacts and self.is_open(log):
                 self._compacted[log] = None
             else:
                 self._compacted.pop(log, None)
@@ -176,16 +176,18 @@ class RetiredFolders:
             return {path for _, path in self._folders}
 
     def take_due(self, now_ms: int, directory_path: str | None = None) -> list[str]:
-        """Return the folders that are due, in one directory or in all, and forget them. The caller
-        removes them."""
+        """Return the folders that are due, in one directory or in all, and forget them.
+
+        The caller removes them.
+        """
         with self._lock:
             due: list[str] = []
             folders, self._folders = self._folders, []
             for due_ms, path in folders:
-                is_here = directory_path is None or path == os.path.join(
+                is_in_directory = directory_path is None or path == os.path.join(
                     directory_path, os.path.basename(path)
                 )
-                if is_here and due_ms <= now_ms:
+                if is_in_directory and due_ms <= now_ms:
                     due.append(path)
                 else:
                     self._folders.append((due_ms, path))

@@ -112,7 +112,7 @@ class LogOpener:
                         self._directories.check_all_online(f"{topic}-{partition}")
                     if not may_create:
                         raise NoFolder(f"{topic}-{partition} has no folder")
-                    last = self._settle_absent(
+                    last_directory = self._settle_absent(
                         topic,
                         partition,
                         topic_id,
@@ -120,7 +120,7 @@ class LogOpener:
                         is_replicated=is_replicated,
                         accepts_loss=accepts_loss,
                     )
-                    directory = last or self.directory_for_new(topic, partition, copy)
+                    directory = last_directory or self.directory_for_new(topic, partition, copy)
                     directory.check_not_hanging()
                     self._folders.create(directory, topic, partition, topic_id)
                 directory.check_online()
@@ -130,11 +130,11 @@ class LogOpener:
                 self._moving.check_settled(directory, topic, partition)
                 if directory.suspect:
                     self._folders.write_identity_again(directory, topic, partition, topic_id)
-                second = self._folders.others(
+                other_directories = self._folders.other_directories_with(
                     self._directories.all, directory, topic, partition, topic_id
                 )
             log = self._load(directory, topic, partition, topic_id, config, is_replicated)
-            for directory in second:
+            for directory in other_directories:
                 other = self._load(directory, topic, partition, topic_id, config, is_replicated)
                 log = self._longer(log, other)
             return log
@@ -207,14 +207,14 @@ class LogOpener:
         # Retention frees nothing of a log that is not open.
         return with_ballast(self._vfs, directory.path, load, is_routine=True)
 
-    def _longer(self, one: Log, other: Log) -> Log:
+    def _longer(self, first: Log, other: Log) -> Log:
         """Keep the later of two logs of one partition, and set the other aside.
 
         A broker creates a second log while the directory of the first is missing. The shorter log
         is only an old replica (-stray) if the longer log continues it.
         """
         shorter, longer = sorted(
-            (one, other),
+            (first, other),
             key=lambda log: (-1 if log.last_epoch is None else log.last_epoch, log.log_end_offset),
         )
         if not shorter.size_bytes:
@@ -222,7 +222,7 @@ class LogOpener:
         else:
             ending = names.STRAY_ENDING if _continues(longer, shorter) else names.DIVERGED_ENDING
         shorter.abandon("another directory has a longer log")
-        path = self._rename_away(shorter.directory, one.topic, one.partition, ending)
+        path = self._rename_away(shorter.directory, first.topic, first.partition, ending)
         self._checkpoints.forget(shorter.key)
         shorter.directory.forget_used((shorter.topic_id, shorter.partition))
         if ending == names.DELETE_ENDING:
@@ -262,11 +262,13 @@ def _continues(longer: Log, shorter: Log) -> bool:
         return False
     end_offset = shorter.log_end_offset
     try:
-        ours, theirs = (
+        shorter_slice, longer_slice = (
             log.read(end_offset - 1, 1, end_offset=end_offset) for log in (shorter, longer)
         )
         return (
-            ours is not None and theirs is not None and bytes(ours.read()) == bytes(theirs.read())
+            shorter_slice is not None
+            and longer_slice is not None
+            and bytes(shorter_slice.read()) == bytes(longer_slice.read())
         )
     except (OSError, DecodeError, ProtocolError):
         return False

@@ -5,8 +5,8 @@
 
 A kept folder belongs to a topic that can be undeleted, or has made way for another topic of its
 name. It keeps its checkpoints, which hold its log start offset and prove its length. It is found by
-its topic id, so its topic may return under another name. No rename is synced: a folder that a power
-cut gives its former name back is judged again.
+its topic id, so its topic may return under another name. No rename is synced. If a power cut undoes
+one, the broker decides about that folder again.
 
 Methods that block run in worker threads, all others on the event loop. The manager's lock guards
 the names of folders and the dictionaries here.
@@ -47,8 +47,9 @@ SHOWN_MAX: Final = 3
 
 @dataclass(frozen=True, slots=True)
 class UnusedFolder:
-    """A folder without an open log. `topic` is from the folder's name. `topic_id` is nil if the
-    folder has none.
+    """A folder without an open log.
+
+    `topic` is from the folder's name. `topic_id` is nil if the folder has none.
     """
 
     directory: LogDirectory
@@ -201,10 +202,14 @@ class UnusedFolders:
     def find_all(self) -> list[UnusedFolder]:
         """Return the unused folders in the directories that are online. Blocks."""
         self.close_released()
-        found: list[UnusedFolder] = []
+        unused: list[UnusedFolder] = []
         for directory in self._directories:
-            self._guarded(directory, lambda one: found.extend(self._in(one)), directory)
-        return found
+            self._guarded(
+                directory,
+                lambda online_directory: unused.extend(self._in(online_directory)),
+                directory,
+            )
+        return unused
 
     def _in(self, directory: LogDirectory) -> Iterator[UnusedFolder]:
         opened = {log.folder for log in (*self._logs.all(), *self._deleted.copy())}
@@ -218,7 +223,9 @@ class UnusedFolders:
                 topic_id, read_error = NIL_UUID, str(error)
             yield UnusedFolder(directory, path, topic, partition, topic_id, read_error)
         yield from (
-            one for one in [*self._by_key.values()] if one.is_kept and one.directory is directory
+            folder
+            for folder in [*self._by_key.values()]
+            if folder.is_kept and folder.directory is directory
         )
 
     def _topic_id(self, path: str) -> Uuid:
@@ -249,7 +256,7 @@ class UnusedFolders:
         key = (topic_id, partition)
         if self._logs.is_in_use(key) or key in self._released:
             return False
-        if any(one.offline for one in self._directories):
+        if any(directory.offline for directory in self._directories):
             return False
         for log in [*self._deleted]:
             if (log.topic_id, log.partition) == key:
@@ -319,7 +326,7 @@ class UnusedFolders:
     def remove(self, folder: UnusedFolder, why: str) -> None:
         """Rename a folder, so that housekeeping or `unlink_removed` removes it."""
 
-        def removed(folder: UnusedFolder) -> None:
+        def rename_for_deletion(folder: UnusedFolder) -> None:
             path = self._folders.rename(
                 folder.path, folder.topic, folder.partition, names.DELETE_ENDING
             )
@@ -327,19 +334,19 @@ class UnusedFolders:
             self._retired.add(self._clock.now_ms(), path)
             logger.warning("%s is removed: %s", folder.path, why)
 
-        self._change(folder, removed)
+        self._change(folder, rename_for_deletion)
 
     def set_aside(self, folder: UnusedFolder, why: str) -> None:
         """Rename a folder to end in -stray. It is never opened or removed."""
 
-        def renamed(folder: UnusedFolder) -> None:
+        def rename_to_stray(folder: UnusedFolder) -> None:
             path = self._folders.rename(
                 folder.path, folder.topic, folder.partition, names.STRAY_ENDING
             )
             self._forget(folder)
             logger.warning("%s is renamed to %s: %s", folder.path, path, why)
 
-        self._change(folder, renamed)
+        self._change(folder, rename_to_stray)
 
     def unlink_removed(self) -> None:
         """Remove the files of the folders that are due, before housekeeping does. Blocks."""
@@ -350,7 +357,7 @@ class UnusedFolders:
                 logger.error("%s could not be removed: %s", path, error)
 
     def _change(self, folder: UnusedFolder, change: Callable[[UnusedFolder], None]) -> None:
-        def checked(folder: UnusedFolder) -> None:
+        def apply_if_unchanged(folder: UnusedFolder) -> None:
             if folder.read_error:
                 return
             if self._logs.is_in_use(folder.key) or folder.key in self._released:
@@ -364,7 +371,7 @@ class UnusedFolders:
                 change(folder)
 
         with self._lock:
-            self._guarded(folder.directory, checked, folder)
+            self._guarded(folder.directory, apply_if_unchanged, folder)
 
     def _keep(self, folder: UnusedFolder) -> None:
         name = names.retired_name(

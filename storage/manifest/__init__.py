@@ -1,1 +1,1 @@
-"""What a log records about itself: its segments, and what was deleted on purpose."""
+"""The log manifest, which lists a log's segments and what was deleted on purpose."""

@@ -19,9 +19,10 @@ from storage.config import NEVER
 
 
 class Removed(NamedTuple):
-    """The log may lack deletions below `end_offset`. It also lacks the records that they concern.
+    """The offset below which a log may have removed tombstones and transaction markers.
 
-    `version` changes with every removal. A copy of the log inherits both fields.
+    The log also lacks the records that those concern. `version` changes with every removal. A copy
+    of the log inherits both fields.
     """
 
     end_offset: int = 0
@@ -53,7 +54,10 @@ class DeletionState(NamedTuple):
 
 
 class Limits(NamedTuple):
-    """What the other replicas allow and need. The defaults suit a log without other replicas."""
+    """Which tombstones and markers the other replicas allow compaction to remove.
+
+    The defaults suit a log without other replicas.
+    """
 
     agreed_offset: int = NEVER
     """Expired deletions below this offset may be removed."""
@@ -70,7 +74,7 @@ KEEP_ALL: Final = Limits(agreed_offset=0)
 
 
 class Compacted(NamedTuple):
-    """How far one copy of a log is compacted: its clean offset, and the end of its `Removed`."""
+    """How far a replica is compacted: its clean offset, and the end of its removed deletions."""
 
     clean_offset: int
     removed_offset: int
@@ -132,8 +136,7 @@ class Deletions:
             self.inherit(self._next(log_end_offset))
 
     def inherit(self, removed: Removed) -> None:
-        """Adopt `removed`, as an empty log does before it copies the log that
-        `removed` describes."""
+        """Adopt and save `removed`. An empty log does this before it copies another log."""
         if removed != self.removed:
             self.removed = removed
             self.save()

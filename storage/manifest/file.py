@@ -1,4 +1,4 @@
-"""The file `manifest`: two slots of one size, each a multiple of 4 KiB.
+"""Reads and writes a log's `manifest` file: two slots of one size, each a multiple of 4 KiB.
 
     slot    CRC-32C of the next two fields uint32 | length uint32 | a manifest | unused bytes
 
@@ -37,7 +37,10 @@ _FRAME_BYTES: Final = 8
 
 
 class ManifestFile:
-    """The file of one log. It is open only during a call. All methods block, and raise OSError."""
+    """The manifest file of one log. It is open only during a call.
+
+    All methods block, and raise OSError.
+    """
 
     __slots__ = ("_is_synced", "_next_slot", "_slot_bytes", "_vfs", "path")
 
@@ -79,17 +82,17 @@ class ManifestFile:
         self._is_synced = True
 
     def forget(self) -> None:
-        """Make the next write replace the whole file, because the file is wrong or belongs to
-        another log.
+        """Make the next write replace the whole file.
+
+        Call this if the file is wrong or belongs to another log.
         """
         self._slot_bytes = 0
 
     def write(self, manifest: Manifest, *, is_durable: bool) -> None:
-        """Write the manifest. Unless `is_durable` is set, it survives the end of the process, but
-        no power cut.
+        """Write the manifest. Without `is_durable`, it survives a process crash but no power cut.
 
-        If a full disk has no room for larger slots, the last segments are left out. They then
-        count as the tail. A failed write may be repeated, since it rewrites its whole slot.
+        If a full disk has no room for larger slots, the last segments are left out. They then count
+        as the tail. A failed write may be repeated, since it rewrites its whole slot.
         """
         slot = _frame(manifest)
         if len(slot) <= self._slot_bytes and self._overwrite(slot, is_durable=is_durable):
@@ -145,8 +148,9 @@ class ManifestFile:
 
 
 def _age_order(encoded: bytes) -> tuple[bool, bytes]:
-    """Return a key that sorts the newer manifest last. The generation follows the two bytes of the
-    version.
+    """Return a key that sorts the newer manifest last.
+
+    In the encoding, the generation follows the two bytes of the version.
     """
     return int.from_bytes(encoded[:2]) > VERSION, encoded[2:]
 

@@ -49,7 +49,7 @@ _UNKNOWN_SUM: Final = TransactionSum(size=-2)
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """What should be in a log's folder.
+    """The log manifest: the segments that a log's folder should contain, and the log's start.
 
     `segments` follow each other without a gap, and everything that they list is synced. The last
     one may have grown since. It and the unlisted segments after it are the *tail*.
@@ -68,7 +68,9 @@ class Manifest:
     It is at most `start_offset`. The records between the two offsets may exist on other replicas.
     """
     resets: int = 0
-    """How often the start was lowered or set anew. The start of an older copy is then void."""
+    """How often the log start was lowered or reset. That makes the start of older copies
+    invalid.
+    """
     standing: Standing = Standing.SOUND
     is_refilling: bool = False
     """Whether the log may lack records that the archive has, however its broker stops."""
@@ -95,16 +97,16 @@ class Manifest:
         return self.segments[-1].end_offset if self.segments else 0
 
     def changed(self, **fields: Any) -> Manifest:
-        """Return a copy with these fields replaced, or this object if it already has
-        these values."""
+        """Return a copy with these fields replaced, or this object if nothing would change."""
         for name, value in fields.items():
             if getattr(self, name) != value:
                 return replace(self, **fields)
         return self
 
     def started_at(self, start_offset: int, deleted_below: int) -> Manifest:
-        """Raise `start_offset` and `deleted_below`. The segments stay listed until they are
-        removed.
+        """Return the manifest with `start_offset` and `deleted_below` raised to these values.
+
+        The segments stay listed until they are removed.
         """
         return self.changed(
             start_offset=max(self.start_offset, start_offset),
@@ -112,10 +114,14 @@ class Manifest:
         )
 
     def started_below(self, offset: int) -> Manifest:
-        """Lower `start_offset` and `deleted_below` if the log ends below them, at `offset`."""
-        return self.reset_to(offset, self.deleted_below) if offset < self.start_offset else self
+        """Return the manifest with its start lowered to `offset`, if the start is above it."""
+        return (
+            self.with_start_reset(offset, self.deleted_below)
+            if offset < self.start_offset
+            else self
+        )
 
-    def reset_to(self, start_offset: int, deleted_below: int) -> Manifest:
+    def with_start_reset(self, start_offset: int, deleted_below: int) -> Manifest:
         deleted_below, resets = min(deleted_below, start_offset), self.resets + 1
         return self.changed(start_offset=start_offset, deleted_below=deleted_below, resets=resets)
 
@@ -124,35 +130,38 @@ class Manifest:
 
     def without_oldest(self, offset: int) -> Manifest:
         """Return the manifest after retention has deleted the segments below `offset`."""
-        kept = tuple(one for one in self.segments if one.base_offset >= offset)
+        kept = tuple(entry for entry in self.segments if entry.base_offset >= offset)
         return self.started_at(offset, offset).changed(segments=kept)
 
     def truncated(self, offset: int, content: Content | None) -> Manifest:
-        """Return the manifest after a truncation to `offset`. `content` describes the rest of the
-        cut segment.
+        """Return the manifest after a truncation to `offset`.
+
+        `content` describes the rest of the cut segment.
         """
-        kept = [one for one in self.segments if one.base_offset < offset]
+        kept = [entry for entry in self.segments if entry.base_offset < offset]
         if kept and kept[-1].end_offset > offset:
             kept[-1] = kept[-1]._replace(end_offset=offset, content=content)
         return self.started_below(offset).changed(segments=tuple(kept))
 
     def swapped(self, entry: SegmentEntry) -> Manifest:
-        """Return the manifest after `entry` has replaced the segments in its range. The tail stays
-        unlisted.
+        """Return the manifest after `entry` has replaced the segments in its range.
+
+        The tail stays unlisted.
         """
-        if not any(one.base_offset == entry.base_offset for one in self.segments):
+        if not any(listed.base_offset == entry.base_offset for listed in self.segments):
             return self
-        before = (one for one in self.segments if one.base_offset < entry.base_offset)
-        after = (one for one in self.segments if one.base_offset >= entry.end_offset)
+        before = (listed for listed in self.segments if listed.base_offset < entry.base_offset)
+        after = (listed for listed in self.segments if listed.base_offset >= entry.end_offset)
         return self.changed(segments=(*before, entry, *after))
 
     def without_content(self, base_offset: int) -> Manifest:
-        """Return the manifest without a segment's content, before a repair writes other batches
-        into the segment.
+        """Return the manifest without the size and digest of one segment.
+
+        A repair needs this before it writes other batches into the segment.
         """
         entries = (
-            one._replace(content=None) if one.base_offset == base_offset else one
-            for one in self.segments
+            entry._replace(content=None) if entry.base_offset == base_offset else entry
+            for entry in self.segments
         )
         return self.changed(segments=tuple(entries))
 
@@ -168,7 +177,7 @@ def empty_entry(base_offset: int) -> SegmentEntry:
 
 def encode(manifest: Manifest) -> bytes:
     deletions = manifest.deletions or DeletionState()
-    has_blocks = any(one.content and one.content.has_blocks for one in manifest.segments)
+    has_blocks = any(entry.content and entry.content.has_blocks for entry in manifest.segments)
     head = _HEAD.pack(
         VERSION if has_blocks else 1,
         manifest.generation,
@@ -190,7 +199,7 @@ def encode(manifest: Manifest) -> bytes:
     )
     damaged = map(_OFFSET.pack, manifest.damaged_offsets)
     entry_bytes = _ENTRY_2.size if has_blocks else _ENTRY.size
-    entries = (_encode_entry(one)[:entry_bytes] for one in manifest.segments)
+    entries = (_encode_entry(entry)[:entry_bytes] for entry in manifest.segments)
     return b"".join((head, *damaged, *entries))
 
 
@@ -224,7 +233,9 @@ def _decode(data: bytes) -> Manifest:
         raise ValueError(f"it has {len(data)} bytes")
     damaged = _OFFSET.iter_unpack(data[_HEAD.size : entries_start])
     segments = tuple(_decode_entries(entry.iter_unpack(data[entries_start:])))
-    if any(one.end_offset != following.base_offset for one, following in pairwise(segments)):
+    if any(
+        previous.end_offset != following.base_offset for previous, following in pairwise(segments)
+    ):
         raise ValueError("its segments do not follow each other")
     return Manifest(
         topic_id,

@@ -1,4 +1,4 @@
-"""The files that stand for a manifest below `metadata.version` 29. Older releases read them.
+"""The files that replace the log manifest below `metadata.version` 29. Older releases read them.
 
     compaction.state    crc32c of the rest uint32 | Removed, 2 × int64 | Pending, 4 × int64
     N.txnsum            size of N.txnindex uint32 | its CRC-32C uint32; empty: it is damaged
@@ -76,7 +76,10 @@ def decode_state(data: bytes) -> DeletionState:
 
 
 class MarkerFiles:
-    """The markers of one log, as a `Store` (store.py). All methods block, and raise OSError."""
+    """Stores a log's facts in marker files. It implements `Store` (store.py).
+
+    All methods block, and raise OSError.
+    """
 
     __slots__ = ("_folder", "_starts", "_sums", "_vfs", "_written", "is_staging")
 
@@ -133,7 +136,7 @@ class MarkerFiles:
 
     # Writing
 
-    def numbered(self, manifest: Manifest) -> Manifest:
+    def with_next_generation(self, manifest: Manifest) -> Manifest:
         return manifest
 
     def write(self, manifest: Manifest, *, is_durable: bool) -> bool:
@@ -166,8 +169,8 @@ class MarkerFiles:
         self._written = manifest
 
     def _write_sums(self, manifest: Manifest) -> None:
-        listed = {one.base_offset: one.transactions for one in manifest.segments}
-        self._sums = {base: known for base, known in self._sums.items() if base in listed}
+        listed = {entry.base_offset: entry.transactions for entry in manifest.segments}
+        self._sums = {base: checksum for base, checksum in self._sums.items() if base in listed}
         has_created = False
         for base_offset, wanted in listed.items():
             if wanted is not None and wanted != self._sums.get(base_offset):
@@ -343,8 +346,10 @@ def explain(name: str, found: Collection[str]) -> str | None:
 
 
 def _hints(manifest: Manifest) -> set[str]:
-    """The names of the files that only tell a start where to look."""
-    hints = {names.segment_name(one) + names.DAMAGE_SUFFIX for one in manifest.damaged_offsets}
+    """Return the names of the marker files that point recovery to an offset."""
+    hints = {
+        names.segment_name(offset) + names.DAMAGE_SUFFIX for offset in manifest.damaged_offsets
+    }
     if manifest.replay_offset is not None:
         hints.add(names.segment_name(manifest.replay_offset) + names.REPLAY_SUFFIX)
     if manifest.gap_offset:

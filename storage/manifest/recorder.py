@@ -1,4 +1,4 @@
-"""Keeps the manifest of an open log, and writes it.
+"""Tracks the log manifest of an open log in memory, and writes its changes.
 
 The event loop changes a log in memory first, and the files follow through the log's queue. The
 manifest describes the files. So it changes only in a step of that queue, or in a flush:
@@ -78,8 +78,9 @@ class Recorder:
 
     @property
     def is_start_saved(self) -> bool:
-        """Whether the log start is durable. Without a manifest this is True, since the checkpoints
-        save it.
+        """Whether the log start is durable.
+
+        Without a manifest this is True, since the checkpoints save the log start.
         """
         committed = self._committed
         return not self.has_manifest or (
@@ -128,8 +129,9 @@ class Recorder:
             self.commit(is_durable=is_durable)
 
     def try_change(self, edit: Edit, *, is_durable: bool = True) -> None:
-        """Commit a change, but ignore a full disk, so that the steps that free space are not
-        blocked.
+        """Commit a change, but ignore a full disk.
+
+        Otherwise a full disk would block the steps that free space.
         """
         try:
             self.change(edit, is_durable=is_durable)
@@ -179,10 +181,11 @@ class Recorder:
         self._mark_start(offset)
 
     def begin_anew(self, start_offset: int, deleted_below: int) -> None:
-        """Record a reset of the log. Call this after all segments are removed, before the new one
-        is created.
+        """Record a reset of the log.
+
+        Call this after all segments are removed, and before the new one is created.
         """
-        self.change(lambda manifest: manifest.reset_to(start_offset, deleted_below))
+        self.change(lambda manifest: manifest.with_start_reset(start_offset, deleted_below))
         self._mark_start(start_offset)
 
     def _mark_start(self, offset: int) -> None:
@@ -191,9 +194,7 @@ class Recorder:
                 self._store.mark_start(offset)
 
     def note_start_saved(self, offset: int, *, is_saved: bool) -> None:
-        """Note that the checkpoints have the log start `offset`, or could not be written if not
-        `is_saved`.
-        """
+        """Note the outcome of writing the log start `offset` to the checkpoints."""
         with self._lock:
             if not self._is_closed:
                 self._store.note_start_saved(offset, is_saved=is_saved)
@@ -209,8 +210,9 @@ class Recorder:
             self.change(self._store.begin_swap(entry, is_one_file=is_one_file))
 
     def finish_swap(self, base_offset: int) -> None:
-        """Give the `*.cleaned` files their final names. The caller has removed the files that they
-        replace.
+        """Rename the `*.cleaned` files to their final names.
+
+        The caller has removed the files that they replace.
         """
         with self._lock:
             if (edit := self._store.finish_swap(base_offset)) is not None:
@@ -226,7 +228,7 @@ class Recorder:
                 self._write(self._store, is_durable=is_durable)
 
     def _write(self, store: Store, *, is_durable: bool) -> None:
-        self.manifest = store.numbered(self.manifest)
+        self.manifest = store.with_next_generation(self.manifest)
         if store.write(self.manifest, is_durable=is_durable):
             self._committed = self.manifest
 

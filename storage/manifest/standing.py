@@ -23,4 +23,4 @@ class Standing(IntEnum):
     The log is copied again, unless the leader has deleted those records.
     """
     UNPROVEN = 3
-    """Nothing proves that the files are this log's. The log is copied anew from the leader."""
+    """Nothing proves that the files are this log's. The log is copied again from the leader."""

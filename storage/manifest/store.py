@@ -1,4 +1,4 @@
-"""Where a log keeps its manifest: in the file `manifest`, or in the marker files of old levels.
+"""Stores a log manifest: in the file `manifest`, or in the marker files of old metadata levels.
 
 `Recorder` (recorder.py) chooses the store, and calls it with its lock held. All methods block, and
 raise OSError.
@@ -30,30 +30,27 @@ class Store(Protocol):
 
     @property
     def has_start(self) -> bool:
-        """Whether `note_start_saved` has something to do."""
+        """Whether a start marker is waiting for `note_start_saved` to remove it."""
 
-    def numbered(self, manifest: Manifest) -> Manifest:
+    def with_next_generation(self, manifest: Manifest) -> Manifest:
         """Return `manifest` with the generation of the next write."""
 
     def write(self, manifest: Manifest, *, is_durable: bool) -> bool:
         """Write `manifest`, and return whether it counts as committed."""
 
     def mark_start(self, offset: int) -> None:
-        """Record that the broker removes the segments below `offset`. A full disk does not prevent
-        that.
-        """
+        """Record that the broker removes the segments below `offset`, even on a full disk."""
 
     def note_start_saved(self, offset: int, *, is_saved: bool) -> None:
-        """Note that the checkpoints have the log start `offset`, or could not be written if not
-        `is_saved`.
-        """
+        """Note the outcome of writing the log start `offset` to the checkpoints."""
 
     def begin_swap(self, entry: SegmentEntry, *, is_one_file: bool) -> Edit:
         """Prepare the `*.cleaned` files of `entry`. They count once the result is committed."""
 
     def finish_swap(self, base_offset: int) -> Edit | None:
-        """Give the `*.cleaned` files their final names. Returns the change that is still to be
-        committed.
+        """Rename the `*.cleaned` files to their final names.
+
+        Returns the change of the manifest that is still to be committed, or None.
         """
 
     def find_damaged(self, manifest: Manifest, *, is_written: bool) -> list[str]:
@@ -61,7 +58,7 @@ class Store(Protocol):
 
 
 class FileStore:
-    """The file `manifest`. It records the log's start and a pending swap itself."""
+    """Stores a log manifest in the file `manifest`, with the log start and a pending swap."""
 
     __slots__ = ("_file", "_folder", "_vfs")
 
@@ -77,7 +74,7 @@ class FileStore:
     def exists(self) -> bool:
         return self._vfs.exists(self._file.path)
 
-    def numbered(self, manifest: Manifest) -> Manifest:
+    def with_next_generation(self, manifest: Manifest) -> Manifest:
         return replace(manifest, generation=manifest.generation + 1)
 
     def write(self, manifest: Manifest, *, is_durable: bool) -> bool:
@@ -107,8 +104,8 @@ class FileStore:
         return [self._file.path]
 
     def _holds(self, manifest: Manifest) -> bool:
-        found = ManifestFile(self._vfs, self._folder).read(read_uncached)
+        stored = ManifestFile(self._vfs, self._folder).read(read_uncached)
         # A full disk may have left the last segments out.
-        return found is not None and found == manifest.changed(
-            segments=manifest.segments[: len(found.segments)]
+        return stored is not None and stored == manifest.changed(
+            segments=manifest.segments[: len(stored.segments)]
         )

@@ -1,4 +1,4 @@
-"""What concerns a node's process as a whole, whichever package works in it.
+"""Process-wide utilities of a node: its event loop, threads, memory and settings.
 
     the event loop    slicing/, tasks.py, direct_future.py, measures.py
     threads           threads.py, interpreter.py

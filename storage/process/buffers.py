@@ -26,12 +26,11 @@ class _MappedBuffer(mmap.mmap):
 
 
 def single_use_buffer(size: int) -> memoryview:
-    """Return a buffer of `size` bytes, which the caller overwrites once. A log may keep a batch in
-    it.
+    """Return a buffer of `size` bytes, which the caller overwrites once.
 
-    A bytearray is filled with zeros at once, which blocks the event loop for up to 1 ms per MB.
-    A very large buffer is therefore mapped. A smaller one is cheaper on the heap, whose pages are
-    reused.
+    A log may keep a batch in the buffer. A bytearray is filled with zeros at once, which blocks the
+    event loop for up to 1 ms per MB. A very large buffer is therefore mapped. A smaller one is
+    cheaper on the heap, whose pages are reused.
     """
     if size <= _HEAP_BLOCK_BYTES_MAX:
         return memoryview(_HeapBuffer(size))
@@ -66,8 +65,9 @@ def return_freed_memory() -> None:
 
 
 def lasting(batch: memoryview) -> bytes | memoryview:
-    """Return a borrowed batch in memory that does not change and holds little else, by copying it
-    if necessary.
+    """Return a borrowed batch in a form that the caller may keep.
+
+    The batch is copied, unless it fills most of a buffer from `single_use_buffer`.
     """
     buffer = batch.obj
     if isinstance(buffer, (_HeapBuffer, _MappedBuffer)) and 8 * len(batch) >= 7 * len(buffer):

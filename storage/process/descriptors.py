@@ -1,4 +1,4 @@
-"""Waits for a file descriptor, in a step that can be neither undone nor left for later."""
+"""Retries a file operation that must not be skipped while the process lacks file descriptors."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ WAIT_MS_MAX: Final = 60_000
 
 
 def with_descriptors(step: Callable[[*Arguments], object], *arguments: *Arguments) -> None:
-    """Call `step`, and repeat it while no file descriptor is free. Blocks, so the event loop must
-    not call it.
+    """Call `step`, and repeat it while no file descriptor is free.
 
-    Raises the error for a lack of descriptors after WAIT_MS_MAX, and every other OSError at once.
+    Blocks, so the event loop must not call it. Raises the error for a lack of descriptors after
+    `WAIT_MS_MAX`, and every other OSError at once.
     """
     for _ in range(WAIT_MS_MAX // PAUSE_MS):
         try:

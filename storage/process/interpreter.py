@@ -21,7 +21,7 @@ _lock: Final = threading.Lock()
 
 @contextlib.contextmanager
 def computing() -> Iterator[None]:
-    """Wrap Python code that runs for long in a thread.
+    """Shorten the GIL's switch interval while a thread runs long Python code.
 
     After each system call, the event loop waits one switch interval for the interpreter's lock.
     That is 5 ms by default, several times for one request, so it is lowered meanwhile.

@@ -1,4 +1,4 @@
-"""Freezes replicas and access control entries for the garbage collector."""
+"""Excludes long-lived objects, such as replicas and ACLs, from garbage collections."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import gc
 
 
 class LongLived:
-    """Keeps the objects of many long-lived things out of Python's garbage collections.
+    """Calls `gc.freeze` as the number of long-lived things, such as replicas, grows.
 
     A full collection visits all objects and stops every thread meanwhile. So the collector's
     objects are frozen whenever there are `per_freeze` more things than at the last freeze.
@@ -21,9 +21,7 @@ class LongLived:
         self._frozen = 0
 
     def note(self, count: int) -> None:
-        """Note that there are `count` things, and freeze the collector's objects if the count has
-        grown enough.
-        """
+        """Freeze the collector's objects if `count` has grown enough since the last freeze."""
         if count >= self._frozen + self._per_freeze:
             self._frozen = count
             # Saves a pause of about 20 ms for each 1,000 replicas in each full collection. To

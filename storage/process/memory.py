@@ -85,7 +85,7 @@ class MemoryBudget:
         self._caches: list[WeakMethod[Callable[[], object]]] = []
 
     def bytes_for(self, use: Use, at_most: int = UNLIMITED) -> int:
-        """The bound of one kind of buffer. `at_most` applies if there is enough memory."""
+        """Return the memory limit for one kind of buffer, which never exceeds `at_most`."""
         return min(at_most, self.limit_bytes // DIVISORS[use])
 
     def count_for(self, use: Use, bytes_each: int, at_most: int = UNLIMITED) -> int:
@@ -93,7 +93,10 @@ class MemoryBudget:
         return min(at_most, max(1, self.bytes_for(use) // bytes_each))
 
     def within_free(self, bytes_max: int) -> int:
-        """Lower the bound of buffers that can fill between two measurements."""
+        """Return `bytes_max`, lowered if little memory is free.
+
+        This limits buffers that could fill up between two measurements.
+        """
         return min(bytes_max, max(self.free_bytes // 4, _IN_FLIGHT_BYTES_MIN))
 
     def check_growth(self, what: str) -> None:
@@ -105,8 +108,9 @@ class MemoryBudget:
             )
 
     def when_short(self, free: Callable[[], object]) -> None:
-        """Register a bound method that empties a cache when memory is short, for as long as its
-        object exists.
+        """Register a bound method that empties a cache when memory is short.
+
+        The registration ends when the method's object is freed.
         """
         self._caches.append(WeakMethod(free, self._caches.remove))
 

@@ -42,8 +42,9 @@ class Cgroup:
         return min((limit for limit in limits if 0 < limit < _NO_LIMIT), default=None)
 
     def used_bytes(self) -> int:
-        """Return the memory that all the cgroup's processes use. In version 2, socket buffers count
-        too.
+        """Return the memory that all the cgroup's processes use.
+
+        In version 2, socket buffers count too.
         """
         if self.version == 1:
             return self._statistics("total_rss", "total_shmem")
@@ -61,7 +62,7 @@ class Cgroup:
 
 
 def cgroups_of(process: Path = _OWN, controller: str = "memory") -> Iterator[Cgroup]:
-    """The cgroup of a process, and then its parents as far as they are visible."""
+    """Return the cgroup of a process, and then its parents as far as they are visible."""
     return iter(_cgroups(_read(f"{process}/cgroup"), _read(f"{process}/mountinfo"), controller))
 
 
@@ -76,12 +77,12 @@ def _cgroups(memberships: str, mount_table: str, controller: str) -> tuple[Cgrou
     version = min(paths)  # a controller that version 1 has is absent from version 2
     kind = rf"cgroup \S+ \S*\b{controller}\b" if version == 1 else "cgroup2 "
     mounts = re.findall(rf"(?m)^(?:\S+ ){{3}}(\S+) (\S+) .* - {kind}", mount_table)
-    found: list[Cgroup] = []
+    cgroups: list[Cgroup] = []
     for root, point in (map(_unescaped, mount) for mount in mounts):
         if paths[version].is_relative_to(root) and ".." not in paths[version].parts:
             inner = paths[version].relative_to(root)
-            found += (Cgroup(Path(point, one), version) for one in (inner, *inner.parents))
-    return tuple(found)
+            cgroups += (Cgroup(Path(point, folder), version) for folder in (inner, *inner.parents))
+    return tuple(cgroups)
 
 
 def limiting_cgroup(process: Path = _OWN) -> tuple[Cgroup, int] | None:
@@ -89,13 +90,12 @@ def limiting_cgroup(process: Path = _OWN) -> tuple[Cgroup, int] | None:
 
     If limits are equal, the outermost cgroup is chosen, since it is the fullest.
     """
-    limited = [(one, limit) for one in cgroups_of(process) if (limit := one.limit_bytes())]
-    return min(reversed(limited), key=lambda found: found[1], default=None)
+    limited = [(cgroup, limit) for cgroup in cgroups_of(process) if (limit := cgroup.limit_bytes())]
+    return min(reversed(limited), key=lambda pair: pair[1], default=None)
 
 
 def process_bytes(pid: int) -> int:
-    """Return the resident memory of a process without mapped files, or 0 if the process
-    has ended."""
+    """Return the resident memory of a process without mapped files, or 0 if it has ended."""
     pages = _read(f"{_PROCESSES}/{pid}/statm").split()
     if not pages:
         return 0
@@ -105,13 +105,13 @@ def process_bytes(pid: int) -> int:
 
 def descendants(pid: int) -> list[int]:
     """Return the children of all threads of a process, and all their descendants."""
-    found: list[int] = []
+    pids: list[int] = []
     with contextlib.suppress(OSError):
         threads = f"{_PROCESSES}/{pid}/task"
         for thread in os.listdir(threads):
             for child in map(int, _read(f"{threads}/{thread}/children").split()):
-                found += [child, *descendants(child)]
-    return found
+                pids += [child, *descendants(child)]
+    return pids
 
 
 def prefer_to_kill(pid: int) -> None:
@@ -133,4 +133,4 @@ def _read(path: str) -> str:
 
 
 def _unescaped(path: str) -> str:
-    return re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), path)
+    return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), path)

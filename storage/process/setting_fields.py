@@ -96,7 +96,7 @@ class SettingSpec:
 
 
 def environment_name(name: str) -> str:
-    """The variable that sets the setting `name`."""
+    """Return the name of the environment variable that sets the setting `name`."""
     return "OTTLA_" + re.sub(r"[.-]", "_", name).upper()
 
 
@@ -113,7 +113,7 @@ def setting(
     role: str | None = None,
     needs: str | None = None,
 ) -> Any:
-    """A field that declares the setting `name`, which a node reads when it starts.
+    """Return a field that declares the setting `name`, which a node reads when it starts.
 
     Without a default the setting is required. With `per_listener`, each client listener may have
     its own value.
@@ -139,14 +139,17 @@ def setting(
 def section(
     role: str | None = None, needs: str | None = None, *, default: Any = dataclasses.MISSING
 ) -> Any:
-    """A field that holds a settings class. `default` is that class, if the field is optional."""
+    """Return a field that holds a settings class.
+
+    `default` is that class, if the field is optional.
+    """
     return dataclasses.field(default_factory=default, metadata={SECTION: (role, needs)})
 
 
 def run_time_setting(
     config: ConfigSpec, *, role: str | None = None, needs: str | None = None
 ) -> Any:
-    """A field for a setting that can be changed while brokers run.
+    """Return a field for a setting that can be changed while brokers run.
 
     Such settings are declared in ottla/core/configs/broker_configs.py, because the controller
     checks each change.
@@ -175,7 +178,7 @@ def run_time_setting(
 
 
 def value_of(name: str, default: Any = dataclasses.MISSING) -> Any:
-    """A field that receives the value of a setting which another package declares.
+    """Return a field that receives the value of a setting which another package declares.
 
     `default` applies only to an object that is not read from settings.
     """
@@ -183,17 +186,20 @@ def value_of(name: str, default: Any = dataclasses.MISSING) -> Any:
 
 
 def topic_defaults_of_node() -> Any:
-    """A field that receives the defaults of topics that were set, by the topics' names for them."""
+    """Return a field that receives the topic defaults that are set for the node.
+
+    The keys are the names of the topic settings.
+    """
     return dataclasses.field(default_factory=dict, metadata={TOPIC_DEFAULTS_FIELD: True})
 
 
 def given_names() -> Any:
-    """A field that receives the names of the settings that the file or the environment has."""
+    """Return a field that receives the names of the settings in the file or the environment."""
     return dataclasses.field(default=frozenset(), metadata={GIVEN_FIELD: True})
 
 
 def listener_values() -> Any:
-    """A field that receives the values that single listeners have of their own.
+    """Return a field that receives the settings that are overridden for single listeners.
 
     It is a mapping from the name of a listener, in capitals, to values by the name of the setting.
     """
@@ -201,5 +207,5 @@ def listener_values() -> Any:
 
 
 def update_mode(name: str) -> UpdateMode:
-    """How a setting of ottla/core/configs/broker_configs.py is changed."""
+    """Return whether a run-time setting is changed for the whole cluster or for each broker."""
     return UpdateMode.CLUSTER_WIDE if name in CLUSTER_WIDE_ONLY else UpdateMode.PER_BROKER

@@ -12,7 +12,10 @@ T = TypeVar("T")
 
 @contextmanager
 def single_error() -> Iterator[None]:
-    """Wrap a TaskGroup in this. If its error group contains one exception, raise that exception."""
+    """Replace an exception group that has only one exception with that exception.
+
+    Use this around a TaskGroup.
+    """
     try:
         yield
     except BaseExceptionGroup as group:

@@ -66,13 +66,13 @@ class Replayer:
 
     def read(self, segment: Segment, batches: Batches, end_offset: int) -> list[Damage]:
         """Apply the batches of `segment` below `end_offset`, and return the damage. Blocks."""
-        found, offset = [], self.offset
+        damage, offset = [], self.offset
         aborted = self.aborted.setdefault(segment, [])
         for position, item in batches.walk(*start_for(segment, batches, offset), resolves=True):
             if item.base_offset >= end_offset or segment.removed:
                 break
             if isinstance(item, Damage):
-                found.append(item)
+                damage.append(item)
                 if item.end_offset > offset:
                     self.note_damage(item)
             elif (
@@ -82,4 +82,4 @@ class Replayer:
             ):
                 aborted.append(entry)
         self.offset = end_offset
-        return found
+        return damage

@@ -37,8 +37,10 @@ class ProducerSnapshots:
         self.bytes_since = 0  # bytes appended since the last snapshot
 
     def take(self, producers: ProducerState, offset: int, data: bytes | None = None) -> None:
-        """Note a snapshot of `producers`, which covers all records below `offset`. `data` is that
-        snapshot, if the caller has encoded it."""
+        """Note a snapshot of `producers`, which covers all records below `offset`.
+
+        `data` is that snapshot, if the caller has encoded it.
+        """
         self.bytes_since = 0
         self._checkpoints.note_snapshot(self._key, offset, data or producers.encode())
 
@@ -56,8 +58,10 @@ class ProducerSnapshots:
         return True
 
     def drop_old(self, recovery_point: int, segment_starts: Collection[int]) -> None:
-        """Drop all snapshots except the newest few on each side of the recovery point, and those at
-        segment starts above it.
+        """Drop old snapshots.
+
+        The newest few on each side of the recovery point stay, and so do those at segment starts
+        above it.
         """
         offsets = self._checkpoints.snapshot_offsets(self._key)
         below = [offset for offset in offsets if offset <= recovery_point]

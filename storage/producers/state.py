@@ -70,8 +70,8 @@ class Producer:
     """The state of one producer id."""
 
     __slots__ = (
+        "batch_metadata",
         "coordinator_epoch",
-        "kept",
         "producer_epoch",
         "seen_ms",
         "transaction_first_offset",
@@ -82,35 +82,35 @@ class Producer:
         self.coordinator_epoch = _NONE
         self.seen_ms = seen_ms
         self.transaction_first_offset: int | None = None
-        self.kept: tuple[tuple[int, int, int, int], ...] = ()
+        self.batch_metadata: tuple[tuple[int, int, int, int], ...] = ()
         """The `_kept_fields` of the last batches, oldest first."""
 
     @property
     def batches(self) -> list[AppendedBatch]:
         return [
             AppendedBatch(first, (first + delta) & _SEQUENCE_MAX, offset, offset + delta, timestamp)
-            for first, delta, offset, timestamp in self.kept
+            for first, delta, offset, timestamp in self.batch_metadata
         ]
 
     @property
     def last_sequence(self) -> int:
         """Return the newest batch's last sequence, or -1 before the first batch of an epoch."""
-        if not self.kept:
+        if not self.batch_metadata:
             return _NONE
-        first, delta, _, _ = self.kept[-1]
+        first, delta, _, _ = self.batch_metadata[-1]
         return (first + delta) & _SEQUENCE_MAX
 
     @property
     def last_offset(self) -> int | None:
-        """The last offset of the newest batch."""
-        if not self.kept:
+        """The last offset of the producer's newest batch, or None if it has no batch."""
+        if not self.batch_metadata:
             return None
-        _, delta, offset, _ = self.kept[-1]
+        _, delta, offset, _ = self.batch_metadata[-1]
         return offset + delta
 
     def has_passed(self, header: BatchHeader) -> bool:
         """Whether the producer has already appended this batch's first sequence, or a later one."""
-        if not self.kept or header.producer_epoch != self.producer_epoch:
+        if not self.batch_metadata or header.producer_epoch != self.producer_epoch:
             return False
         behind = (self.last_sequence - header.base_sequence) & _SEQUENCE_MAX  # sequences wrap
         return behind <= _SEQUENCE_MAX // 2
@@ -143,9 +143,7 @@ class ProducerState:
         return list(self._producers)
 
     def last_batches(self) -> Iterator[tuple[int, int | None, int]]:
-        """Yield (producer id, last offset of the newest data batch, producer epoch) for each
-        producer.
-        """
+        """Yield each producer's id, the last offset of its newest data batch, and its epoch."""
         for producer_id, producer in self._producers.items():
             yield producer_id, producer.last_offset, producer.producer_epoch
 
@@ -239,7 +237,10 @@ class ProducerState:
         if self._changed is not None:
             self._changed[header.producer_id] = producer
         if header.base_sequence != _NONE:
-            producer.kept = (*producer.kept[1 - BATCHES_KEPT :], _kept_fields(header))
+            producer.batch_metadata = (
+                *producer.batch_metadata[1 - BATCHES_KEPT :],
+                _kept_fields(header),
+            )
         if header.attributes & TRANSACTIONAL_BIT and producer.transaction_first_offset is None:
             producer.transaction_first_offset = header.base_offset
             self._open[header.producer_id] = header.base_offset
@@ -249,7 +250,7 @@ class ProducerState:
 
     def _begin_epoch(self, producer_id: int, producer_epoch: int) -> Producer:
         producer = self._producers.setdefault(producer_id, Producer(producer_epoch, 0))
-        producer.producer_epoch, producer.kept = producer_epoch, ()
+        producer.producer_epoch, producer.batch_metadata = producer_epoch, ()
         return producer
 
     def _note_derived(self, producer_id: int) -> None:
@@ -334,19 +335,20 @@ class ProducerState:
 
         A producer with an open transaction never expires.
         """
-        late = [
+        expired = [
             producer_id
             for producer_id, producer in self._producers.items()
             if producer.transaction_first_offset is None
             and now_seen_ms - producer.seen_ms >= expiration_ms
         ]
-        for producer_id in late:
+        for producer_id in expired:
             self.forget(producer_id)
-        return len(late)
+        return len(expired)
 
     def oldest_seen_ms(self) -> int | None:
-        """Return when the producer that has been idle longest last wrote, or None if there are no
-        producers.
+        """Return the time of the last write of the producer that has been idle longest.
+
+        Returns None if there are no producers.
         """
         return min(map(attrgetter("seen_ms"), self._producers.values()), default=None)
 
@@ -408,13 +410,13 @@ class ProducerState:
                 producer.transaction_first_offset = first_offset
             for _ in range(batch_count):
                 first, _, offset, last_offset, timestamp = _BATCH.unpack_from(data, position)
-                producer.kept += ((first, last_offset - offset, offset, timestamp),)
+                producer.batch_metadata += ((first, last_offset - offset, offset, timestamp),)
                 position += _BATCH.size
         state._open = dict(_by_first_offset(state._producers))
         derived = [
             (producer.last_offset, producer_id)
             for producer_id, producer in state._producers.items()
-            if producer_id >= MIRRORED_ID_MIN and producer.kept
+            if producer_id >= MIRRORED_ID_MIN and producer.batch_metadata
         ]
         state._derived = OrderedDict((producer_id, None) for _, producer_id in sorted(derived))
         (decided_count,) = _COUNT.unpack_from(data, position)
@@ -450,9 +452,9 @@ def _encode(producers: Iterable[tuple[int, Producer]]) -> bytearray:
             producer.coordinator_epoch,
             producer.seen_ms,
             _NONE if first_offset is None else first_offset,
-            len(producer.kept),
+            len(producer.batch_metadata),
         )
-        for first, delta, offset, timestamp in producer.kept:
+        for first, delta, offset, timestamp in producer.batch_metadata:
             last = (first + delta) & _SEQUENCE_MAX
             out += _BATCH.pack(first, last, offset, offset + delta, timestamp)
     return out

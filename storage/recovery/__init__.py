@@ -1,1 +1,1 @@
-"""Opens the folder of a log: survey, verdict, apply."""
+"""Recovers a log at a start: reads its folder, judges the files, and applies the verdicts."""

@@ -45,8 +45,9 @@ _LEFTOVERS = (names.DELETED_SUFFIX, names.TEMPORARY_SUFFIX, names.CLEANED_SUFFIX
 
 @dataclass(frozen=True, slots=True)
 class RecoveredLog:
-    """A log after recovery. The manifest of `recorder` describes `loaded`, and is not committed
-    yet.
+    """A log after recovery.
+
+    The manifest of `recorder` describes `loaded`, and is not committed yet.
     """
 
     loaded: LoadedLog
@@ -69,13 +70,15 @@ def recover_log(
 ) -> RecoveredLog:
     """Open the log in `folder`. Blocks for as long as the scan takes.
 
-    Raises LogDamaged if the log has to be copied anew, NewerFormat if a newer release wrote a file,
-    and OSError if the disk fails.
+    Raises LogDamaged if the log has to be copied again, NewerFormat if a newer release wrote a
+    file, and OSError if the disk fails.
     """
     file, markers = ManifestFile(vfs, folder), MarkerFiles(vfs, folder)
-    found = _without_old_swaps(vfs, folder, markers)
+    file_names = _without_old_swaps(vfs, folder, markers)
     stop = directory.stop_state
-    if stop is StopState.PROCESS_CRASH and (checkpoints.is_unclean(key) or says_unclean(found)):
+    if stop is StopState.PROCESS_CRASH and (
+        checkpoints.is_unclean(key) or says_unclean(file_names)
+    ):
         stop = StopState.UNCLEAN
     is_sealed = directory.knows_log_ends and directory.has_manifests
     circumstances = Circumstances(
@@ -91,8 +94,8 @@ def recover_log(
         compacts=config.compacts,
         sealed_timestamp_ms=checkpoints.stop_timestamp_ms(key.directory_id) if is_sealed else None,
     )
-    survey = take_survey(vfs, folder, circumstances, found=found, file=file, markers=markers)
-    for base_offset in names.offsets_of(found, names.TRANSACTION_INDEX_SUFFIX):
+    survey = take_survey(vfs, folder, circumstances, found=file_names, file=file, markers=markers)
+    for base_offset in names.offsets_of(file_names, names.TRANSACTION_INDEX_SUFFIX):
         path = _path(folder, base_offset, names.TRANSACTION_INDEX_SUFFIX)
         refuse_newer(vfs, path, survey.transaction_sums.get(base_offset))
     judgement = judge(survey)
@@ -102,7 +105,7 @@ def recover_log(
 
     if stop is not StopState.CLEAN:
         _sync_newest_manifest(survey, file)
-    keeper = Keeper(vfs, folder, clock.timestamp_ms(), found)
+    keeper = Keeper(vfs, folder, clock.timestamp_ms(), file_names)
     bases = _change_files(vfs, folder, survey, judgement, keeper)
     snapshots = ProducerSnapshots(checkpoints, key)
 
@@ -161,19 +164,20 @@ def _sync_newest_manifest(survey: Survey, file: ManifestFile) -> None:
 
 def _without_old_swaps(vfs: Vfs, folder: str, markers: MarkerFiles) -> list[str]:
     """Complete a compaction that marker files describe. Returns the names in the folder."""
-    found = vfs.listdir(folder)
+    file_names = vfs.listdir(folder)
     try:
-        has_changed = names.MANIFEST not in found and markers.complete_swaps(found)
+        has_changed = names.MANIFEST not in file_names and markers.complete_swaps(file_names)
     except DecodeError as error:
         raise LogDamaged(f"{folder}: {error}, although it was synced") from error
-    return vfs.listdir(folder) if has_changed else found
+    return vfs.listdir(folder) if has_changed else file_names
 
 
 def _change_files(
     vfs: Vfs, folder: str, survey: Survey, judgement: Judgement, keeper: Keeper
 ) -> list[int]:
-    """Apply the verdicts to the files. Returns the base offsets of the segments, ascending. Each
-    has a file.
+    """Apply the verdicts to the files.
+
+    Returns the base offsets of the segments, ascending. Each of them has a file.
     """
     if survey.completes_swap and survey.record.pending_swap is not None:
         swap.complete(vfs, folder, *survey.record.pending_swap)
@@ -221,9 +225,12 @@ def _is_needless(name: str, bases: set[int], survey: Survey) -> bool:
 
 
 def _describe(loaded: LoadedLog, judgement: Judgement) -> Manifest:
-    """Return the manifest of the log as it is now. This lists the segments of an old folder."""
+    """Return the manifest that describes the loaded log.
+
+    If the folder had no manifest, this lists its segments for the first time.
+    """
     manifest, synced_offset = judgement.manifest, judgement.synced_offset
-    listed = {one.base_offset: one for one in manifest.segments}
+    listed = {entry.base_offset: entry for entry in manifest.segments}
     entries = []
     for segment in loaded.segments:
         entry = listed.get(segment.base_offset)

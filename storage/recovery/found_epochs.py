@@ -68,8 +68,8 @@ class FoundEpochs:
         last = self._last_read
         if last is None or last.next_offset != segments[-1].next_offset:
             last = next(_backwards(segments), None)
-        known = self.cache.epoch_at(segments[-1].next_offset - 1)
-        return -1 if last is None or known is None else min(last.leader_epoch, known)
+        cached_epoch = self.cache.epoch_at(segments[-1].next_offset - 1)
+        return -1 if last is None or cached_epoch is None else min(last.leader_epoch, cached_epoch)
 
     def check(self, segments: Sequence[Segment], log_start_offset: int) -> list[int]:
         """Rebuild the epochs from the log if its first two or last two batches contradict them.
@@ -98,16 +98,17 @@ class FoundEpochs:
         return suspects
 
     def _confirms(self, header: BatchHeader | None, offset: int) -> bool:
-        """Whether this batch contains `offset` and agrees with the epochs. It then need not be read
-        again.
+        """Whether this batch contains `offset` and agrees with the epochs.
+
+        If so, the batch need not be read again.
         """
         if header is None or not header.base_offset <= offset < header.next_offset:
             return False
         return self._agrees(header)
 
     def _agrees(self, header: BatchHeader) -> bool:
-        known = self.cache.epoch_at(header.base_offset)
-        return (-1 if known is None else known) == header.leader_epoch
+        cached_epoch = self.cache.epoch_at(header.base_offset)
+        return (-1 if cached_epoch is None else cached_epoch) == header.leader_epoch
 
     def _rebuild(self, segments: Sequence[Segment]) -> None:
         folder = os.path.dirname(segments[0].path)
@@ -127,7 +128,7 @@ class FoundEpochs:
 
 
 def batches_before(segment: Segment, following: VfsFile) -> Batches:
-    """The batches of a segment, whose last leader epoch is checked against the next file."""
+    """Return a segment's batches, set up to check their last epoch against the next file."""
     batches = segment.batches(CHUNK_BYTES)
     with contextlib.suppress(DecodeError):
         batches.following = read_header(read_pages(following, HEADER_SIZE, 0))
@@ -135,7 +136,7 @@ def batches_before(segment: Segment, following: VfsFile) -> Batches:
 
 
 def _forwards(segments: Sequence[Segment], offset: int) -> Iterator[BatchHeader]:
-    """The intact batches that end above `offset`."""
+    """Yield the headers of the intact batches that end above `offset`."""
     for segment in segments:
         if segment.next_offset > offset:
             for _, item in walk_from(segment, offset, is_quick=True):
@@ -144,7 +145,7 @@ def _forwards(segments: Sequence[Segment], offset: int) -> Iterator[BatchHeader]
 
 
 def _backwards(segments: Sequence[Segment]) -> Iterator[BatchHeader]:
-    """The intact batches, the last one first."""
+    """Yield the headers of the intact batches, the last one first."""
     for segment in reversed(segments):
         offset = segment.next_offset
         while offset > segment.base_offset:

@@ -85,7 +85,7 @@ class SegmentLoader:
         self._keeper = keeper
         # The leader epochs follow when they are checked.
         self._expected = Expected(config, has_blocks=survey.circumstances.expects_blocks)
-        self._entries = {one.base_offset: one for one in judgement.manifest.segments}
+        self._entries = {entry.base_offset: entry for entry in judgement.manifest.segments}
         self._open: list[Segment] = []
 
     def load(
@@ -105,8 +105,8 @@ class SegmentLoader:
         # A snapshot above the recovery point may belong to records that the log does not have. That
         # also holds for one at the start of an emptied log, which lies above the stored point.
         trusted = checkpoint.recovery_point if checkpoint else -1
-        begun = snapshots.latest(first, trusted) if uses_snapshot else (NEVER, ProducerState())
-        replayer = Replayer(*begun, self._clock.timestamp_ms())
+        snapshot = snapshots.latest(first, trusted) if uses_snapshot else (NEVER, ProducerState())
+        replayer = Replayer(*snapshot, self._clock.timestamp_ms())
         epochs = FoundEpochs(checkpoint.epochs if checkpoint else (), max(first, trusted))
         scan = TailScan(
             self._vfs, self._clock, self._survey, self._judgement, self._keeper, epochs, replayer
@@ -122,7 +122,7 @@ class SegmentLoader:
         for segment in segments[:-1]:
             segment.drop_files()  # each has three files, and a broker has thousands
         # The aborted transactions of a missing segment are lost with it.
-        provisional += (d.base_offset for one in segments for d in one.damage if not d.size)
+        provisional += (d.base_offset for segment in segments for d in segment.damage if not d.size)
         return LoadedLog(
             segments,
             log_start_offset,
@@ -176,8 +176,12 @@ class SegmentLoader:
 
     def _segment(self, base_offset: int) -> Segment:
         """Return a segment with the size of its file, and no offsets yet."""
-        found = self._survey.files.get(base_offset)
-        size = found.size if found and not self._judgement.findings else self._size_of(base_offset)
+        surveyed = self._survey.files.get(base_offset)
+        size = (
+            surveyed.size
+            if surveyed and not self._judgement.findings
+            else self._size_of(base_offset)
+        )
         segment = Segment(self._vfs, self._folder, base_offset, size=size, next_offset=base_offset)
         segment.on_open, segment.expected = self._note_open, self._expected
         segment.transactions.checksum = self._survey.transaction_sums.get(base_offset)
@@ -193,8 +197,9 @@ class SegmentLoader:
             self._open.pop(0).sync_and_close()
 
     def _adopt_content(self, segment: Segment) -> None:
-        """Expect the content that the manifest records for a segment. A scrub compares the file
-        with it.
+        """Set the size and digest that the segment should have, from the log manifest.
+
+        A scrub compares the file with them.
         """
         entry = self._entries.get(segment.base_offset)
         if entry and entry.content and entry.end_offset == segment.next_offset:

@@ -28,7 +28,7 @@ from storage.vfs import OpenMode, Vfs
 
 @dataclass(frozen=True, slots=True)
 class Circumstances:
-    """What is known about a log outside its folder."""
+    """What recovery knows about a log from outside its folder, such as the checkpoints."""
 
     topic_id: Uuid
     partition: int
@@ -49,7 +49,7 @@ class Circumstances:
 
 
 class Source(Enum):
-    """Where the newest record about a log comes from."""
+    """Where recovery has found the newest version of a log's manifest."""
 
     MANIFEST = "its manifest"
     COPY = "the copy of its manifest in the checkpoints"
@@ -66,6 +66,8 @@ class Match(Enum):
 
 @dataclass(frozen=True, slots=True)
 class SegmentFile:
+    """The size of a segment's file, and whether its first and last batch are as recorded."""
+
     size: int
     first: Match = Match.SAME
     last: Match = Match.SAME
@@ -73,18 +75,20 @@ class SegmentFile:
     first_timestamp_ms: int | None = None
     """The newest timestamp of the file's first batch.
 
-    This field and `modified_ms` are read only for an unlisted file of a sealed log.
+    This field and `modified_ms` are read only for an unlisted file, after a clean stop.
     """
 
 
 @dataclass(frozen=True, slots=True)
 class Survey:
+    """The files in a log's folder, and the newest manifest (`record`) that describes them."""
+
     circumstances: Circumstances
     record: Manifest
     source: Source
     copy: Manifest | None
     """The manifest's copy in the checkpoints. Below level 29 it holds only the start offsets and
-    the standing.
+    the trust level.
     """
     names: Sequence[str]
     files: Mapping[int, SegmentFile]
@@ -103,21 +107,20 @@ def take_survey(
     file: ManifestFile | None = None,
     markers: MarkerFiles | None = None,
 ) -> Survey:
-    """Read what a log's folder holds, and what was recorded about it. Blocks. Raises NewerFormat
-    and OSError.
+    """Read what a log's folder holds, and what was recorded about it.
 
     A caller that will write afterwards passes its own `file` and `markers`, which then know what
-    the folder holds.
+    the folder holds. Blocks. Raises NewerFormat and OSError.
     """
     found = vfs.listdir(folder) if found is None else found
-    own = None
+    from_file = None
     if names.MANIFEST in found:
-        own = _if_ours((file or ManifestFile(vfs, folder)).read(), circumstances)
+        from_file = _if_ours((file or ManifestFile(vfs, folder)).read(), circumstances)
     copy = _decode_copy(circumstances)
-    if copy is not None and copy.generation > (own.generation if own else 0):
+    if copy is not None and copy.generation > (from_file.generation if from_file else 0):
         record, source, sums = copy, Source.COPY, _listed_sums(copy)
-    elif own is not None:
-        record, source, sums = own, Source.MANIFEST, _listed_sums(own)
+    elif from_file is not None:
+        record, source, sums = from_file, Source.MANIFEST, _listed_sums(from_file)
     else:
         markers = markers or MarkerFiles(vfs, folder)
         empty = Manifest(circumstances.topic_id, circumstances.partition)
@@ -128,7 +131,7 @@ def take_survey(
         if (base_offset := names.base_offset_of(name)) is not None
     }
     completes_swap = _look_past_swap(vfs, folder, record, paths)
-    contents = {one.base_offset: one.content for one in record.segments}
+    contents = {entry.base_offset: entry.content for entry in record.segments}
     files = {base: _segment_file(vfs, paths[base], contents.get(base)) for base in sorted(paths)}
     if circumstances.sealed_timestamp_ms is not None:
         for base in files.keys() - contents.keys():
@@ -137,12 +140,16 @@ def take_survey(
 
 
 def _listed_sums(manifest: Manifest) -> dict[int, TransactionSum]:
-    return {one.base_offset: one.transactions for one in manifest.segments if one.transactions}
+    return {
+        entry.base_offset: entry.transactions for entry in manifest.segments if entry.transactions
+    }
 
 
 def _if_ours(manifest: Manifest | None, circumstances: Circumstances) -> Manifest | None:
-    ours = circumstances.topic_id, circumstances.partition
-    return manifest if manifest and (manifest.topic_id, manifest.partition) == ours else None
+    expected_ids = circumstances.topic_id, circumstances.partition
+    return (
+        manifest if manifest and (manifest.topic_id, manifest.partition) == expected_ids else None
+    )
 
 
 def _decode_copy(circumstances: Circumstances) -> Manifest | None:
@@ -153,7 +160,7 @@ def _decode_copy(circumstances: Circumstances) -> Manifest | None:
 
 
 def _look_past_swap(vfs: Vfs, folder: str, record: Manifest, paths: dict[int, str]) -> bool:
-    """If a cleaned segment counts, put its path in the place of its sources' paths."""
+    """Change `paths` as if the pending swap were complete. Returns whether there is a valid one."""
     if record.pending_swap is None:
         return False
     base_offset, end_offset = record.pending_swap
@@ -164,7 +171,7 @@ def _look_past_swap(vfs: Vfs, folder: str, record: Manifest, paths: dict[int, st
     # If the newer slot of the manifest is damaged, the file may be that of a later compaction.
     if entry and entry.content and entry.content.size != vfs.open(path, OpenMode.READ).size():
         return False
-    for source in [one for one in paths if base_offset <= one < end_offset]:
+    for source in [offset for offset in paths if base_offset <= offset < end_offset]:
         del paths[source]
     paths[base_offset] = path
     return True

@@ -210,8 +210,7 @@ class TailScan:
         return is_confirmed or offset < recorded or self._gap_end > recorded
 
     def _ends_at_wrong_offset(self, batches: Batches, damage: Damage) -> bool:
-        """Whether a last batch that follows damaged batches has an offset that is wrong by
-        one bit."""
+        """Whether damaged batches are followed by a last batch whose offset has one wrong bit."""
         if batches.end_offset is not None:
             return False
         end = damage.position + damage.size
@@ -316,8 +315,10 @@ def cut_off(segment: Segment, size: int, keeper: Keeper, suffix: str) -> None:
 
 
 def _write_again(file: VfsFile, start: int, end: int) -> None:
-    """Write the same bytes again. The kernel counts pages whose sync failed as clean, so that a
-    later sync would skip them."""
+    """Read a range of the file, and write the same bytes again.
+
+    The kernel counts pages whose sync failed as clean, so a later sync would skip them.
+    """
     while start < end:
         data = read_pages(file, min(CHUNK_BYTES, end - start), start)
         start += file.pwrite(data, start)

@@ -52,10 +52,10 @@ class Verdict(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A verdict on the offsets from `base_offset` on. `end_offset` is exclusive, or None if
-    unknown.
+    """A verdict on the offsets from `base_offset` on.
 
-    Unless the verdict is UNPROVEN, `base_offset` names a segment's file.
+    `end_offset` is exclusive, or None if it is unknown. Unless the verdict is UNPROVEN,
+    `base_offset` names a segment's file.
     """
 
     verdict: Verdict
@@ -66,9 +66,11 @@ class Finding:
 
 @dataclass(frozen=True, slots=True)
 class Judgement:
+    """Recovery's decision about all files of a log."""
+
     manifest: Manifest
-    """The manifest with which the log continues: its start offsets, its standing, and the segments
-    that must exist.
+    """The manifest with which the log continues: its start offsets, its trust level, and the
+    segments that must exist.
     """
     findings: Sequence[Finding]
     """The verdicts on everything but the intact segments."""
@@ -84,8 +86,8 @@ def judge(survey: Survey) -> Judgement:
     stale = _stale_after_end(survey)
     if not stale:
         return _judge_files(survey)
-    own = {base: file for base, file in survey.files.items() if base not in stale}
-    judgement = _judge_files(replace(survey, files=own))
+    current_files = {base: file for base, file in survey.files.items() if base not in stale}
+    judgement = _judge_files(replace(survey, files=current_files))
     reason = "the log ended before this file at its clean stop"
     leftovers = [Finding(Verdict.LEFTOVER, base, None, reason) for base in stale]
     return replace(judgement, findings=[*judgement.findings, *leftovers])
@@ -113,14 +115,15 @@ def _judge_files(survey: Survey) -> Judgement:
     return Judgement(manifest.changed(standing=standing), findings, synced_offset, stays_closed)
 
 
-# The end of a sealed log
+# The end of a log after a clean stop
 
 
 def _stale_after_end(survey: Survey) -> list[int]:
-    """The base offsets of the files that follow the end of a sealed log, and precede its stop.
+    """Return the base offsets of the files beyond the log's end that predate its clean stop.
 
-    The seal alone proves too little. Somebody may have put back the mark, the checkpoints and the
-    manifest of an earlier stop together, and the later files then hold acknowledged records.
+    The record of a clean stop alone proves too little. Somebody may have put back the mark, the
+    checkpoints and the manifest of an earlier stop together, and the later files then hold
+    acknowledged records.
     """
     sealed_ms = survey.circumstances.sealed_timestamp_ms
     if sealed_ms is None or (last := _sealed_last_segment(survey)) is None:
@@ -143,8 +146,9 @@ def _stale_after_end(survey: Survey) -> list[int]:
 
 
 def _sealed_last_segment(survey: Survey) -> SegmentEntry | None:
-    """Return the last segment if the manifest, the checkpoints and the file agree on where the log
-    ended, or else None.
+    """Return the last segment if the manifest, the checkpoints and the file agree on its end.
+
+    Returns None if they differ.
     """
     checkpoint, segments = survey.circumstances.checkpoint, survey.record.segments
     if segments != (survey.copy.segments if survey.copy else ()):
@@ -165,8 +169,9 @@ def _sealed_last_segment(survey: Survey) -> SegmentEntry | None:
 
 
 def _with_recorded_start(survey: Survey) -> Manifest:
-    """Return the manifest with the recorded log start. The checkpoints may have a later start than
-    the folder.
+    """Return the manifest with the recorded log start.
+
+    The checkpoints may have a later start than the folder.
     """
     record, copy, checkpoint = survey.record, survey.copy, survey.circumstances.checkpoint
     start = checkpoint.log_start_offset if checkpoint else 0
@@ -193,7 +198,10 @@ def _without_deleted(survey: Survey, manifest: Manifest) -> Manifest:
 
 
 def _before_first_file(survey: Survey, manifest: Manifest) -> Iterator[Finding]:
-    """The offsets between the recorded start and the first file, if no segment is listed."""
+    """Yield verdicts on the offsets between the recorded start and the first file.
+
+    Call this only if the manifest lists no segment.
+    """
     circumstances, start = survey.circumstances, manifest.start_offset
     first = min(survey.files, default=start)
     if start >= first:
@@ -227,7 +235,7 @@ def is_from_another_program(survey: Survey) -> bool:
 
 def _has_lost_its_manifest(survey: Survey, manifest: Manifest) -> bool:
     circumstances, checkpoint = survey.circumstances, survey.circumstances.checkpoint
-    if survey.source is not Source.MARKERS or not any(one.size for one in survey.files.values()):
+    if survey.source is not Source.MARKERS or not any(file.size for file in survey.files.values()):
         return False
     if names.MANIFEST in survey.names:  # a rename creates it, so no crash leaves a bad one
         return True
@@ -273,7 +281,7 @@ def _judge_listed(
 
 
 def _unlisted(survey: Survey, manifest: Manifest) -> Iterator[Finding]:
-    listed = {one.base_offset for one in manifest.segments}
+    listed = {entry.base_offset for entry in manifest.segments}
     first = min(listed, default=0)
     for base_offset in survey.files:
         if base_offset in listed or base_offset >= manifest.synced_offset:
@@ -285,7 +293,7 @@ def _unlisted(survey: Survey, manifest: Manifest) -> Iterator[Finding]:
 
 
 def _standing_after(survey: Survey, manifest: Manifest, findings: Sequence[Finding]) -> Standing:
-    """Return the standing that follows from the findings.
+    """Return how far the log can be trusted, given the findings.
 
     A range in the middle is repaired while the replica serves. Other faults may also have lost the
     newest records or a newer log start, so the replica must first compare its log with a leader's.
@@ -293,7 +301,7 @@ def _standing_after(survey: Survey, manifest: Manifest, findings: Sequence[Findi
     """
     if survey.source is Source.COPY:
         return Standing.SHORTENED
-    ends = {one.base_offset for one in (*manifest.segments[:1], *manifest.segments[-1:])}
+    ends = {entry.base_offset for entry in (*manifest.segments[:1], *manifest.segments[-1:])}
     checkpoint = survey.circumstances.checkpoint
     recovery_point = checkpoint.recovery_point if checkpoint else 0
     for finding in findings:
@@ -315,7 +323,7 @@ def _end_of_listed(survey: Survey, manifest: Manifest, findings: Sequence[Findin
     if survey.circumstances.is_replicated or not manifest.segments:
         return manifest.synced_offset
     last = manifest.segments[-1]
-    if not any(one.base_offset == last.base_offset for one in findings):
+    if not any(finding.base_offset == last.base_offset for finding in findings):
         return last.end_offset
     return min((base for base in survey.files if base >= last.end_offset), default=last.end_offset)
 
@@ -335,7 +343,7 @@ def _lacks_its_end(
         return False
     last = manifest.segments[-1]
     has_later_file = max(survey.files, default=0) > last.base_offset
-    verdicts = [one.verdict for one in findings if one.base_offset == last.base_offset]
+    verdicts = [finding.verdict for finding in findings if finding.base_offset == last.base_offset]
     if not verdicts or has_later_file or synced_offset <= last.base_offset:
         return False
     file = survey.files.get(last.base_offset)
@@ -392,10 +400,10 @@ def judge_bad_batches(
         if may_lack_writes or kept.end_offset < synced_offset:
             kept = replace(damage, end_offset=synced_offset)
             is_rest_unfinished, is_shortened = True, is_crash
-    stays = kept if kept.size and (offset < synced_offset or not may_lack_writes) else None
+    kept_damage = kept if kept.size and (offset < synced_offset or not may_lack_writes) else None
     if may_lack_writes:
         # Without recovery points, what looks unsynced may be old.
-        return TailJudgement(Verdict.UNPROVEN if checkpoints_lost else Verdict.TORN, stays)
+        return TailJudgement(Verdict.UNPROVEN if checkpoints_lost else Verdict.TORN, kept_damage)
     if is_rest_unfinished:
-        return TailJudgement(Verdict.TORN, stays, is_shortened)
-    return TailJudgement(Verdict.UNPROVEN, stays, is_shortened=True)
+        return TailJudgement(Verdict.TORN, kept_damage, is_shortened)
+    return TailJudgement(Verdict.UNPROVEN, kept_damage, is_shortened=True)

@@ -71,10 +71,10 @@ async def damaged_blocks(log: Log, damage: Damage, bytes_max: int) -> DamagedBlo
             return None
         # A range at the end of the segment includes the bytes that the file has lost.
         ranges = {
-            found: replace(found, size=written_size - found.position)
-            if found.end_offset == segment.next_offset
-            else found
-            for found in segment.damage
+            marked: replace(marked, size=written_size - marked.position)
+            if marked.end_offset == segment.next_offset
+            else marked
+            for marked in segment.damage
         }
         start = blocks.floor(min(damage.position, written_size - 1))
         end = blocks.ceiling(max(damage.position + ranges[damage].size, start.position + 1))
@@ -96,13 +96,13 @@ def _differing(
     blocks: Blocks, start: Boundary, end: Boundary, stored: bytes, reason: str
 ) -> Damage:
     """Return the blocks from the first to the last that differs, or all blocks if none does."""
-    found, before = [], start
+    boundaries, before = [], start
     while before != end and (after := blocks.ceiling(before.position + 1)) is not None:
         data = stored[before.position - start.position : after.position - start.position]
         if checksum(data, before.crc) != after.crc:
-            found += [before, after]
+            boundaries += [before, after]
         before = after
-    first, last = (found[0], found[-1]) if found else (start, end)
+    first, last = (boundaries[0], boundaries[-1]) if boundaries else (start, end)
     return Damage(first.offset, last.offset, first.position, last.position - first.position, reason)
 
 
@@ -162,16 +162,16 @@ async def restore(log: Log, blocks: DamagedBlocks, proven: bytes) -> Damage | No
 
 def _wrong_batches(blocks: DamagedBlocks, proven: bytes) -> Damage:
     """Return the range from the first to the last batch that differs or is marked as damaged."""
-    offset, found = blocks.start.offset, []
+    offset, wrong = blocks.start.offset, []
     for at, header in iter_headers(proven):
         position, size = blocks.start.position + at, header.size
         if proven[at : at + size] != blocks.stored[at : at + size] or any(
             part.position < position + size and position < part.position + part.size
             for part in blocks.parts
         ):
-            found.append((offset, header.next_offset, position, position + size))
+            wrong.append((offset, header.next_offset, position, position + size))
         offset = header.next_offset
-    if not found:
+    if not wrong:
         return blocks.differing
-    (base_offset, _, position, _), (_, end_offset, _, stop) = found[0], found[-1]
+    (base_offset, _, position, _), (_, end_offset, _, stop) = wrong[0], wrong[-1]
     return Damage(base_offset, end_offset, position, stop - position, blocks.differing.reason)

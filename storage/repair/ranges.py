@@ -131,8 +131,8 @@ def _epoch_at(epochs: Epochs, offset: int) -> int:
 
 def _is_unreplayed(log: Log, damage: Damage) -> bool:
     return any(
-        one.base_offset < damage.end_offset and damage.base_offset < one.end_offset
-        for one in log.damage.unreplayed
+        skipped.base_offset < damage.end_offset and damage.base_offset < skipped.end_offset
+        for skipped in log.damage.unreplayed
     )
 
 
@@ -211,7 +211,7 @@ class _Repair:
 
     @property
     def _is_before_damage(self) -> bool:
-        return any(one.base_offset == self._end_offset for one in self._segment.damage)
+        return any(damage.base_offset == self._end_offset for damage in self._segment.damage)
 
     def _check_epoch(self, header: BatchHeader) -> None:
         first_epoch, first_offset = self._epochs[0] if self._epochs else (-1, 0)
@@ -306,7 +306,7 @@ class _Repair:
         log, segment, damage = self._log, self._segment, self._damage
         others, end = segment.damage, damage.position + damage.size
         copy_bytes(source, 0, damage.position, target)
-        known = [one for one in others if one.base_offset < damage.base_offset]
+        known = [other for other in others if other.base_offset < damage.base_offset]
 
         def keep_damaged(first: int, end_offset: int) -> None:
             if first < end_offset:
@@ -322,8 +322,8 @@ class _Repair:
         write_all(target, data)
         keep_damaged(self._end_offset, damage.end_offset)
         shift = target.size() - end
-        later = (one for one in others if one.base_offset > damage.base_offset)
-        known += (replace(one, position=one.position + shift) for one in later)
+        later = (other for other in others if other.base_offset > damage.base_offset)
+        known += (replace(other, position=other.position + shift) for other in later)
         copy_bytes(source, end, segment.size, target)
         target.fsync()
         copy = segment.with_file(target, known)
@@ -372,10 +372,11 @@ def _misfit(header: BatchHeader, what: str) -> ProtocolError:
 async def give_up(
     log: Log, base_offset: int, end_offset: int, marker: Literal["commit", "abort"] | None = None
 ) -> bool:
-    """Keep the bytes of a range aside, and cover its offsets with batches without records.
+    """Accept the loss of a damaged range, and fill its offsets with batches without records.
 
-    Transactions that ended there get their markers again. If the range was never replayed, their
-    outcome is `marker`, by default an abort. The result and the errors are those of `repair`.
+    The old bytes are kept in a file. Transactions that ended in the range get their markers again.
+    If the range was never replayed, their outcome is `marker`, by default an abort. The result and
+    the errors are those of `repair`.
     """
     segment, damage = _find(log, base_offset, end_offset)
     if damage is None or log.rewrites.is_running:
@@ -407,10 +408,10 @@ def _without_records(
 async def _with_deleted_part(
     log: Log, segment: Segment, damage: Damage, batches: Buffer
 ) -> Buffer | None:
-    """Return a copy with batches for the offsets below the log start in front, or None if the log
-    has changed.
+    """Return `batches`, preceded by empty batches for the damaged offsets below the log start.
 
     A replay still reads these offsets, so the transactions that ended there need their markers.
+    Returns None if the log has changed.
     """
     first, end = damage.base_offset, min(damage.end_offset, log.log_start_offset)
     if batches:
@@ -511,20 +512,20 @@ async def _lost_markers(
     if not await advance(replayer, log, damage.base_offset):
         return None
     first, end = damage.base_offset, damage.end_offset
-    begun = {
+    open_producers = {
         producer_id: producer
         for producer_id, producer in replayer.producers.items()
         if producer.transaction_first_offset is not None
     }
-    ended = sorted(begun, key=lambda producer_id: producer_id.to_bytes(8) != old[43:51])
+    ended = sorted(open_producers, key=lambda producer_id: producer_id.to_bytes(8) != old[43:51])
     outcomes: dict[int, tuple[int, bool]] = {}
     if not _is_unreplayed(log, damage):
         is_commit = True  # a transaction that is neither aborted nor open has committed
-        for one in log.aborted_transactions(first, end):
-            if one.first_offset < first and one.producer_id in ended:
-                ended.remove(one.producer_id)
-                if one.last_offset < end:
-                    outcomes[one.last_offset] = one.producer_id, False
+        for aborted in log.aborted_transactions(first, end):
+            if aborted.first_offset < first and aborted.producer_id in ended:
+                ended.remove(aborted.producer_id)
+                if aborted.last_offset < end:
+                    outcomes[aborted.last_offset] = aborted.producer_id, False
         for producer_id, producer in log.producers.items():
             open_offset = producer.transaction_first_offset
             if producer_id in ended and open_offset is not None and open_offset < first:
@@ -535,8 +536,8 @@ async def _lost_markers(
     return {
         offset: end_transaction_batch(
             producer_id,
-            begun[producer_id].producer_epoch,
-            max(0, begun[producer_id].coordinator_epoch),
+            open_producers[producer_id].producer_epoch,
+            max(0, open_producers[producer_id].coordinator_epoch),
             is_commit=commits,
             timestamp_ms=max(0, load_first_timestamp(segment) or 0),
         )

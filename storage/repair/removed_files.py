@@ -34,8 +34,10 @@ CHUNK_BYTES = 1 << 20
 
 
 def is_removed(vfs: Vfs, log: Log) -> bool:
-    """Whether the file of the active segment is gone. In a thread, the result can be wrong, because
-    a truncation renames files."""
+    """Whether the file of the active segment is gone.
+
+    In a thread the result can be wrong, because a truncation renames files.
+    """
     try:
         active = log.active_segment
         return (
@@ -52,10 +54,9 @@ def find_removed(vfs: Vfs, logs: Iterable[Log]) -> list[Log]:
 
 
 def find_missing(vfs: Vfs, paths: Mapping[Log, str]) -> list[Log]:
-    """Return the logs whose active file is removed. `paths` has each log's active file of a moment
-    ago.
+    """Return the logs whose active file is removed, faster than `find_removed` does.
 
-    This is faster than `find_removed`.
+    `paths` has the recent path of each log's active file.
     """
     try:
         return find_removed(vfs, [log for log, path in paths.items() if not vfs.exists(path)])
@@ -79,9 +80,9 @@ def has_all_files(vfs: Vfs, log: Log) -> bool:
     """Whether the next start would find the segments that the log reads, except damaged ones.
     Blocks. A queued change of the files can make this false for a moment."""
     return all(
-        vfs.exists(one.file_path(names.LOG_SUFFIX)) and not is_detached(vfs, one)
-        for one in [*log.segments]
-        if one.size and one.files.is_created and not one.damage
+        vfs.exists(segment.file_path(names.LOG_SUFFIX)) and not is_detached(vfs, segment)
+        for segment in [*log.segments]
+        if segment.size and segment.files.is_created and not segment.damage
     )
 
 
@@ -113,14 +114,19 @@ async def write_again(log: Log, segment: Segment) -> bool:
 
 
 class Rescue:
-    """Saves one log whose files were removed. `copy` and `sync` block. The log's own thread runs
-    the other methods.
+    """Writes the open segments of a log to the disk again after somebody removed their files.
+
+    `copy` and `sync` block. The log's own thread runs the other methods.
     """
 
     def __init__(self, vfs: Vfs, log: Log) -> None:
         self._vfs = vfs
         self._log = log
-        self._open = [(one, one.files.log) for one in log.segments if one.files.log is not None]
+        self._open = [
+            (segment, segment.files.log)
+            for segment in log.segments
+            if segment.files.log is not None
+        ]
         self._copies: dict[Segment, VfsFile] = {}
 
     def copy(self) -> None:

@@ -32,11 +32,11 @@ def set_aside_folders(
 ) -> Iterator[str]:
     """Yield the paths of a partition's folders. Skips what cannot be read."""
     for directory in directories:
-        found: list[str] = []
+        entries: list[str] = []
         if not (directory.offline or directory.is_hanging):
             with contextlib.suppress(OSError):
-                found = sorted(vfs.listdir(directory.path))
-        for name in found:
+                entries = sorted(vfs.listdir(directory.path))
+        for name in entries:
             if names.partition_of_set_aside(name) != partition:
                 continue
             folder = os.path.join(directory.path, name)
@@ -62,8 +62,9 @@ def intact_batches(vfs: Vfs, folder: str, offset: int) -> Iterator[tuple[BatchHe
 def _start_before(
     vfs: Vfs, path: str, file: VfsFile, base_offset: int, offset: int
 ) -> tuple[int, int]:
-    """Return (position, base offset) of a batch before `offset`, or of the segment's start if the
-    index names none.
+    """Return the position and base offset of a batch before `offset`.
+
+    Returns the segment's start if the index names no such batch.
     """
     with (
         contextlib.suppress(OSError, DecodeError, struct.error),

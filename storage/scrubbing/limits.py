@@ -63,13 +63,14 @@ class CpuLimit:
 
 
 def next_piece_bytes(piece_bytes: int, read_bytes: int, cpu_ms: float, rate: int) -> int:
-    """Return the size of the next piece: about PIECE_MS of CPU, and at most one second's bytes at
-    `rate`.
+    """Return the size of the next piece to scrub.
+
+    A piece takes about `PIECE_MS` of CPU, and at most one second at `rate` bytes per second.
     """
     wanted = int(read_bytes * PIECE_MS / cpu_ms) if cpu_ms > 0 else PIECE_BYTES_MAX
     return max(PIECE_BYTES_MIN, min(wanted, 4 * piece_bytes, rate, PIECE_BYTES_MAX))
 
 
 def scheduled_rate(total_bytes: int, interval_ms: int, rate_max: int) -> int:
-    """The bytes per second with which a pass takes a quarter of its interval."""
+    """Return the bytes per second with which a pass takes a quarter of its interval."""
     return min(max(4_000 * total_bytes // interval_ms, RATE_MIN), rate_max)

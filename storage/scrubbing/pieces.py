@@ -1,4 +1,4 @@
-"""Checks a log as the disk has it. A cached page can hide damage, and an open file its removal."""
+"""Scrubs a log piece by piece. Reads bypass the page cache, which can hide damage on the disk."""
 
 from __future__ import annotations
 
@@ -60,27 +60,28 @@ async def scrub_folder(log: Log, is_ours: Callable[[], bool], in_thread: InThrea
     damaged, detached = await in_thread(partial(_check_folder, log, is_ours))
     if damaged and log.health.usable:
         log.queue_change(log.recorder.commit)
-    written = [one for one in detached if await write_again(log, one)]
-    return [*damaged, *(one.file_path(names.LOG_SUFFIX) for one in written)]
+    written = [segment for segment in detached if await write_again(log, segment)]
+    return [*damaged, *(segment.file_path(names.LOG_SUFFIX) for segment in written)]
 
 
 def _check_folder(log: Log, is_ours: Callable[[], bool]) -> tuple[list[str], list[Segment]]:
-    """Return the damaged small files and the detached segments. The file with the topic id is
-    repaired at once.
+    """Return the damaged small files and the detached segments.
+
+    The file with the topic id is repaired at once.
     """
     path = os.path.join(log.folder, names.PARTITION_METADATA)
     content = marks.partition_metadata_text(log.topic_id)
     damaged = [path] if marks.repair(log.vfs, path, content, is_ours) else []
     damaged += log.recorder.find_damaged() if is_ours() else []
-    detached = [one for one in [*log.segments] if is_detached(log.vfs, one)]
+    detached = [segment for segment in [*log.segments] if is_detached(log.vfs, segment)]
     return damaged, detached if detached and is_ours() else []
 
 
 async def _repair_from_cache(log: Log, offset: int, end_offset: int) -> None:
-    """Repair damage from the page cache, which may have the only intact copy of what the disk has
-    lost.
-    """
-    for damage in [one for one in log.damage.ranges if offset < one.end_offset <= end_offset]:
+    """Repair damage from the page cache, which may still have the intact bytes."""
+    for damage in [
+        marked for marked in log.damage.ranges if offset < marked.end_offset <= end_offset
+    ]:
         if 0 < damage.size <= CACHED_RANGE_BYTES_MAX:
             file = log.segment_at(damage.base_offset).batches().file
             cached = await damaged_bytes(log, damage, damage.size)

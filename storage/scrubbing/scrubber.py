@@ -84,20 +84,20 @@ class Scrubber:
         self.other_files: Callable[[LogDirectory], Awaitable[Sequence[str]]] | None = None
         """Repairs files that storage does not know, and returns the paths of those that were
         damaged in this directory."""
-        self.directories = [DirectoryScrub(self, one) for one in logs.directories]
+        self.directories = [DirectoryScrub(self, directory) for directory in logs.directories]
         self._cut_files: list[str] = []
 
     @property
     def is_running(self) -> bool:
-        return any(one.running() for one in self.directories)
+        return any(scrub.running() for scrub in self.directories)
 
     async def run(self, opened: asyncio.Event | None = None) -> None:
         """Run until cancelled. A pass must not begin before the logs are `opened`."""
         if opened is not None:
             await opened.wait()
         async with asyncio.TaskGroup() as group:
-            for one in self.directories:
-                group.create_task(one.run())
+            for scrub in self.directories:
+                group.create_task(scrub.run())
             while True:
                 if any(directory.cut_paths for directory in self.logs.directories):
                     with contextlib.suppress(OSError):
@@ -117,7 +117,7 @@ class Scrubber:
 
     def start(self, topic: str | None = None) -> None:
         """Request a pass over one topic, or over everything."""
-        if any(len(one.running()) >= PASSES_MAX for one in self.directories):
+        if any(len(scrub.running()) >= PASSES_MAX for scrub in self.directories):
             raise ProtocolError(
                 ErrorCode.POLICY_VIOLATION,
                 f"{PASSES_MAX} scrubs run already: wait for them, or run 'ottla scrub stop'",
@@ -135,19 +135,19 @@ class Scrubber:
     async def until_saved(self) -> None:
         """Wait up to a second until a change survives a crash."""
         for _ in range(100):
-            if any(one.changed.is_set() or one.is_saving for one in self.directories):
+            if any(scrub.changed.is_set() or scrub.is_saving for scrub in self.directories):
                 await asyncio.sleep(0.01)
 
     def _change(self, change: Callable[[ScrubState], None]) -> None:
-        for one in self.directories:
-            change(one.current())
-            one.changed.set()
+        for scrub in self.directories:
+            change(scrub.current())
+            scrub.changed.set()
 
     def problems(self, broker_id: int) -> Iterator[Problem]:
-        for one in self.directories:
-            yield from one.directory.losses.problems(broker_id, self.clock.now_ms())
-            if not one.directory.offline:
-                yield from one.problems(broker_id)
+        for scrub in self.directories:
+            yield from scrub.directory.losses.problems(broker_id, self.clock.now_ms())
+            if not scrub.directory.offline:
+                yield from scrub.problems(broker_id)
         if self._cut_files:
             path = self._cut_files[0]
             topic = os.path.basename(os.path.dirname(path)).rpartition("-")[0]
@@ -205,7 +205,7 @@ class DirectoryScrub:
         self._cpu_ms = 0.0
 
     def current(self) -> ScrubState:
-        """The state, with the present time and all damage that anybody has found."""
+        """Update the state with the current time and with newly found damage, and return it."""
         state, now_ms = self._state, self._clock.now_ms()
         state.advance(self._clock.timestamp_ms(), now_ms - self._advanced_ms)
         self._advanced_ms = now_ms
@@ -255,7 +255,7 @@ class DirectoryScrub:
         while not self.directory.offline:
             self.current().schedule(self._owner.interval_ms)
             await self._save_if_due()
-            self._plans = [self._plan(walk) for walk in self.running()]
+            self._plans = [self._plan(scrub_pass) for scrub_pass in self.running()]
             for plan in self._plans:
                 if await self._wait_for_limits(plan.walk):
                     await self._step(plan)
@@ -268,8 +268,8 @@ class DirectoryScrub:
         if state.scrubbed_ms is None and not any(log.size_bytes for log in self._own_logs()):
             state.scrubbed_ms = state.time_ms  # a new directory
             self.changed.set()
-        for early in self._state.passes:
-            state.request(early.topic)
+        for early_pass in self._state.passes:
+            state.request(early_pass.topic)
         self._state, self._counted, self._advanced_ms = state, 0, self._clock.now_ms()
 
     async def _save_if_due(self) -> None:
@@ -300,27 +300,28 @@ class DirectoryScrub:
     def _own_logs(self) -> list[Log]:
         return [log for log in self._logs.logs() if log.directory is self.directory]
 
-    def _plan(self, walk: Pass) -> _Plan:
+    def _plan(self, scrub_pass: Pass) -> _Plan:
         for plan in self._plans:
-            if plan.walk is walk:
+            if plan.walk is scrub_pass:
                 return plan
         keys, total_bytes = [], 0
         for log in self._own_logs():
-            if walk.topic in (None, log.topic):
+            if scrub_pass.topic in (None, log.topic):
                 total_bytes += log.size_bytes
                 key = (log.topic_id, log.partition)
-                if not walk.log_key or _text(key) >= walk.log_key:
+                if not scrub_pass.log_key or _text(key) >= scrub_pass.log_key:
                     keys.append(key)
-        return _Plan(walk, sorted(keys, reverse=True), total_bytes)
+        return _Plan(scrub_pass, sorted(keys, reverse=True), total_bytes)
 
     # Limits
 
-    def _is_late(self, walk: Pass) -> bool:
-        return 0 < self._owner.interval_ms < 2 * (self._state.time_ms - walk.began_ms)
+    def _is_late(self, scrub_pass: Pass) -> bool:
+        return 0 < self._owner.interval_ms < 2 * (self._state.time_ms - scrub_pass.began_ms)
 
-    async def _wait_for_limits(self, walk: Pass) -> bool:
-        """Wait until the limits allow the next piece. Returns False if the state has changed
-        meanwhile.
+    async def _wait_for_limits(self, scrub_pass: Pass) -> bool:
+        """Wait until the limits allow the next piece.
+
+        Returns False if the state has changed meanwhile.
         """
         while not self.changed.is_set():
             now_ms = self._clock.now_ms()
@@ -329,8 +330,8 @@ class DirectoryScrub:
                 pause_ms = self._owner.cpu_limit.pause_ms(
                     now_ms,
                     1000 * cpu.process_time(),
-                    is_requested=walk.is_requested,
-                    is_late=self._is_late(walk),
+                    is_requested=scrub_pass.is_requested,
+                    is_late=self._is_late(scrub_pass),
                 )
             if pause_ms < 1:
                 return True
@@ -363,17 +364,18 @@ class DirectoryScrub:
     # Reading
 
     async def _step(self, plan: _Plan) -> None:
-        """Do the next step of a pass. What fails repeatedly is skipped and reported, so that the
-        rest is still read.
+        """Do the next step of a pass.
+
+        A log that fails repeatedly is skipped and reported, so that the others are still read.
         """
-        walk = plan.walk
+        scrub_pass = plan.walk
         try:
             if plan.keys:
                 if await self._check_log(plan):
                     plan.failures = 0
                     return
                 self._note_outcome(plan, None)
-            elif walk.topic is None:
+            elif scrub_pass.topic is None:
                 await self._check_own_files()
         except (OSError, ProtocolError) as error:
             self._note_outcome(plan, error)
@@ -381,19 +383,19 @@ class DirectoryScrub:
             if plan.failures < ATTEMPTS_MAX:
                 self._next_read_ms = self._clock.now_ms() + RETRY_MS
                 return
-            walk.error = str(error)
+            scrub_pass.error = str(error)
             logger.warning("the scrub of %s leaves something out: %s", self.directory.path, error)
         except Exception as error:  # a broker that serves must not end because of its scrubber
-            walk.error = repr(error)
+            scrub_pass.error = repr(error)
             logger.exception("the scrub of %s leaves something out", self.directory.path)
         plan.failures, plan.repeats, plan.piece_bytes = 0, 0, PIECE_BYTES_MIN
         if plan.keys:
             plan.keys.pop()
             await asyncio.sleep(0)  # thousands of deleted logs may follow
         else:
-            self.current().finish(walk)
+            self.current().finish(scrub_pass)
             self.changed.set()
-            logger.info("scrubbed %d bytes of %s", walk.checked_bytes, self.directory.path)
+            logger.info("scrubbed %d bytes of %s", scrub_pass.checked_bytes, self.directory.path)
 
     def _note_outcome(self, plan: _Plan, error: Exception | None) -> None:
         """Report on the current log at once, since the end of its pass may be days away."""
@@ -408,31 +410,34 @@ class DirectoryScrub:
 
     async def _check_log(self, plan: _Plan) -> bool:
         """Check the next piece of the current log. Returns whether more of it is left."""
-        walk, key = plan.walk, plan.keys[-1]
+        scrub_pass, key = plan.walk, plan.keys[-1]
         log = self._logs.get_log(*key)
         if log is None or log.directory is not self.directory or log.health.damaged:
             return False  # deleted, copied to another directory, or to be replaced as a whole
-        if walk.log_key != _text(key):
+        if scrub_pass.log_key != _text(key):
             is_ours = partial(self._is_ours, log)
             self._note_repaired(await scrub_folder(log, is_ours, self._in_thread))
-            walk.log_key, walk.end_offset = _text(key), log.written_end_offset
-            walk.offset = log.segments[0].base_offset
-        if walk.offset >= min(walk.end_offset, log.written_end_offset):
+            scrub_pass.log_key, scrub_pass.end_offset = _text(key), log.written_end_offset
+            scrub_pass.offset = log.segments[0].base_offset
+        if scrub_pass.offset >= min(scrub_pass.end_offset, log.written_end_offset):
             await log.damage.settled()
             return False
         began_ms = max(self._clock.now_ms(), self._next_read_ms)
         self._cpu_ms = 0.0
         offset, size, read_bytes = await scrub_piece(
-            log, walk.offset, plan.piece_bytes, self._in_thread
+            log, scrub_pass.offset, plan.piece_bytes, self._in_thread
         )
-        plan.repeats = 0 if offset > walk.offset else plan.repeats + 1
+        plan.repeats = 0 if offset > scrub_pass.offset else plan.repeats + 1
         if plan.repeats > REPEATS_MAX:
             raise OSError(f"{log.folder} changes whenever offset {offset} is read")
-        walk.offset = offset
-        walk.checked_bytes += size
+        scrub_pass.offset = offset
+        scrub_pass.checked_bytes += size
         self.read_bytes += read_bytes
         rate = self._owner.bytes_per_second
-        if not (any(one.is_requested for one in self._state.passes) or self._is_late(walk)):
+        if not (
+            any(scrub_pass.is_requested for scrub_pass in self._state.passes)
+            or self._is_late(scrub_pass)
+        ):
             rate = scheduled_rate(plan.total_bytes, self._owner.interval_ms or 1, rate)
         plan.piece_bytes = next_piece_bytes(plan.piece_bytes, size, self._cpu_ms, rate)
         self._next_read_ms = began_ms + (1000 * read_bytes / rate if size else EMPTY_PIECE_MS)

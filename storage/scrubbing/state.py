@@ -77,8 +77,8 @@ class ScrubState:
         """Begin a pass if one is due. An interval of 0 turns the schedule off."""
         is_due = self.scrubbed_ms is None or self.time_ms - self.scrubbed_ms >= interval_ms
         if not interval_ms:
-            self.passes = [one for one in self.passes if one.is_requested]
-        elif is_due and all(one.topic is not None for one in self.passes):
+            self.passes = [scrub_pass for scrub_pass in self.passes if scrub_pass.is_requested]
+        elif is_due and all(scrub_pass.topic is not None for scrub_pass in self.passes):
             self.passes.append(Pass(self.time_ms))
 
     def request(self, topic: str | None) -> None:
@@ -87,7 +87,9 @@ class ScrubState:
         A scheduled pass does not satisfy the request, because it may have read a part days ago.
         """
         self.was_stopped = False
-        if not any(one.is_requested and one.topic == topic for one in self.passes):
+        if not any(
+            scrub_pass.is_requested and scrub_pass.topic == topic for scrub_pass in self.passes
+        ):
             self.passes.append(Pass(self.time_ms, is_requested=True, topic=topic))
 
     def stop(self, interval_ms: int) -> None:
@@ -96,26 +98,29 @@ class ScrubState:
         The scheduled pass keeps its position, and continues by itself after a day, or after
         `interval_ms` if that is shorter.
         """
-        self.was_stopped |= any(one.is_requested for one in self.passes)
-        self.passes = [one for one in self.passes if not one.is_requested]
+        self.was_stopped |= any(scrub_pass.is_requested for scrub_pass in self.passes)
+        self.passes = [scrub_pass for scrub_pass in self.passes if not scrub_pass.is_requested]
         self.paused_until_ms = self.time_ms + min(interval_ms, DAY_MS)
 
     def running(self) -> list[Pass]:
-        """Return the passes that take turns. The scheduled pass waits while a request covers all
-        logs.
+        """Return the passes that are in progress. They read in turn.
+
+        The scheduled pass waits while a requested pass covers all logs.
         """
-        requested = [one for one in self.passes if one.is_requested]
-        if self.time_ms < self.paused_until_ms or any(one.topic is None for one in requested):
+        requested = [scrub_pass for scrub_pass in self.passes if scrub_pass.is_requested]
+        if self.time_ms < self.paused_until_ms or any(
+            scrub_pass.topic is None for scrub_pass in requested
+        ):
             return requested
         return [*self.passes]
 
     def finish(self, done: Pass) -> None:
-        self.passes = [one for one in self.passes if one is not done]
+        self.passes = [scrub_pass for scrub_pass in self.passes if scrub_pass is not done]
         if done.error or done.topic is None:
             self.error = done.error
         if done.topic is None:
             self.scrubbed_ms, self.finished_ms = done.began_ms, self.time_ms
-            self.passes = [one for one in self.passes if one.is_requested]
+            self.passes = [scrub_pass for scrub_pass in self.passes if scrub_pass.is_requested]
 
     def note_damage(self, count: int) -> None:
         if not self.damage or self.damage[-1][0] != self.time_ms // DAY_MS:
@@ -126,7 +131,7 @@ class ScrubState:
     def damage_count(self) -> int:
         return sum(count for _, count in self.damage)
 
-    def disk_problems(self, folder: str, way_out: Step) -> list[Problem]:
+    def disk_problems(self, folder: str, reset_step: Step) -> list[Problem]:
         if self.damage_count < DAMAGE_COUNT_ALERT:
             return []
         cause = (
@@ -138,7 +143,7 @@ class ScrubState:
         condition = (
             "if the disk is sound, for example because somebody has removed or replaced these files"
         )
-        steps = repair, way_out.only_if(condition)
+        steps = repair, reset_step.only_if(condition)
         return [Problem.with_steps(ProblemKind.DISK_DAMAGES_DATA, cause, *steps)]
 
     def encode(self) -> bytes:
@@ -152,7 +157,9 @@ def load_state(vfs: Vfs, path: str, timestamp_ms: int) -> ScrubState:
         text, checksum = read_file(vfs, path).splitlines()
         if int(checksum, 16) == crc32c(text):
             fields = json.loads(text)
-            state = ScrubState(**fields | {"passes": [Pass(**one) for one in fields["passes"]]})
+            state = ScrubState(
+                **fields | {"passes": [Pass(**stored) for stored in fields["passes"]]}
+            )
             state.advance(timestamp_ms)
             return state
     return ScrubState(timestamp_ms)

@@ -24,9 +24,9 @@ def prefer_in_place(fileno: Callable[[], int]) -> None:
 
 
 def count_freed_space(fileno: Callable[[], int]) -> None:
-    """Begin a commit of the file system of any open file, and do not wait for it.
+    """Start a btrfs commit, so that freed space shows as free. This does not wait for the commit.
 
-    The space of removed files counts as free only after a commit, by default within 30 s.
+    `fileno` returns the descriptor of any file there. By default, btrfs commits every 30 s.
     """
     with contextlib.suppress(OSError):
         start_btrfs_commit(fileno())
@@ -48,8 +48,7 @@ def uncounted_bytes(path: str) -> int:
 
 
 def prefer_in_place_in(folder: str) -> None:
-    """Let the files that will be created in a folder be overwritten in place, as `chattr
-    +C` does."""
+    """Turn off copy on write for the files that will be created in a folder."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         prefer_in_place(lambda: descriptor)

@@ -193,15 +193,15 @@ def write_all(file: VfsFile, data: Buffer) -> None:
     file to its previous end before anything else. If that fails too, the caller must take the
     directory offline (SAFETY.md, rule 18).
     """
-    taken = file.write(data)
-    if taken == len(data):
+    written_bytes = file.write(data)
+    if written_bytes == len(data):
         return
     rest = memoryview(data)
-    while taken < len(data):
-        count = file.write(rest[taken:])
+    while written_bytes < len(data):
+        count = file.write(rest[written_bytes:])
         if count <= 0:
             raise OSError(errno.EIO, "a write took no bytes", file.path)
-        taken += count
+        written_bytes += count
 
 
 def read_file(vfs: Vfs, path: str) -> bytes:

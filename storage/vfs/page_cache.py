@@ -45,7 +45,9 @@ this_thread: Final = _Thread()
 
 
 def from_cache(look_up: Callable[[], T]) -> T:
-    """Return the result of `look_up`, or raise NotCached. `look_up` must be safe to end at any
+    """Run `look_up` with reads from the page cache alone, and return its result.
+
+    Raises NotCached at the first read that would wait, so `look_up` must be safe to end at any
     read.
     """
     before, this_thread.may_wait = this_thread.may_wait, False
@@ -66,8 +68,9 @@ def waiting_for_disk() -> Iterator[None]:
 
 
 def read_if_cached(descriptor: int, position: int, size: int) -> bytes | None:
-    """Return the bytes, or fewer at the end of the file. Returns None if that would wait for the
-    disk.
+    """Return the bytes, or fewer at the end of the file.
+
+    Returns None if the read would wait for the disk.
     """
     data = bytearray(size)
     count = _read_into(descriptor, (data,), position)

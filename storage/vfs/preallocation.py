@@ -45,8 +45,8 @@ def preallocated_bytes(paths: set[str]) -> int:
 
 def _reserved_bytes(path: str) -> int:
     try:
-        found = os.stat(path)
+        stats = os.stat(path)
     except OSError:
         return 0
-    excess = found.st_blocks * _STAT_BLOCK_BYTES - found.st_size
+    excess = stats.st_blocks * _STAT_BLOCK_BYTES - stats.st_size
     return excess if excess >= _RESERVED_BYTES_MIN else 0

@@ -40,8 +40,8 @@ class OsFile:
         self._descriptor = operating_system.open_file(path, _FLAGS[mode] | os.O_CLOEXEC, 0o600)
         self._end, self._written = 0, None
         if mode is not OpenMode.READ:
-            found = os.fstat(self._descriptor)
-            self._end, self._written = found.st_size, written_paths(path, found.st_dev)
+            stats = os.fstat(self._descriptor)
+            self._end, self._written = stats.st_size, written_paths(path, stats.st_dev)
             if self._written is not None:
                 self._written.add(path)  # an earlier process may have left reserved space
 
@@ -76,26 +76,26 @@ class OsFile:
     def write(self, data: Buffer) -> int:
         # Not O_APPEND: on Linux that would make every pwrite an append as well.
         try:
-            taken = _pwrite(self._descriptor, data, self._end)
+            written_bytes = _pwrite(self._descriptor, data, self._end)
         except OSError as error:
             self._name_in(error)
             raise
-        self._end += taken
+        self._end += written_bytes
         if self._written is not None:
             self._written.add(self.path)
-        return taken
+        return written_bytes
 
     def pwrite(self, data: Buffer, position: int) -> int:
         try:
-            taken = _pwrite(self._descriptor, data, position)
+            written_bytes = _pwrite(self._descriptor, data, position)
         except OSError as error:
             self._name_in(error)
             raise
-        if position + taken > self._end:
-            self._end = position + taken
+        if position + written_bytes > self._end:
+            self._end = position + written_bytes
             if self._written is not None:
                 self._written.add(self.path)
-        return taken
+        return written_bytes
 
     def truncate(self, size: int) -> None:
         try:
@@ -200,26 +200,26 @@ class OsVfs:
         return operating_system.mount_identity(path) or _unknown()
 
     def free_bytes(self, path: str) -> int:
-        found = os.statvfs(path)
+        stats = os.statvfs(path)
         written = written_paths(path, os.stat(path).st_dev)
         if not written:
-            return max(0, found.f_bavail * found.f_frsize - uncounted_bytes(path))
+            return max(0, stats.f_bavail * stats.f_frsize - uncounted_bytes(path))
         reserved_bytes = preallocated_bytes(written)
         # XFS may have reserved or released space meanwhile, which must not count twice.
-        return min(found.f_bavail, os.statvfs(path).f_bavail) * found.f_frsize + reserved_bytes
+        return min(stats.f_bavail, os.statvfs(path).f_bavail) * stats.f_frsize + reserved_bytes
 
     def capacity_of(self, path: str) -> Capacity:
-        found = os.statvfs(path)
-        has_limit = found.f_files > 0
+        stats = os.statvfs(path)
+        has_limit = stats.f_files > 0
         if written_paths(path, os.stat(path).st_dev) is not None:
             # XFS creates inodes in free blocks. Below its own limit, it reports how many would fit.
-            has_limit = found.f_favail < found.f_bavail * found.f_frsize // _XFS_INODE_BYTES // 2
-        inodes = Inodes(found.f_files, found.f_favail) if has_limit else None
-        return Capacity(found.f_blocks * found.f_frsize, inodes)
+            has_limit = stats.f_favail < stats.f_bavail * stats.f_frsize // _XFS_INODE_BYTES // 2
+        inodes = Inodes(stats.f_files, stats.f_favail) if has_limit else None
+        return Capacity(stats.f_blocks * stats.f_frsize, inodes)
 
     def total_bytes(self, path: str) -> int:
-        found = os.statvfs(path)
-        return found.f_blocks * found.f_frsize
+        stats = os.statvfs(path)
+        return stats.f_blocks * stats.f_frsize
 
     def modified_ms(self, path: str) -> int | None:
         modified_ms = os.stat(path).st_mtime_ns // 1_000_000

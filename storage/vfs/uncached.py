@@ -25,11 +25,10 @@ UNREADABLE_PAGES_MAX: Final = 16
 
 
 def read_uncached(file: VfsFile, size: int, position: int) -> bytes:
-    """Read from the disk, bypassing the page cache. Blocks. The kernel first writes the range's
-    unwritten pages.
+    """Read from the disk, bypassing the page cache. Blocks.
 
-    A page that the disk cannot read is returned as zeros, so that it fails its checksum like any
-    other damage.
+    The kernel first writes the range's unwritten pages. A page that the disk cannot read is
+    returned as zeros, so that it fails its checksum like any other damage.
     """
     try:
         descriptor = open_for_direct_reads(file.fileno(), file.path) if size else None

@@ -20,11 +20,11 @@ BRIEF_STEPS_MAX: Final = 512
 
 
 class TooLong(Exception):
-    """The work is not brief. It has to start again, in slices."""
+    """Work that had to be brief would take long. The caller must start it again, in slices."""
 
 
 class Pace:
-    """Does all the work at once, in this thread."""
+    """Decides whether long work pauses. This base class never pauses, and uses no other thread."""
 
     def step(self, count: int) -> None:
         """Report `count` steps."""
@@ -35,7 +35,7 @@ class Pace:
 
 
 class Brief(Pace):
-    """Raises TooLong instead of taking long. Each attempt needs an object of its own."""
+    """A `Pace` that raises TooLong instead of taking long. Each attempt needs a new object."""
 
     def __init__(self) -> None:
         self._steps = 0
@@ -50,7 +50,7 @@ class Brief(Pace):
 
 
 class _Sliced(Pace):
-    """Lets other tasks run at each call. Only for use inside a `Work`."""
+    """A `Pace` that lets other tasks run between steps. Use it only inside a `Work`."""
 
     def step(self, count: int) -> None:
         pause(count)

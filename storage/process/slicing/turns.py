@@ -71,8 +71,9 @@ class Turns:
         return self._new_work_ends
 
     def next_slice(self, is_long: bool, *, has_begun: bool) -> asyncio.Future[float]:
-        """Return a future that completes when work may continue, with the length of its slice in
-        milliseconds.
+        """Return a future that completes when the work may continue.
+
+        Its result is the length of the work's slice in milliseconds.
         """
         future: asyncio.Future[float] = self.loop.create_future()
         if has_begun:

@@ -40,10 +40,10 @@ def pause(steps: int = 1) -> None:
 
 
 def paced(items: Iterable[T]) -> Iterable[T]:
-    """Return the items with a `pause` before each. Copy a collection first if other tasks change
-    it.
+    """Return the items with a `pause` before each.
 
-    An empty collection pauses once, so only the innermost of nested loops needs `paced`.
+    Copy a collection first if other tasks change it. An empty collection pauses once, so only the
+    innermost of nested loops needs `paced`.
     """
     if guard.is_strict:
         guard.may_pause()
@@ -80,7 +80,7 @@ def check_after_pauses(check: Callable[[set[T]], None], item: T) -> None:
 
 
 def current_work() -> Work[Any] | None:
-    """The work that runs at this moment."""
+    """Return the `Work` that runs at this moment, or None."""
     return _thread.work
 
 
