@@ -124,7 +124,7 @@ class Findings:
         return self.counts[Severity.ERROR]
 
     @property
-    def left_out(self) -> int:
+    def omitted_count(self) -> int:
         """Return the number of findings that were counted but not kept."""
         return sum(self.counts.values()) - len(self._kept)
 
