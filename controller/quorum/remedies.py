@@ -1,4 +1,5 @@
-"""The steps that restore a quorum, or a controller whose files are damaged or lost. Pure."""
+"""Builds the steps by which an operator restores a quorum, or a controller whose files are damaged
+or lost. Pure."""
 
 from __future__ import annotations
 
@@ -19,7 +20,7 @@ subject is that controller.
 """
 
 AUTO_JOIN = "controller.quorum.auto.join.enable"
-NOT_ENABLED = f"does not have {AUTO_JOIN}=true"
+AUTO_JOIN_DISABLED_TEXT = f"does not have {AUTO_JOIN}=true"
 LOST_FOR_GOOD = "if their disks are lost for good and no controller is active"
 
 
@@ -31,7 +32,7 @@ class DamagedVoter(ConfigError):
         self.fault = fault
 
 
-def damaged(path: str, reason: str) -> DamagedVoter:
+def damaged_file_error(path: str, reason: str) -> DamagedVoter:
     return DamagedVoter(f"{path} is damaged ({reason})")
 
 
@@ -48,12 +49,14 @@ class OwnController:
     def joins_by_itself(self, others: Statuses) -> bool:
         """Return whether an empty folder becomes a voter without a command."""
         leader = leader_among(others)
-        return self.has_auto_join and (leader is None or leader.objection != NOT_ENABLED)
+        return self.has_auto_join and (
+            leader is None or leader.objection != AUTO_JOIN_DISABLED_TEXT
+        )
 
 
 def responding(statuses: Statuses) -> dict[int, raft_pb2.VoterStatus]:
     """Return the statuses of the controllers that have responded."""
-    return {node_id: found for node_id, found in statuses.items() if not isinstance(found, str)}
+    return {node_id: status for node_id, status in statuses.items() if not isinstance(status, str)}
 
 
 def leader_among(statuses: Statuses) -> raft_pb2.VoterStatus | None:
@@ -99,14 +102,14 @@ def recovery_steps(survivor_id: int | None, condition: str = "") -> list[Step]:
         manual_step(Action.STOP_NODE, "stop all nodes").only_if(condition),
         manual_step(
             Action.RECOVER_QUORUM,
-            f"run {command}, with --config and its settings file, or with --data for a cluster of "
-            "'ottla up' (it shows its plan first)",
+            f"run {command}, with --config and its settings file, or with --data for a local "
+            "cluster (it shows its plan first)",
             node_ids=() if survivor_id is None else [survivor_id],
         ),
     ]
 
 
-def removal_step(node_id: int, directory_id: Uuid | None) -> Step:
+def remove_voter_step(node_id: int, directory_id: Uuid | None) -> Step:
     """Return the step that removes the voter with this disk, and never a later disk."""
     words = ["quorum", "remove-voter", str(node_id)]
     if directory_id is not None and directory_id != NIL_UUID:
@@ -114,7 +117,7 @@ def removal_step(node_id: int, directory_id: Uuid | None) -> Step:
     return command_step("remove its other disk from the quorum with {}", *words)
 
 
-def addition_step(own: OwnController, directory_id: Uuid) -> Step:
+def add_voter_step(own: OwnController, directory_id: Uuid) -> Step:
     """Return the step that makes this controller a voter. It must be the last step of a remedy.
 
     Scripts take the rest of the line after "to make it one: " as the command.
@@ -157,9 +160,9 @@ def after_majority(others: Statuses, steps: Sequence[Step]) -> list[Step]:
 
     If the other controllers can never be a majority, return the steps of a recovery instead.
     """
-    known = responding(others)
-    intact = sorted(node_id for node_id, status in known.items() if not status.is_empty)
-    silent = sorted(others.keys() - known.keys())
+    responses = responding(others)
+    intact = sorted(node_id for node_id, status in responses.items() if not status.is_empty)
+    silent = sorted(others.keys() - responses.keys())
     count = len(others) + 1
     if 2 * len(intact) > count:
         return [*steps]
