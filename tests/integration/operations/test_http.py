@@ -371,6 +371,8 @@ def test_the_lag_of_a_group_is_whole_wherever_its_partitions_are(ottla_cluster: 
     expected = [
         ("ottla_group_lag_records", 0 + 1 + 2 + 3 + 4 + 5),
         ("ottla_group_lag_unknown_partitions", 0),
+        ("ottla_group_lag_offsets", 0 + 1 + 2 + 3 + 4 + 5),
+        *(("ottla_group_partition_lag_offsets", index) for index in range(count)),
     ]
     wait_until(lambda: lags() == expected, lags, pause_seconds=0.1)
 
