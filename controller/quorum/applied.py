@@ -1,11 +1,13 @@
-"""What committed entries change: the controller's state machine, the parts of an incomplete
-command, and the set of voters."""
+"""Applies committed entries to the controller's state machine and to the set of voters.
+
+It also keeps the parts of a command whose last part is not applied yet.
+"""
 
 from __future__ import annotations
 
 import logging
 
-from controller.quorum.commands import Assembler, Command
+from controller.quorum.commands import Command, CommandAssembler
 from controller.quorum.journal import Entry
 from controller.quorum.metadata_log import StateMachine
 from controller.quorum.snapshot import Snapshot
@@ -22,7 +24,7 @@ class AppliedState:
 
     def __init__(self, machine: StateMachine) -> None:
         self._machine = machine
-        self._assembler = Assembler()
+        self._assembler = CommandAssembler()
         self.voters: tuple[int, VoterSet] | None = None
         """The last applied set of voters and the index of its entry; None while the founders are
         the voters."""
@@ -35,15 +37,15 @@ class AppliedState:
         applied in every case.
         """
         try:
-            found = self._assembler.feed(index, term, entry)
+            completed = self._assembler.feed(index, term, entry)
         except DecodeError as error:
             _log.critical("entry %d cannot be read and is skipped: %s", index, error)
             return error
-        match found:
+        match completed:
             case None:
                 return b""
             case VoterSet():
-                self.voters = (index, found)
+                self.voters = (index, completed)
                 return b""
             case Command(data):
                 try:
@@ -65,14 +67,24 @@ class AppliedState:
 
     def snapshot(self, previous: Entry, last: Entry) -> Snapshot:
         """Return a snapshot of the state after `last`, the last applied entry."""
-        kept = self._assembler
-        partial = Assembler(kept.term, kept.next_index, kept.count, kept.parts, kept.received)
+        assembler = self._assembler
+        partial = CommandAssembler(
+            assembler.term,
+            assembler.next_index,
+            assembler.part_count,
+            assembler.parts,
+            assembler.received_count,
+        )
         return Snapshot(previous, last, partial, self.voters, self._machine.snapshot())
 
     def restore(self, snapshot: Snapshot) -> None:
-        kept = snapshot.partial
-        self._assembler = Assembler(
-            kept.term, kept.next_index, kept.count, kept.parts, kept.received
+        assembler = snapshot.partial
+        self._assembler = CommandAssembler(
+            assembler.term,
+            assembler.next_index,
+            assembler.part_count,
+            assembler.parts,
+            assembler.received_count,
         )
         self.voters = snapshot.voters
         self._machine.restore(snapshot.state)

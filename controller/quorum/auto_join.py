@@ -26,9 +26,9 @@ from typing import Final
 from controller.generated import raft_pb2
 from controller.quorum import library, remedies
 from controller.quorum.engine import RaftEngine
-from controller.quorum.inbox import Admit, CreateQuorum, Event
+from controller.quorum.inbox import AdmitVoter, CreateQuorum, Event
 from controller.quorum.mounts import VoterMounts
-from controller.quorum.remedies import NOT_ENABLED, Statuses
+from controller.quorum.remedies import AUTO_JOIN_DISABLED_TEXT, Statuses
 from controller.quorum.status_calls import StatusCalls
 from controller.quorum.voter_changes import REPLACE_SILENT_SECONDS
 from controller.quorum.voter_set import HOST_BYTES_MAX, VoterNode, founders
@@ -39,8 +39,8 @@ from ottla.core.identifiers import NIL_UUID
 
 logger = logging.getLogger(__name__)
 
-PAUSE_SECONDS: Final = 0.5
-REPORT_SECONDS: Final = 5.0
+RETRY_SECONDS: Final = 0.5
+REPORT_AFTER_SECONDS: Final = 5.0
 """A shorter wait is normal, and is not reported."""
 
 
@@ -60,30 +60,32 @@ def obstacle_to_new_cluster(voter_ids: tuple[int, ...], statuses: Statuses) -> P
 
     `statuses` includes the status of this controller.
     """
-    known = remedies.responding(statuses)
-    for node_id, status in known.items():
+    responding = remedies.responding(statuses)
+    for node_id, status in responding.items():
         if status.is_leader:
-            why = status.waits_because or "this controller receives the metadata"
+            reason = status.waits_because or "this controller receives the metadata"
             text = "check node.id, controller.quorum.voters and the network"
             return Problem.with_steps(
                 ProblemKind.NOT_A_VOTER,
                 f"controller {node_id} leads the quorum, and has not added this controller yet: "
-                f"{why}",
+                f"{reason}",
                 manual_step(Action.WAIT, "wait"),
                 manual_step(Action.INVESTIGATE, text).only_if("if that lasts"),
             )
-    silent = [node_id for node_id in voter_ids if node_id not in known]
+    silent = [node_id for node_id in voter_ids if node_id not in responding]
     causes = [
         f"controller {node_id} {statuses.get(node_id, 'does not respond')}" for node_id in silent
     ]
-    if any(status.has_caught_up for status in known.values()):
+    if any(status.has_caught_up for status in responding.values()):
         text = "check the network and controller.quorum.voters, or finish the upgrade"
         return Problem.with_steps(
             ProblemKind.NOT_A_VOTER,
             ", and ".join(["the quorum has a leader that this controller cannot ask", *causes]),
             manual_step(Action.REPAIR_NETWORK, text, node_ids=silent),
         )
-    if survivors := sorted(node_id for node_id, status in known.items() if not status.is_empty):
+    if survivors := sorted(
+        node_id for node_id, status in responding.items() if not status.is_empty
+    ):
         causes.insert(0, f"controller {survivors[0]} has metadata, but its quorum has no leader")
         return Problem.with_steps(
             ProblemKind.NO_QUORUM,
@@ -91,7 +93,7 @@ def obstacle_to_new_cluster(voter_ids: tuple[int, ...], statuses: Statuses) -> P
             remedies.start_controllers(silent or set(voter_ids).difference(survivors)),
             *remedies.recovery_steps(survivors[0], remedies.LOST_FOR_GOOD),
         )
-    for node_id, status in sorted(known.items()):
+    for node_id, status in sorted(responding.items()):
         if status.objection:
             causes.append(f"controller {node_id} {status.objection}")
         elif tuple(status.voter_ids) != voter_ids:
@@ -131,10 +133,10 @@ class AutoJoin:
         self._voters = voters
         self._policy = policy
         self._engine = engine
-        self._calls = calls
+        self._status_calls = calls
         self._post = post
         self._stopping = threading.Event()
-        self._calling_back = threading.Lock()
+        self._call_back_lock = threading.Lock()
         self._obstacle: Problem | None = None
 
     def start(self) -> None:
@@ -155,17 +157,19 @@ class AutoJoin:
 
         An uncommitted set does not count, because the next leader may lack it.
         """
-        return self._engine.members.is_in(self._engine.committed_voter_set()[1])
+        return self._engine.members.is_member_of(self._engine.committed_voter_set()[1])
 
     def _run(self) -> None:
         logger.info("this controller is no voter yet, and looks for the other controllers")
-        report_at = time.monotonic() + REPORT_SECONDS
+        report_at = time.monotonic() + REPORT_AFTER_SECONDS
         obstacle = None
         while not self._has_joined():
-            before, obstacle = obstacle, self._ask()
-            if obstacle == before and time.monotonic() >= report_at:  # not just an election
+            previous_obstacle, obstacle = obstacle, self._try_join()
+            if (
+                obstacle == previous_obstacle and time.monotonic() >= report_at
+            ):  # not just an election
                 self._obstacle = obstacle
-            if self._stopping.wait(PAUSE_SECONDS):
+            if self._stopping.wait(RETRY_SECONDS):
                 return
         self._obstacle = None
         logger.info("this controller is a voter of the quorum")
@@ -174,24 +178,27 @@ class AutoJoin:
         """Ask every other controller that the settings or the log name. Blocks."""
         peers = {node_id: (address,) for node_id, address in self._voters.items()}
         peers.pop(self._node_id, None)
-        return self._calls.ask({**peers, **self._engine.members.peers()}, join_at)
+        return self._status_calls.ask({**peers, **self._engine.members.peers()}, join_at)
 
-    def _ask(self) -> Problem | None:
+    def _try_join(self) -> Problem | None:
         configured = founders(self._voters)
-        statuses = {**self.ask_others(self._voters[self._node_id]), self._node_id: self._status()}
+        statuses = {
+            **self.ask_others(self._voters[self._node_id]),
+            self._node_id: self._own_status(),
+        }
         obstacle = obstacle_to_new_cluster(configured.ids, statuses)
         if obstacle is None and self._node_id == configured.ids[0]:
             directories = {
-                one: found.directory_id
-                for one, found in statuses.items()
-                if not isinstance(found, str)
+                node_id: status.directory_id
+                for node_id, status in statuses.items()
+                if not isinstance(status, str)
             }
             self._post(CreateQuorum(configured.with_directories(directories)))
         return obstacle
 
     # The controller that is asked
 
-    def respond(
+    def handle_status_request(
         self, hello: raft_pb2.Hello, request: raft_pb2.StatusRequest
     ) -> raft_pb2.VoterStatus:
         """Return this controller's status. A leader also begins to admit a caller that asks to
@@ -200,7 +207,7 @@ class AutoJoin:
         The listener calls this on one of its threads, after it has checked the caller. It may
         block.
         """
-        status = self._status()
+        status = self._own_status()
         self._describe_voter(hello, status)
         if status.missing_mount_point:
             status.waits_because = f"no disk is mounted at {status.missing_mount_point}"
@@ -221,22 +228,24 @@ class AutoJoin:
         if not status.is_leader:
             return
         voters, since = engine.voter_set(), library.now() - REPLACE_SILENT_SECONDS
-        heard = {self._node_id}
+        responding_ids = {self._node_id}
         for voter_id in voters.ids:
             with contextlib.suppress(KeyError):  # this leader, or a voter that was just removed
                 if engine.last_response_at(voter_id) > since:
-                    heard.add(voter_id)
-        connected = engine.connected_directories().get(node_id, hello.directory_id)
-        status.voter_responds = node_id in heard and connected != hello.directory_id
-        status.needs_voter = not voters.is_majority(heard - {node_id})
+                    responding_ids.add(voter_id)
+        connected_directory_id = engine.connected_directories().get(node_id, hello.directory_id)
+        status.voter_responds = (
+            node_id in responding_ids and connected_directory_id != hello.directory_id
+        )
+        status.needs_voter = not voters.is_majority(responding_ids - {node_id})
 
-    def _status(self) -> raft_pb2.VoterStatus:
+    def _own_status(self) -> raft_pb2.VoterStatus:
         engine = self._engine
         return raft_pb2.VoterStatus(
             directory_id=engine.members.directory_id,
             is_empty=engine.is_empty(),
             voter_ids=sorted(self._voters),
-            objection=NOT_ENABLED if self._policy is None else self._policy.objection,
+            objection=AUTO_JOIN_DISABLED_TEXT if self._policy is None else self._policy.objection,
             has_caught_up=engine.has_caught_up(),
             is_leader=engine.is_leading(),
             has_joined=self._has_joined(),
@@ -249,38 +258,38 @@ class AutoJoin:
         node_id, directory_id = hello.sender_id, hello.directory_id
         internal = Address(hello.internal.host, hello.internal.port)
         if self._policy is None:
-            return f"the leader {NOT_ENABLED}"
+            return f"the leader {AUTO_JOIN_DISABLED_TEXT}"
         if (
             node_id < 0
             or len(directory_id) != 16
             or directory_id == NIL_UUID
-            or not _is_valid(raft)
+            or not _is_valid_address(raft)
         ):
             return "the request is not valid"
         voters_index = self._engine.members.index
-        known = self._engine.voter_set().get(node_id)
-        if known is not None and known.directory_id == directory_id:
+        current_voter = self._engine.voter_set().get(node_id)
+        if current_voter is not None and current_voter.directory_id == directory_id:
             return ""
         # A voter must not be removed for a process that cannot take its place, such as one with a
         # copy of its settings on another machine.
-        if not self._calling_back.acquire(blocking=False):
+        if not self._call_back_lock.acquire(blocking=False):
             return "another controller is joining"
         try:
-            found = self._calls.ask({node_id: (raft,)})[node_id]
+            caller_status = self._status_calls.ask({node_id: (raft,)})[node_id]
         finally:
-            self._calling_back.release()
-        if isinstance(found, str):
-            return f"when the leader calls back, controller {node_id} {found}"
-        if found.directory_id != directory_id:
+            self._call_back_lock.release()
+        if isinstance(caller_status, str):
+            return f"when the leader calls back, controller {node_id} {caller_status}"
+        if caller_status.directory_id != directory_id:
             return f"{raft} leads to another process with node.id {node_id}"
-        if found.has_joined:  # the request was delayed
+        if caller_status.has_joined:  # the request was delayed
             return "it has joined before, and was removed"
-        node = VoterNode(directory_id, raft, internal if _is_valid(internal) else None)
-        self._post(Admit(node_id, node, voters_index))
-        return "" if known is None else f"voter {node_id} with another disk must stop first"
+        node = VoterNode(directory_id, raft, internal if _is_valid_address(internal) else None)
+        self._post(AdmitVoter(node_id, node, voters_index))
+        return "" if current_voter is None else f"voter {node_id} with another disk must stop first"
 
 
-def _is_valid(address: Address) -> bool:
+def _is_valid_address(address: Address) -> bool:
     """Return whether a set of voters can contain the address, and other nodes can dial it."""
     host, port = address
     is_wildcard = host in ("", "0.0.0.0", "::")

@@ -39,7 +39,7 @@ from controller.quorum.journal import (
     PREALLOCATED_BYTES,
     Journal,
 )
-from controller.quorum.journal_format import refuse_newer, refuse_newer_mark
+from controller.quorum.journal_format import refuse_newer_file, refuse_newer_mark
 from controller.quorum.remedies import DamagedVoter
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import Uuid, random_uuid, uuid_from_text, uuid_text
@@ -59,6 +59,8 @@ class MarkState(Enum):
 
 @dataclass(frozen=True, slots=True)
 class VoterMark:
+    """The content of `voter.mark`, which identifies the voter that owns a folder."""
+
     cluster_id: str
     node_id: int
     voters: tuple[int, ...]
@@ -96,8 +98,8 @@ def format_voter(
     vfs = vfs or OsVfs()
     members = tuple(sorted(set(voters)))
     if node_id not in members:
-        raise ConfigError(f"node {node_id} is not among the voters {_ids(members)}")
-    return _format(directory, cluster_id, node_id, members, first_users, vfs, source)
+        raise ConfigError(f"node {node_id} is not among the voters {_format_ids(members)}")
+    return _format_folder(directory, cluster_id, node_id, members, first_users, vfs, source)
 
 
 def format_joiner(
@@ -113,10 +115,10 @@ def format_joiner(
 
     Raises ConfigError if the folder already belongs to a voter or `cluster_id` is not usable.
     """
-    return _format(directory, cluster_id, node_id, (), first_users, vfs or OsVfs(), source)
+    return _format_folder(directory, cluster_id, node_id, (), first_users, vfs or OsVfs(), source)
 
 
-def _format(
+def _format_folder(
     directory: str,
     cluster_id: str,
     node_id: int,
@@ -178,7 +180,7 @@ def refuse_newer_folder(directory: str, vfs: Vfs) -> None:
     """Raise ConfigError if a newer release wrote a file of a voter's folder. Changes nothing."""
     read_mark(directory, vfs)
     for name, format_ in ((FILE_NAME, journal_format), (snapshot.FILE_NAME, snapshot)):
-        refuse_newer(vfs, f"{directory}/{name}", format_.MAGIC, format_.VERSION)
+        refuse_newer_file(vfs, f"{directory}/{name}", format_.MAGIC, format_.VERSION)
 
 
 def open_voter(
@@ -225,7 +227,7 @@ def open_voter(
     return mark, journal
 
 
-def keep_out_earlier_releases(directory: str, level: int, vfs: Vfs) -> None:
+def block_earlier_releases(directory: str, level: int, vfs: Vfs) -> None:
     """Rewrite the mark so that releases without the finalized `level` cannot start this voter."""
     mark = read_mark(directory, vfs)
     if mark is not None and mark.level < level:
@@ -243,8 +245,8 @@ def check_founders(directory: str, mark: VoterMark, voters: Iterable[int]) -> No
     members = tuple(sorted(set(voters)))
     if mark.is_founder and mark.voters != members:
         raise ConfigError(
-            f"{directory} was formatted for the voters {_ids(mark.voters)}, but the settings name "
-            f"{_ids(members)}: correct controller.quorum.voters"
+            f"{directory} was formatted for the voters {_format_ids(mark.voters)}, but the "
+            f"settings name {_format_ids(members)}: correct controller.quorum.voters"
         )
 
 
@@ -254,7 +256,7 @@ def write_mark(vfs: Vfs, directory: str, mark: VoterMark) -> None:
         f"version={mark.version}\n"
         f"cluster.id={mark.cluster_id}\n"
         f"node.id={mark.node_id}\n"
-        f"voters={_ids(mark.voters)}\n"
+        f"voters={_format_ids(mark.voters)}\n"
         f"directory.id={uuid_text(mark.directory_id)}\n"
         f"state={mark.state.value}\n"
     ).encode()
@@ -262,5 +264,5 @@ def write_mark(vfs: Vfs, directory: str, mark: VoterMark) -> None:
     replace_file(vfs, f"{directory}/{MARK_NAME}", data)
 
 
-def _ids(voters: tuple[int, ...]) -> str:
+def _format_ids(voters: tuple[int, ...]) -> str:
     return ",".join(str(voter) for voter in voters)

@@ -29,7 +29,7 @@ COMMAND_BYTES_MAX = 16 << 20
 _PART = struct.Struct("<HH")
 
 
-class Kind(IntEnum):
+class EntryKind(IntEnum):
     WHOLE = 1
     PART = 2
     VOTERS = 4
@@ -45,10 +45,10 @@ class Command:
 def encode_command(command: bytes) -> list[bytes]:
     """Return the entries that carry `command`, in log order."""
     if len(command) <= PART_BYTES_MAX:
-        return [bytes([Kind.WHOLE]) + command]
+        return [bytes([EntryKind.WHOLE]) + command]
     starts = range(0, len(command), PART_BYTES_MAX)
     return [
-        bytes([Kind.PART])
+        bytes([EntryKind.PART])
         + _PART.pack(number, len(starts))
         + command[start : start + PART_BYTES_MAX]
         for number, start in enumerate(starts)
@@ -56,29 +56,29 @@ def encode_command(command: bytes) -> list[bytes]:
 
 
 def encode_voters(voters: VoterSet) -> bytes:
-    return bytes([Kind.VOTERS]) + voters.encode()
+    return bytes([EntryKind.VOTERS]) + voters.encode()
 
 
-def voters_of(entry: bytes) -> VoterSet | None:
+def decode_voters(entry: bytes) -> VoterSet | None:
     """Return the set of voters in an entry, or None if the entry is of another kind. Raises
     DecodeError if the set cannot be read.
     """
-    return VoterSet.decode(entry[1:]) if entry[:1] == bytes([Kind.VOTERS]) else None
+    return VoterSet.decode(entry[1:]) if entry[:1] == bytes([EntryKind.VOTERS]) else None
 
 
 @dataclass(slots=True)
-class Assembler:
+class CommandAssembler:
     """Reassembles the parts of a command. Its fields are part of the replicated state: they are the
     same on every voter at the same index, and snapshots contain them."""
 
     term: int = 0
     next_index: int = 0
-    count: int = 0
+    part_count: int = 0
     parts: bytes = b""
-    received: int = 0
+    received_count: int = 0
 
     def reset(self) -> None:
-        self.term = self.next_index = self.count = self.received = 0
+        self.term = self.next_index = self.part_count = self.received_count = 0
         self.parts = b""
 
     def feed(self, index: int, term: int, entry: bytes) -> Command | VoterSet | None:
@@ -88,12 +88,12 @@ class Assembler:
         if not entry:
             raise DecodeError("an entry of the metadata log is empty")
         kind = entry[0]
-        if kind == Kind.PART and len(entry) > 1 + _PART.size:
+        if kind == EntryKind.PART and len(entry) > 1 + _PART.size:
             return self._feed_part(index, term, entry)
         self.reset()
-        if kind == Kind.WHOLE:
+        if kind == EntryKind.WHOLE:
             return Command(entry[1:])
-        if kind == Kind.VOTERS:
+        if kind == EntryKind.VOTERS:
             return VoterSet.decode(entry[1:])
         raise DecodeError(f"an entry of the metadata log has the unknown kind {kind}")
 
@@ -101,19 +101,19 @@ class Assembler:
         number, count = _PART.unpack_from(entry, 1)
         if number == 0:
             self.reset()
-            self.term, self.count = term, count
+            self.term, self.part_count = term, count
         elif (term, index, number, count) != (
             self.term,
             self.next_index,
-            self.received,
-            self.count,
+            self.received_count,
+            self.part_count,
         ):
             self.reset()
             return None
         self.parts += entry[1 + _PART.size :]
-        self.received = number + 1
+        self.received_count = number + 1
         self.next_index = index + 1
-        if self.received < self.count:
+        if self.received_count < self.part_count:
             return None
         command = Command(self.parts)
         self.reset()

@@ -20,34 +20,41 @@ from controller.quorum.messages import (
 from controller.quorum.voter_set import VoterSet
 
 
-class Contacts:
-    """Stamps and observes all messages of one voter. Any thread may call `majority_ms`."""
+class MajorityContactTracker:
+    """Stamps and observes all messages of one voter.
+
+    Any thread may call `last_majority_contact_ms`.
+    """
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
-        self._from_leader = (0, 0)
+        self._leader_stamp = (0, 0)
         """The term and the stamp of the latest AppendEntries."""
-        self._echoes: dict[int, tuple[int, int]] = {}
+        self._echoed_stamps: dict[int, tuple[int, int]] = {}
         """The latest term and stamp that each follower has echoed."""
 
-    def stamped(self, message: Message, now_ms: int) -> Message:
+    def stamp_message(self, message: Message, now_ms: int) -> Message:
         """Return the message with the stamp that it carries when it is sent."""
         if isinstance(message, (AppendEntries, InstallSnapshot)):
             return replace(message, sent_ms=now_ms)
-        term, sent_ms = self._from_leader
+        term, sent_ms = self._leader_stamp
         if isinstance(message, AppendEntriesResponse) and message.term == term:
             return replace(message, sent_ms=sent_ms)
         return message
 
     def on_received(self, peer_id: int, message: Message) -> None:
         if isinstance(message, (AppendEntries, InstallSnapshot)) and message.sent_ms:
-            self._from_leader = max(self._from_leader, (message.term, message.sent_ms))
+            self._leader_stamp = max(self._leader_stamp, (message.term, message.sent_ms))
         elif isinstance(message, AppendEntriesResponse) and message.sent_ms:
-            self._echoes[peer_id] = (message.term, message.sent_ms)
+            self._echoed_stamps[peer_id] = (message.term, message.sent_ms)
 
-    def majority_ms(self, term: int, voters: VoterSet, now_ms: int) -> int | None:
+    def last_majority_contact_ms(self, term: int, voters: VoterSet, now_ms: int) -> int | None:
         """Return the latest time at which a majority followed this voter, which leads in `term`."""
-        stamps = {one: at_ms for one, (of, at_ms) in self._echoes.copy().items() if of == term}
+        stamps = {
+            follower_id: sent_ms
+            for follower_id, (echoed_term, sent_ms) in self._echoed_stamps.copy().items()
+            if echoed_term == term
+        }
         stamps[self._node_id] = now_ms
         followers: set[int] = set()
         for voter_id in sorted(stamps, key=stamps.__getitem__, reverse=True):

@@ -19,16 +19,19 @@ def describe_quorum(engine: RaftEngine) -> QuorumDescription:
         leader_id=engine.leader_id(),
         term=engine.raft.current_term,
         high_watermark=engine.raft.commit_index + 1,
-        voters=tuple(_replica(engine, one, voters.voters[one].directory_id) for one in voters.ids),
+        voters=tuple(
+            _describe_replica(engine, voter_id, voters.voters[voter_id].directory_id)
+            for voter_id in voters.ids
+        ),
         observers=()
         if learner is None
-        else (_replica(engine, learner[0], learner[1].directory_id),),
+        else (_describe_replica(engine, learner[0], learner[1].directory_id),),
         voter_set=voters,
     )
 
 
-def _replica(engine: RaftEngine, node_id: int, directory_id: Uuid | None) -> QuorumReplica:
-    matched = engine.match_index(node_id)
+def _describe_replica(engine: RaftEngine, node_id: int, directory_id: Uuid | None) -> QuorumReplica:
+    match_index = engine.match_index(node_id)
     return QuorumReplica(
-        node_id, directory_id, matched + 1 if matched else -1, engine.silent_ms(node_id)
+        node_id, directory_id, match_index + 1 if match_index else -1, engine.silent_ms(node_id)
     )

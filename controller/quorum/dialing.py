@@ -16,11 +16,11 @@ import grpc
 from controller import distance
 from controller.channels import channel_options
 from controller.generated import raft_pb2, raft_pb2_grpc
-from controller.quorum.fragments import FRAGMENT_BYTES, FragmentSender, Receipts
-from controller.quorum.keepalives import KEEPALIVE_SECONDS, KEEPALIVES_SINCE
+from controller.quorum.fragments import FRAGMENT_BYTES, FragmentReceipts, FragmentSender
+from controller.quorum.keepalives import KEEPALIVE_SECONDS, KEEPALIVES_LEVEL_MIN
 from controller.quorum.messages import (
     HELLO,
-    OTHER_CLUSTER,
+    OTHER_CLUSTER_TEXT,
     VOTERS,
     WELCOME,
     Events,
@@ -43,30 +43,30 @@ _POLL_SECONDS = 0.5
 _REDIAL_PAUSES_MS = (0, 10, 30)
 """The pause before each attempt to connect. A process that dies may accept connections for a moment
 after its calls have ended."""
-DUPLICATE_SECONDS = 10.0
+DUPLICATE_REPORT_SECONDS = 10.0
 """A duplicate node id is reported once the refusals last this long. After a restart, the call of
 the previous process may stay open for up to 9.5 s.
 """
 # the pause after a refusal, in usual pauses; a call from the voter ends it early
-REFUSED_PAUSES = 5
+REFUSAL_BACKOFF_FACTOR = 5
 
 
-def open_channel(where: Address, peer_id: int, tls: QuorumTls | None) -> grpc.Channel:
+def open_channel(address: Address, peer_id: int, tls: QuorumTls | None) -> grpc.Channel:
     """Open a channel to the Raft listener of the node `peer_id`."""
     if tls is None or not tls.dials:
-        return grpc.insecure_channel(str(where), options=channel_options())
+        return grpc.insecure_channel(str(address), options=channel_options())
     options = (*channel_options(), ("grpc.ssl_target_name_override", tls.name_of(peer_id)))
-    return grpc.secure_channel(str(where), tls.channel_credentials(), options=options)
+    return grpc.secure_channel(str(address), tls.channel_credentials(), options=options)
 
 
-class Outgoing:
+class OutgoingQueue:
     """The messages of one call. The quorum's thread adds them, and a thread of gRPC sends them."""
 
     def __init__(self, sends_keepalives: Callable[[], bool] = lambda: False) -> None:
         self._sends_keepalives = sends_keepalives
         self._queue: SimpleQueue[raft_pb2.Message | None] = SimpleQueue()
         self._closed = False
-        self._put_bytes = self._taken_bytes = 0  # each has one writer, so they need no lock
+        self._enqueued_bytes = self._dequeued_bytes = 0  # each has one writer, so they need no lock
         self.fragments: FragmentSender | None = None
         """Splits long batches. It is set before the first message if the receiver accepts
         fragments.
@@ -74,14 +74,14 @@ class Outgoing:
 
     @property
     def queued_bytes(self) -> int:
-        return self._put_bytes - self._taken_bytes
+        return self._enqueued_bytes - self._dequeued_bytes
 
     def put(self, message: raft_pb2.Message) -> bool:
         """Add a message. Returns False if the queue is full or closed."""
         size = message.ByteSize()
         if self._closed or self.queued_bytes + size > QUEUED_BYTES_MAX:
             return False
-        self._put_bytes += size
+        self._enqueued_bytes += size
         self._queue.put(message)
         return True
 
@@ -103,7 +103,7 @@ class Outgoing:
             messages.append(message)
             size += message.ByteSize()
             if size >= BATCH_BYTES_MAX or self._queue.empty():
-                self._taken_bytes += size
+                self._dequeued_bytes += size
                 if size > FRAGMENT_BYTES and self.fragments is not None:
                     yield from self.fragments.split(messages)
                 else:
@@ -112,15 +112,15 @@ class Outgoing:
                 messages, size = [], 0
 
 
-class _Attempt:
+class _CallAttempt:
     """One call, shared by the thread that dials and the thread that waits for the call's end."""
 
-    __slots__ = ("connected", "ended", "is_over", "outgoing", "receipts", "where")
+    __slots__ = ("address", "connected", "ended", "is_over", "outgoing", "receipts")
 
-    def __init__(self, where: Address, outgoing: Outgoing) -> None:
-        self.where = where
+    def __init__(self, address: Address, outgoing: OutgoingQueue) -> None:
+        self.address = address
         self.outgoing = outgoing
-        self.receipts = Receipts()
+        self.receipts = FragmentReceipts()
         # set once either side has ended the call, and the reason is reported
         self.ended = threading.Event()
         self.connected = False
@@ -155,22 +155,22 @@ class Peer:
         self._tls = tls
         self._call_numbers = call_numbers
         self._call_number = 0
-        self._outgoing: Outgoing | None = None
-        self._message: Message | None = None
-        self._encoded = raft_pb2.Message()
-        """`_message` and `_encoded` cache the last message, because an idle voter repeats it."""
+        self._outgoing: OutgoingQueue | None = None
+        self._last_message: Message | None = None
+        self._last_encoded = raft_pb2.Message()
+        """The encoding of `_last_message`. It is cached because an idle voter repeats itself."""
         self._call: Any = None
         self._event_lock = threading.Lock()
         self._closing = threading.Event()
-        self._dial = threading.Event()
+        self._dial_requested = threading.Event()
         self.fault = ""
         """Why one side refused the last call; empty if neither did."""
         self.problem: Problem | None = None
         """The problem to report while the refusals show a mistake that an operator must correct."""
-        self.connected_at: Address | None = None
+        self.connected_address: Address | None = None
         """The address at which the voter last accepted a call."""
         self._duplicate_since: float | None = None
-        self._refused = False
+        self._was_refused = False
         self._thread = threading.Thread(
             target=self._run, name=f"quorum-dial-{peer_id}", daemon=True
         )
@@ -190,26 +190,26 @@ class Peer:
     def send(self, message: Message) -> None:
         if (outgoing := self._outgoing) is None:
             return
-        if message != self._message:
-            self._message, self._encoded = message, encode_message(message)
-        if not outgoing.put(self._encoded):
+        if message != self._last_message:
+            self._last_message, self._last_encoded = message, encode_message(message)
+        if not outgoing.put(self._last_encoded):
             self._hang_up()  # a message is lost: only a new call may carry later ones
 
     def dial_now(self) -> None:
         """Dial without waiting for the next attempt, because the peer has just called and is
         therefore up.
         """
-        self._dial.set()
+        self._dial_requested.set()
 
-    def dial_again(self) -> None:
+    def redial(self) -> None:
         """Replace the call, which a proxy may have kept open for a process that has ended."""
         self._hang_up()
-        self._dial.set()
+        self._dial_requested.set()
 
     def close(self) -> None:
         with self._event_lock:
             self._closing.set()
-        self._dial.set()
+        self._dial_requested.set()
         self._hang_up()
 
     def join(self, timeout_seconds: float) -> bool:
@@ -228,30 +228,34 @@ class Peer:
         pause = self._timings.dial_retry_ms / 1000
         not_before = float("-inf")
         for number in itertools.count():
-            self._dial.clear()
+            self._dial_requested.clear()
             # Taken before `_closing` is checked, so that a Peer that replaces this one has higher
             # numbers.
             self._call_number = next(self._call_numbers)
             if self._closing.is_set():
                 distance.forget(self)
                 return
-            where = self.addresses[number % len(self.addresses)]
-            self._address = str(where)
+            address = self.addresses[number % len(self.addresses)]
+            self._address = str(address)
             # Each attempt has its own channel. A channel backs off for up to a second after
             # failures, and a voter that returns would have to wait that long for votes.
-            with open_channel(where, self._peer_id, self._tls) as channel:
-                self._connect(raft_pb2_grpc.RaftStub(channel), where)
-            if self._dial.wait(REFUSED_PAUSES * pause if self._refused else pause):
+            with open_channel(address, self._peer_id, self._tls) as channel:
+                self._connect(raft_pb2_grpc.RaftStub(channel), address)
+            if self._dial_requested.wait(
+                REFUSAL_BACKOFF_FACTOR * pause if self._was_refused else pause
+            ):
                 # Two voters that refuse each other must not call each other back in an endless
                 # loop.
                 self._closing.wait(max(0.0, not_before - time.monotonic()))
                 not_before = time.monotonic() + pause
 
-    def _connect(self, stub: raft_pb2_grpc.RaftStub, where: Address) -> None:
+    def _connect(self, stub: raft_pb2_grpc.RaftStub, address: Address) -> None:
         """Open one call and return when it has ended."""
-        self._refused = False
+        self._was_refused = False
         hello = self._identity.hello(self._peer_id, self._call_number)
-        attempt = _Attempt(where, Outgoing(lambda: self._events.level >= KEEPALIVES_SINCE))
+        attempt = _CallAttempt(
+            address, OutgoingQueue(lambda: self._events.level >= KEEPALIVES_LEVEL_MIN)
+        )
         call: Any = stub.Exchange(
             iter(attempt.outgoing), metadata=((HELLO, hello.SerializeToString()),)
         )
@@ -276,11 +280,11 @@ class Peer:
                 break
             if was_called and not attempt.connected:
                 break  # the voter is up, but this attempt hangs: its host name may have moved
-            was_called = self._dial.is_set()
+            was_called = self._dial_requested.is_set()
             if is_outdated:
-                break  # one poll late, so that the other voter has extended its election time
+                break  # one poll late, so that the other voter has extended its election timeout
             if attempt.connected and not is_measured:
-                is_measured = self._try_measure(where)
+                is_measured = self._try_measure_round_trip(address)
                 # the call's pings need a longer time-out
                 is_outdated = distance.is_far() and not was_far
         timer.cancel()
@@ -292,23 +296,23 @@ class Peer:
         attempt.receipts.close()
         if attempt.connected:
             self._emit(lambda: self._events.disconnected(self._peer_id))
-            if self._is_gone(where):
+            if self._is_gone(address):
                 self._emit(lambda: self._events.gone(self._peer_id))
 
-    def _try_measure(self, where: Address) -> bool:
+    def _try_measure_round_trip(self, address: Address) -> bool:
         """Measure the round trip with a separate connection, since gRPC hides the socket of the
         call.
 
         Returns whether the measurement succeeded.
         """
         try:
-            with socket.create_connection(where, _POLL_SECONDS) as probe:
+            with socket.create_connection(address, _POLL_SECONDS) as probe:
                 distance.measure(self, probe)
         except OSError:
             return False
         return True
 
-    def _is_gone(self, where: Address) -> bool:
+    def _is_gone(self, address: Address) -> bool:
         """Return whether no process listens at that address. The kernel then refuses connections at
         once. A time-out or a missing route proves nothing.
         """
@@ -316,19 +320,19 @@ class Peer:
             if self._closing.wait(pause_ms / 1000):
                 break
             try:
-                socket.create_connection(where, _POLL_SECONDS).close()
+                socket.create_connection(address, _POLL_SECONDS).close()
             except ConnectionRefusedError:
                 return True
             except OSError:
                 break
         return False
 
-    def _await_call(self, call: Any, attempt: _Attempt, timer: threading.Timer) -> None:
+    def _await_call(self, call: Any, attempt: _CallAttempt, timer: threading.Timer) -> None:
         """Wait until the voter accepts the call, and then until the call ends."""
         try:
             if self._closing.is_set():
                 return
-            welcome = self._welcome(call)
+            welcome = self._read_welcome(call)
             timer.cancel()
             if welcome is None:
                 return
@@ -341,7 +345,7 @@ class Peer:
                     return
                 self._outgoing = attempt.outgoing
                 self.fault, self.problem, self._duplicate_since = "", None, None
-                self.connected_at = attempt.where
+                self.connected_address = attempt.address
                 attempt.connected = True
                 self._events.connected(self._peer_id, welcome.directory_id)
             call.add_done_callback(lambda _: receipts.close())
@@ -350,7 +354,7 @@ class Peer:
                 pass
         except grpc.RpcError as error:
             if not attempt.is_over:
-                self._report(error)
+                self._report_call_error(error)
         finally:
             attempt.ended.set()
 
@@ -361,16 +365,16 @@ class Peer:
             if not self._closing.is_set():
                 event()
 
-    def _welcome(self, call: Any) -> raft_pb2.Welcome | None:
+    def _read_welcome(self, call: Any) -> raft_pb2.Welcome | None:
         """Return the response to the handshake, or None if it is not from the expected voter and
         disk.
         """
-        found = dict(call.initial_metadata()).get(WELCOME)
-        if found is None:
+        encoded = dict(call.initial_metadata()).get(WELCOME)
+        if encoded is None:
             for _ in call:  # ends with the reason of the refusal
                 pass
             return None
-        welcome = raft_pb2.Welcome.FromString(found)
+        welcome = raft_pb2.Welcome.FromString(encoded)
         fault = self._events.fault_of(self._peer_id, welcome.directory_id)
         if fault is not None:
             # The text differs from a refusal, which would imply that this voter has the wrong disk.
@@ -380,19 +384,19 @@ class Peer:
                 f"voter {welcome.node_id} responds at {self._address}, where another is expected"
             )
         if fault is not None:
-            self._warn(fault)
+            self._log_fault_once(fault)
             return None
         return welcome
 
-    def _report(self, error: grpc.RpcError) -> None:
+    def _report_call_error(self, error: grpc.RpcError) -> None:
         code, details = error.code(), error.details() or ""
         if code == grpc.StatusCode.ALREADY_EXISTS:
             self._report_duplicate(details)
             return
         self.problem = self._duplicate_since = None
         if code == grpc.StatusCode.PERMISSION_DENIED:
-            self._refused = True
-            if details.startswith(OTHER_CLUSTER):
+            self._was_refused = True
+            if details.startswith(OTHER_CLUSTER_TEXT):
                 self.problem = Problem.with_steps(
                     ProblemKind.FOREIGN_CONTROLLER,
                     f"{self._address}, the address of voter {self._peer_id}, leads to another "
@@ -404,10 +408,10 @@ class Peer:
                     ),
                 )
             trailing: Any = error.trailing_metadata() or ()
-            for told in (value for name, value in trailing if name == VOTERS):
-                known = raft_pb2.CommittedVoters.FromString(told)
-                self._events.told_voters(known.index, known.voters)
-            self._warn(f"voter {self._peer_id} refuses calls from this voter: {details}")
+            for encoded in (value for name, value in trailing if name == VOTERS):
+                committed = raft_pb2.CommittedVoters.FromString(encoded)
+                self._events.voters_reported(committed.index, committed.voters)
+            self._log_fault_once(f"voter {self._peer_id} refuses calls from this voter: {details}")
         elif code != grpc.StatusCode.CANCELLED:
             self.fault = ""
             _log.debug("the call to voter %d ended: %s %s", self._peer_id, code, details)
@@ -416,9 +420,9 @@ class Peer:
         now = time.monotonic()
         if self._duplicate_since is None:
             self._duplicate_since = now
-        elif now - self._duplicate_since >= DUPLICATE_SECONDS:
-            self._refused = True
-            self._warn(f"voter {self._peer_id} refuses calls from this voter: {details}")
+        elif now - self._duplicate_since >= DUPLICATE_REPORT_SECONDS:
+            self._was_refused = True
+            self._log_fault_once(f"voter {self._peer_id} refuses calls from this voter: {details}")
             self.problem = Problem.with_steps(
                 ProblemKind.DUPLICATE_NODE_ID,
                 f"another process runs as voter {self._identity.node_id} with a copy of the same "
@@ -431,7 +435,7 @@ class Peer:
                 ).only_if("if it is meant to be a new controller"),
             )
 
-    def _warn(self, fault: str) -> None:
+    def _log_fault_once(self, fault: str) -> None:
         """Log a fault once, not at each attempt."""
         if fault != self.fault:
             self.fault = fault

@@ -1,7 +1,6 @@
-"""The elections of one voter: which voters granted it a pre-vote or a vote, and how long it waits
-for a leader. Pure.
+"""Counts the pre-votes and votes that one voter receives, and chooses its election timeouts. Pure.
 
-When a voter has not heard from a leader for its election time, it first asks the others whether
+When a voter has not heard from a leader for its election timeout, it first asks the others whether
 they would vote for it (pre-vote, Raft thesis 9.6). It raises its term only if a majority grants the
 pre-vote. Without this step, a voter that was cut off would return with a high term and depose the
 leader. Voters that hear from a leader grant no pre-vote.
@@ -24,7 +23,7 @@ DELAY_FACTOR_MAX = 10  # highest factor by which late heartbeats extend it
 
 
 class Elections:
-    """Counts the pre-votes and votes of one voter, and chooses its election times.
+    """Counts the pre-votes and votes of one voter, and chooses its election timeouts.
 
     Times are in seconds of the library's clock.
     """
@@ -104,7 +103,7 @@ class Elections:
         return self._source.uniform(seconds_min, seconds_max)
 
     def may_grant_pre_vote(self, now: float) -> bool:
-        """Return whether this voter has heard from no leader for the minimum election time."""
+        """Return whether this voter has heard from no leader for the minimum election timeout."""
         return self.seconds_since_leader(now) >= self._seconds_min * self.timeout_factor(now)
 
     # Pre-votes

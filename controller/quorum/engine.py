@@ -34,7 +34,7 @@ from controller.quorum.commands import encode_voters
 from controller.quorum.elections import Elections
 from controller.quorum.journal import Journal
 from controller.quorum.library import Node
-from controller.quorum.members import Members, voters_in
+from controller.quorum.members import Members, voter_set_in_entry
 from controller.quorum.messages import (
     SENT_AFTER_SYNC,
     AppendEntries,
@@ -731,7 +731,7 @@ class RaftEngine:
 
     def _add_entry(self, command: bytes, index: int, term: int) -> None:
         self._journal.add(command, index, term)
-        if (voters := voters_in(command)) is not None:
+        if (voters := voter_set_in_entry(command)) is not None:
             self.members.append(index, voters, self.raft.commit_index)
             self._update_other_voters()
 

@@ -1,4 +1,4 @@
-"""The users with which a new cluster begins, so that somebody can log in to it.
+"""Stores the SCRAM users with which a new cluster begins, so that somebody can log in to it.
 
 Formatting stores their credentials in the metadata folder of a controller. The first active
 controller creates the cluster with those of its own folder; the others have no effect:
@@ -61,10 +61,10 @@ def new_user(name: str, password: str) -> list[pb.ScramCredentialRecord]:
 def write_first_users(directory: str, users: Sequence[pb.ScramCredentialRecord], vfs: Vfs) -> None:
     """Replace the file of an earlier attempt, or remove it if there are no users."""
     if not users:
-        _remove(directory, vfs)
+        _remove_file(directory, vfs)
         return
     lines = [b"version=%d\n" % VERSION]
-    lines += [b"user=%s\n" % base64.b64encode(one.SerializeToString()) for one in users]
+    lines += [b"user=%s\n" % base64.b64encode(user.SerializeToString()) for user in users]
     text = b"".join(lines)
     replace_file(vfs, f"{directory}/{FILE_NAME}", text + b"crc32c=%08x\n" % crc32c.crc32c(text))
 
@@ -96,7 +96,7 @@ def read_first_users(directory: str, vfs: Vfs) -> list[pb.ScramCredentialRecord]
 
 async def remove_once_served(directory: str, image: MetadataImage, vfs: Vfs) -> None:
     """Remove the file as soon as the cluster exists."""
-    users = {one.user for one in read_first_users(directory, vfs)}
+    users = {credential.user for credential in read_first_users(directory, vfs)}
     while not image.state.cluster_id:
         await image.changed.wait()
     missing = users - {user for user, _ in image.state.scram_credentials}
@@ -107,7 +107,7 @@ async def remove_once_served(directory: str, image: MetadataImage, vfs: Vfs) -> 
             ", ".join(sorted(missing)),
         )
     try:
-        await asyncio.to_thread(_remove, directory, vfs)
+        await asyncio.to_thread(_remove_file, directory, vfs)
     except OSError as error:
         logger.warning(
             "cannot remove %s/%s (%s); it has no effect, so remove it yourself",
@@ -117,7 +117,7 @@ async def remove_once_served(directory: str, image: MetadataImage, vfs: Vfs) -> 
         )
 
 
-def _remove(directory: str, vfs: Vfs) -> None:
+def _remove_file(directory: str, vfs: Vfs) -> None:
     for name in (f"{FILE_NAME}.tmp", FILE_NAME):  # a crash can leave the temporary file
         if vfs.exists(f"{directory}/{name}"):
             vfs.unlink(f"{directory}/{name}")

@@ -1,10 +1,10 @@
 """Sends long batches between voters in fragments, so that a slow link does not look silent.
 
-gRPC delivers only whole messages. Entries or a snapshot that need longer than an election time on
-the wire would therefore depose their leader, and each successor too. Two measures prevent that:
+gRPC delivers only whole messages. Entries or a snapshot that need longer than an election timeout
+on the wire would therefore depose their leader, and each successor too. Two measures prevent that:
 
-- Each fragment carries a *sign of life*: an empty piece of a snapshot. It restarts the receiver's
-  election time, gets a response, and changes no log.
+- Each fragment carries a heartbeat, which is an empty InstallSnapshot. It restarts the receiver's
+  election timeout, gets a response, and changes no log.
 - The receiver sends a *receipt* for each fragment, and the sender limits the fragments in flight.
   Otherwise gRPC's pings would wait behind them until gRPC closes the connection.
 """
@@ -25,10 +25,12 @@ from ottla.core.errors import DecodeError
 FRAGMENT_BYTES = 4 * 1024  # 33 ms at 1 Mbit/s
 WINDOW_MIN, WINDOW_MAX = 2, 128  # fragments in flight
 RECEIPT_MS_MAX = 350  # A later receipt shrinks the window. This is a third of a ping's time-out.
-SIGN_MS_MIN = 30  # the shortest time between two signs of life that the receiver passes on
+HEARTBEAT_INTERVAL_MS_MIN = (
+    30  # the shortest time between two heartbeats that the receiver passes on
+)
 
 
-class Receipts:
+class FragmentReceipts:
     """Passes the receipts of one call from the thread that reads it to the thread that sends.
 
     Each receipt must be read even if no fragment follows: gRPC may not report the end of a call
@@ -82,7 +84,7 @@ class FragmentSender:
         call has ended.
         """
         encoded = raft_pb2.Batch(messages=messages).SerializeToString()
-        sign = _sign_of_life(messages)
+        heartbeat = _heartbeat_for(messages)
         for start in range(0, len(encoded), FRAGMENT_BYTES):
             try:
                 self._wait_for_window()
@@ -91,7 +93,7 @@ class FragmentSender:
             self._sent_ms.append(self._clock.now_ms())
             self._on_fragment()
             yield raft_pb2.Batch(
-                messages=sign,
+                messages=heartbeat,
                 timestamp_ms=self._clock.timestamp_ms(),
                 fragment=encoded[start : start + FRAGMENT_BYTES],
                 is_last_fragment=start + FRAGMENT_BYTES >= len(encoded),
@@ -106,8 +108,8 @@ class FragmentSender:
                 self._window = max(self._window - 1, WINDOW_MIN)
 
 
-def _sign_of_life(messages: Sequence[raft_pb2.Message]) -> list[raft_pb2.Message]:
-    """Return a sign of life with the term of the first AppendEntries in `messages`.
+def _heartbeat_for(messages: Sequence[raft_pb2.Message]) -> list[raft_pb2.Message]:
+    """Return a heartbeat with the term of the first AppendEntries in `messages`.
 
     Returns an empty list if there is no AppendEntries.
     """
@@ -128,7 +130,7 @@ class FragmentReceiver:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._encoded = bytearray()
-        self._next_sign_ms = clock.now_ms()
+        self._next_heartbeat_ms = clock.now_ms()
 
     def receive(self, batch: raft_pb2.Batch) -> Sequence[raft_pb2.Message]:
         """Return the messages for the voter, if any. Raises DecodeError."""
@@ -141,7 +143,7 @@ class FragmentReceiver:
                 return raft_pb2.Batch.FromString(encoded).messages
             except ProtobufDecodeError:
                 raise DecodeError("the fragments do not form a batch") from None
-        if (now_ms := self._clock.now_ms()) < self._next_sign_ms:
+        if (now_ms := self._clock.now_ms()) < self._next_heartbeat_ms:
             return ()
-        self._next_sign_ms = now_ms + SIGN_MS_MIN
+        self._next_heartbeat_ms = now_ms + HEARTBEAT_INTERVAL_MS_MIN
         return batch.messages

@@ -14,38 +14,46 @@ from ottla.core.identifiers import Uuid
 
 
 @dataclass(frozen=True, slots=True)
-class Received:
+class MessagesReceived:
+    """A batch of messages has arrived from another voter."""
+
     peer_id: int
     directory_id: Uuid
     messages: list[Message]
 
 
 @dataclass(frozen=True, slots=True)
-class Connected:
+class PeerConnected:
+    """Another voter has accepted this voter's call."""
+
     peer_id: int
     directory_id: Uuid
 
 
 @dataclass(frozen=True, slots=True)
-class Disconnected:
+class PeerDisconnected:
+    """The call to another voter has ended."""
+
     peer_id: int
 
 
 @dataclass(frozen=True, slots=True)
-class Gone:
+class PeerGone:
     """No process listens at this voter's address any more."""
 
     peer_id: int
 
 
 @dataclass(frozen=True, slots=True)
-class ToldVoters:
+class VotersReported:
+    """Another voter has refused a call, and has sent its committed set of voters."""
+
     index: int
     voters: bytes
 
 
 @dataclass(frozen=True, slots=True)
-class Submitted:
+class CommandSubmitted:
     """The entries of one command. `done` receives the outcome, but may never be called."""
 
     entries: list[bytes]
@@ -64,6 +72,8 @@ class AddVoter:
 
 @dataclass(frozen=True, slots=True)
 class RemoveVoter:
+    """A request to remove a voter. `done` receives the outcome, but may never be called."""
+
     node_id: int
     directory_id: Uuid | None
     timeout_seconds: float
@@ -71,7 +81,7 @@ class RemoveVoter:
 
 
 @dataclass(frozen=True, slots=True)
-class Admit:
+class AdmitVoter:
     """A node asks to become a voter."""
 
     node_id: int
@@ -84,38 +94,45 @@ class Admit:
 
 @dataclass(frozen=True, slots=True)
 class CreateQuorum:
+    """A request to begin an empty log with the first set of voters (auto_join.py)."""
+
     voters: VoterSet
 
 
 @dataclass(frozen=True, slots=True)
-class Describe:
+class DescribeQuorum:
+    """A request for the state of the quorum, which `done` receives."""
+
     done: Callable[[QuorumDescription], None]
 
 
 @dataclass(frozen=True, slots=True)
 class Resign:
-    wanted: bool
+    """A request that this leader transfers its leadership."""
+
+    is_requested: bool
+    """False withdraws an earlier request."""
     successor_id: int | None = None
     """The voter that should take over, or None for any voter that has the whole log."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stop:
-    pass
+    """A request that the voter closes its journal and ends its thread."""
 
 
 Event: TypeAlias = (
-    Received
-    | Connected
-    | Disconnected
-    | Gone
-    | ToldVoters
-    | Submitted
+    MessagesReceived
+    | PeerConnected
+    | PeerDisconnected
+    | PeerGone
+    | VotersReported
+    | CommandSubmitted
     | AddVoter
     | RemoveVoter
-    | Admit
+    | AdmitVoter
     | CreateQuorum
-    | Describe
+    | DescribeQuorum
     | Resign
     | Stop
 )

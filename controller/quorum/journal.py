@@ -27,9 +27,9 @@ from typing import NamedTuple, TypeAlias, TypeVar, overload
 from crc32c import crc32c
 
 from controller.quorum import journal_format as layout
-from controller.quorum.journal_format import Header, RecordKind, refuse_newer
-from controller.quorum.remedies import damaged
-from controller.quorum.space_wait import SpaceWait
+from controller.quorum.journal_format import Header, RecordKind, refuse_newer_file
+from controller.quorum.remedies import damaged_file_error
+from controller.quorum.space_wait import DiskSpaceWaiter
 from ottla.core.checks import check
 from ottla.core.errors import ConfigError, DecodeError
 from ottla.core.identifiers import Uuid
@@ -46,8 +46,11 @@ NEW_FILE_NAME = "journal.new"
 PREALLOCATED_BYTES = 4 << 20
 
 
-class Synced(NamedTuple):
-    """What the file of one generation must contain. `checksum` is the CRC-32C up to `end`."""
+class SyncedState(NamedTuple):
+    """The size and the checksum that the journal file must have after its last sync.
+
+    `checksum` is the CRC-32C of the bytes up to `end`.
+    """
 
     generation: int
     size: int
@@ -106,22 +109,22 @@ class Journal:
         self._file: VfsFile | None = None
         self._size = 0
         self._end = layout.RECORDS_START
-        self._durable = layout.RECORDS_START
+        self._durable_end = layout.RECORDS_START
         self._pending = bytearray()
         self._entries: list[Entry] = []
         self._term = 0
-        self._vote: int | None = None
-        self._commit = 1
-        self._commit_noted = 1
+        self._voted_for: int | None = None
+        self._commit_index = 1
+        self._recorded_commit_index = 1
         self._compaction: Compaction | None = None
-        self._broken = False
+        self._is_broken = False
         self._checksum = 0
         self.sync_count = 0
-        self.space_wait: SpaceWait | None = None
+        self.space_wait: DiskSpaceWaiter | None = None
         """Set once the voter runs. Without it, a write to a full disk raises OSError."""
-        self.synced: Synced | None = None
-        """What the file must contain, or None while the file is being replaced. Any thread may read
-        it.
+        self.synced: SyncedState | None = None
+        """The state of the file after its last sync, or None while the file is being replaced.
+        Any thread may read it.
         """
 
     # Opening
@@ -145,7 +148,7 @@ class Journal:
             preallocated_bytes=preallocated_bytes,
             incarnation=1,
         )
-        journal._replace([])
+        journal._rewrite_file([])
         return journal
 
     @classmethod
@@ -161,21 +164,21 @@ class Journal:
         """Open the journal of a folder. Raises ConfigError if it is damaged or a newer release
         wrote it."""
         path = f"{folder}/{FILE_NAME}"
-        journal, found, size = cls._load(vfs, folder, preallocated_bytes)
-        if (found.header.node_id, found.header.directory_id) != (node_id, directory_id):
-            raise damaged(path, "it belongs to another voter or directory")
+        journal, scan, size = cls._load(vfs, folder, preallocated_bytes)
+        if (scan.header.node_id, scan.header.directory_id) != (node_id, directory_id):
+            raise damaged_file_error(path, "it belongs to another voter or directory")
         if size < preallocated_bytes:
             # No crash shortens the file. The voter may have lost votes and acknowledged entries.
-            raise damaged(path, f"it was cut short to {size} bytes")
+            raise damaged_file_error(path, f"it was cut short to {size} bytes")
         journal._file = vfs.open(path, OpenMode.WRITE)
         journal._size = size
-        journal._end = journal._durable = found.end
-        if found.dirty_end > found.end:
+        journal._end = journal._durable_end = scan.end
+        if scan.dirty_end > scan.end:
             # Overwrite the remains of a torn write. Otherwise they could be read as records once
             # new records end where the remains begin.
-            journal._write(journal._file, bytes(found.dirty_end - found.end), found.end)
+            journal._write(journal._file, bytes(scan.dirty_end - scan.end), scan.end)
         journal.incarnation += 1
-        journal._append(layout.number_body(RecordKind.START, journal.incarnation))
+        journal._append(layout.encode_number_body(RecordKind.START, journal.incarnation))
         journal.sync()
         return journal
 
@@ -192,34 +195,34 @@ class Journal:
         """Replace the journal of a folder in one step. The new one has `entries`, all committed,
         and the term of the last of them."""
         journal = cls(vfs, folder, header, preallocated_bytes=PREALLOCATED_BYTES, incarnation=1)
-        _, journal._commit, journal._term = entries[-1]
-        journal._commit_noted = journal._commit
-        journal._replace(entries)
+        _, journal._commit_index, journal._term = entries[-1]
+        journal._recorded_commit_index = journal._commit_index
+        journal._rewrite_file(entries)
         journal.close()
 
     @classmethod
     def _load(
         cls, vfs: Vfs, folder: str, preallocated_bytes: int
-    ) -> tuple[Journal, layout.Scan, int]:
+    ) -> tuple[Journal, layout.ScanResult, int]:
         """Return the journal without an open file, its records, and the size of its file."""
         path = f"{folder}/{FILE_NAME}"
-        refuse_newer(vfs, path, layout.MAGIC, layout.VERSION)
+        refuse_newer_file(vfs, path, layout.MAGIC, layout.VERSION)
         content = read_file(vfs, path)
         try:
-            found = layout.scan(content)
+            scan = layout.scan(content)
         except DecodeError as error:
-            raise damaged(path, str(error)) from error
+            raise damaged_file_error(path, str(error)) from error
         journal = cls(
-            vfs, folder, found.header, preallocated_bytes=preallocated_bytes, incarnation=0
+            vfs, folder, scan.header, preallocated_bytes=preallocated_bytes, incarnation=0
         )
         try:
-            for body in found.bodies:
+            for body in scan.bodies:
                 journal._replay(body)
             journal._check_committed()
         except DecodeError as error:
-            raise damaged(path, str(error)) from error
-        journal._checksum = crc32c(memoryview(content)[: found.end])
-        return journal, found, len(content)
+            raise damaged_file_error(path, str(error)) from error
+        journal._checksum = crc32c(memoryview(content)[: scan.end])
+        return journal, scan, len(content)
 
     def _replay(self, body: bytes) -> None:
         match body[0]:
@@ -238,9 +241,9 @@ class Journal:
                     raise DecodeError(f"it truncates to {index}, before its first entry {first}")
                 del self._entries[index - first :]
             case RecordKind.VOTE:
-                self._term, self._vote = layout.parse_vote(body)
+                self._term, self._voted_for = layout.parse_vote(body)
             case RecordKind.COMMIT:
-                self._commit = self._commit_noted = layout.parse_number(body)
+                self._commit_index = self._recorded_commit_index = layout.parse_number(body)
             case RecordKind.START:
                 self.incarnation = layout.parse_number(body)
             case kind:
@@ -252,8 +255,10 @@ class Journal:
 
     def _check_committed(self) -> None:
         last = self._entries[-1][1] if self._entries else 1
-        if self._commit > last:
-            raise DecodeError(f"entries up to {self._commit} were committed, but it ends at {last}")
+        if self._commit_index > last:
+            raise DecodeError(
+                f"entries up to {self._commit_index} were committed, but it ends at {last}"
+            )
 
     # What pysyncobj calls
 
@@ -263,42 +268,42 @@ class Journal:
             "an entry does not continue the log",
             index=idx,
         )
-        self._append(layout.entry_body(idx, term, command))
+        self._append(layout.encode_entry_body(idx, term, command))
         self._entries.append((command, idx, term))
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:  # noqa: N802, N803
         """Drop the entry at this position in the list, which must exist, and all after it."""
-        self._append(layout.number_body(RecordKind.TRUNCATE, self._entries[entryFrom][1]))
+        self._append(layout.encode_number_body(RecordKind.TRUNCATE, self._entries[entryFrom][1]))
         del self._entries[entryFrom:]
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:  # noqa: N802, N803
         """Make all entries durable before the commit index rises. They are applied and acknowledged
         right after this call, so a quorum of one would otherwise lose acknowledged entries in a
         crash."""
-        if raftCommitIndex > self._commit:
+        if raftCommitIndex > self._commit_index:
             self.sync()
-        self._commit = raftCommitIndex
+        self._commit_index = raftCommitIndex
 
     def getRaftCommitIndex(self) -> int:  # noqa: N802
-        return min(self._commit, self._entries[-1][1]) if self._entries else 1
+        return min(self._commit_index, self._entries[-1][1]) if self._entries else 1
 
     def setCurrentTerm(self, term: int, votedForNodeId: int | None) -> None:  # noqa: N802, N803
-        self._term, self._vote = term, votedForNodeId
-        self._append(layout.vote_body(term, votedForNodeId))
+        self._term, self._voted_for = term, votedForNodeId
+        self._append(layout.encode_vote_body(term, votedForNodeId))
         self.sync()
 
     def getCurrentTerm(self) -> int:  # noqa: N802
         return self._term
 
     def getVotedForNodeId(self) -> int | None:  # noqa: N802
-        return self._vote
+        return self._voted_for
 
     def onOneSecondTimer(self) -> None:  # noqa: N802
         """Record the commit index, so that a restarted voter can apply entries up to it without a
         leader."""
-        if self._commit != self._commit_noted:
-            self._commit_noted = self._commit
-            self._append(layout.number_body(RecordKind.COMMIT, self._commit))
+        if self._commit_index != self._recorded_commit_index:
+            self._recorded_commit_index = self._commit_index
+            self._append(layout.encode_number_body(RecordKind.COMMIT, self._commit_index))
 
     @overload
     def __getitem__(self, item: int) -> Entry: ...
@@ -323,36 +328,36 @@ class Journal:
     @property
     def is_broken(self) -> bool:
         """Whether the journal is closed or has failed. It then accepts no more records."""
-        return self._broken
+        return self._is_broken
 
     @property
     def is_durable(self) -> bool:
-        return not self._pending and self._durable == self._end
+        return not self._pending and self._durable_end == self._end
 
     def sync(self) -> None:
         """Make all records durable with one write and one sync. Does nothing if they already
         are."""
         if self.is_durable:
             return
-        self._guarded(self._write_and_sync)
+        self._run_or_mark_broken(self._write_and_sync)
 
     def close(self) -> None:
         """Sync and close the file. Further calls do nothing, even after a failure."""
         if self._file is None:
             return
         try:
-            if not self._broken:
+            if not self._is_broken:
                 self.onOneSecondTimer()
                 self.sync()
         finally:
             self._file.close()
             self._file = None
-            self._broken = True
+            self._is_broken = True
 
     def _append(self, body: bytes) -> None:
-        check(not self._broken, "the journal is closed or failed")
+        check(not self._is_broken, "the journal is closed or failed")
         position = self._end + len(self._pending)
-        self._pending += layout.encode_record(body, position, self._durable, self.header.seed)
+        self._pending += layout.encode_record(body, position, self._durable_end, self.header.seed)
         if self._compaction is not None:
             self._compaction.tail.append(body)
 
@@ -365,7 +370,7 @@ class Journal:
         file.fsync()
         self.sync_count += 1
         self._end += len(self._pending)
-        self._durable = self._end
+        self._durable_end = self._end
         self._note_synced(crc32c(self._pending, self._checksum))
         self._pending.clear()
 
@@ -383,9 +388,9 @@ class Journal:
 
     def _write(self, file: VfsFile, data: bytes | bytearray, position: int) -> None:
         write = partial(_write_at, file, bytes(data), position)
-        self.with_space(partial(with_ballast, self._vfs, self._folder, write))
+        self.retry_while_disk_full(partial(with_ballast, self._vfs, self._folder, write))
 
-    def with_space(self, write: Callable[[], None]) -> None:
+    def retry_while_disk_full(self, write: Callable[[], None]) -> None:
         """Call `write`. A running voter repeats the call while its disk is full."""
         if self.space_wait is None:
             write()
@@ -394,14 +399,14 @@ class Journal:
 
     def _note_synced(self, checksum: int) -> None:
         self._checksum = checksum
-        self.synced = Synced(self.header.generation, self._size, self._end, checksum)
+        self.synced = SyncedState(self.header.generation, self._size, self._end, checksum)
 
-    def _guarded(self, action: Callable[[], _T]) -> _T:
-        check(not self._broken, "the journal is closed or failed")
+    def _run_or_mark_broken(self, action: Callable[[], _T]) -> _T:
+        check(not self._is_broken, "the journal is closed or failed")
         try:
             return action()
         except OSError:
-            self._broken = True
+            self._is_broken = True
             raise
 
     # Compaction
@@ -410,7 +415,7 @@ class Journal:
         """Start a new file that begins with `first`, in place of the entry with its index."""
         position = first[1] - self._entries[0][1]
         check(position >= 0, "compaction to an entry that is gone", index=first[1])
-        self._compaction = self._new_file([first, *self._entries[position + 1 :]])
+        self._compaction = self._prepare_new_file([first, *self._entries[position + 1 :]])
         return self._compaction
 
     def finish_compaction(self, compaction: Compaction) -> None:
@@ -421,7 +426,7 @@ class Journal:
         self._compaction = None
         self.sync()
         self._append_tail(compaction)
-        self._adopt(compaction)
+        self._switch_to_new_file(compaction)
         first = next(
             layout.parse_entry(body) for body in compaction.bodies if body[0] == RecordKind.ENTRY
         )
@@ -435,21 +440,23 @@ class Journal:
         """Replace the whole log in one step with `entries`, the last entries of a snapshot."""
         self._compaction = None
         self._pending.clear()  # all of it is superseded
-        self._commit = min(self._commit, entries[-1][1])
-        self._replace(entries)
+        self._commit_index = min(self._commit_index, entries[-1][1])
+        self._rewrite_file(entries)
 
-    def _replace(self, entries: list[Entry]) -> None:
-        compaction = self._new_file(entries)
-        self._guarded(lambda: self.with_space(lambda: with_descriptors(compaction.write)))
-        self._adopt(compaction)
+    def _rewrite_file(self, entries: list[Entry]) -> None:
+        compaction = self._prepare_new_file(entries)
+        self._run_or_mark_broken(
+            lambda: self.retry_while_disk_full(lambda: with_descriptors(compaction.write))
+        )
+        self._switch_to_new_file(compaction)
         self._entries = list(entries)
 
-    def _new_file(self, entries: list[Entry]) -> Compaction:
+    def _prepare_new_file(self, entries: list[Entry]) -> Compaction:
         bodies = [
-            layout.number_body(RecordKind.START, self.incarnation),
-            layout.vote_body(self._term, self._vote),
-            layout.number_body(RecordKind.COMMIT, self._commit),
-            *(layout.entry_body(index, term, command) for command, index, term in entries),
+            layout.encode_number_body(RecordKind.START, self.incarnation),
+            layout.encode_vote_body(self._term, self._voted_for),
+            layout.encode_number_body(RecordKind.COMMIT, self._commit_index),
+            *(layout.encode_entry_body(index, term, command) for command, index, term in entries),
         ]
         header = Header(self.header.node_id, self.header.directory_id, self.header.generation + 1)
         path = f"{self._folder}/{NEW_FILE_NAME}"
@@ -470,34 +477,34 @@ class Journal:
         compaction.checksum = crc32c(content, compaction.checksum)
         compaction.size = max(compaction.size, compaction.end)
 
-    def _adopt(self, compaction: Compaction) -> None:
-        new = compaction.file
-        check(new is not None, "a compaction is finished before it is written")
+    def _switch_to_new_file(self, compaction: Compaction) -> None:
+        new_file = compaction.file
+        check(new_file is not None, "a compaction is finished before it is written")
         self.synced = None
-        self._guarded(self._rename_into_place)
+        self._run_or_mark_broken(self._rename_into_place)
         if self._file is not None:
             with contextlib.suppress(OSError):
                 self._file.close()
-        self._file = new
+        self._file = new_file
         self.header = compaction.header
-        self._end = self._durable = compaction.end
+        self._end = self._durable_end = compaction.end
         self._size = compaction.size
         self._note_synced(compaction.checksum)
 
     def _rename_into_place(self) -> None:
         paths = f"{self._folder}/{NEW_FILE_NAME}", f"{self._folder}/{FILE_NAME}"
         rename = partial(self._vfs.rename, *paths)
-        self.with_space(partial(with_ballast, self._vfs, self._folder, rename))
+        self.retry_while_disk_full(partial(with_ballast, self._vfs, self._folder, rename))
         with_descriptors(self._vfs.fsync_dir, self._folder)
 
 
 def _write_at(file: VfsFile, data: bytes | bytearray, position: int) -> None:
     """Write all of `data`, looping on short writes."""
     view = memoryview(data)
-    taken = 0
-    while taken < len(data):
-        count = file.pwrite(view[taken:], position + taken)
+    written = 0
+    while written < len(data):
+        count = file.pwrite(view[written:], position + written)
         if count <= 0:
             raise OSError(5, "a write stored no bytes", file.path)
-        taken += count
+        written += count
     view.release()

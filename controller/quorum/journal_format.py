@@ -71,6 +71,8 @@ class RecordKind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Header:
+    """The header of a journal file. `generation` rises by one at each compaction."""
+
     node_id: int
     directory_id: Uuid
     generation: int
@@ -79,18 +81,18 @@ class Header:
     def seed(self) -> int:
         """The start value for the CRC of every record, so that a record of another file fails its
         check."""
-        return _crc32c.crc32c(self._fields())
+        return _crc32c.crc32c(self._pack_fields())
 
     def encode(self) -> bytes:
-        fields = self._fields()
+        fields = self._pack_fields()
         return (fields + _CRC.pack(_crc32c.crc32c(fields))).ljust(RECORDS_START, b"\0")
 
-    def _fields(self) -> bytes:
+    def _pack_fields(self) -> bytes:
         return _HEADER.pack(MAGIC, VERSION, self.node_id, self.directory_id, self.generation)
 
 
 @dataclass(frozen=True, slots=True)
-class Scan:
+class ScanResult:
     """The content of a journal: the bodies of its records up to `end`.
 
     The bytes from `end` to `dirty_end` are remains of writes that a crash interrupted.
@@ -102,15 +104,15 @@ class Scan:
     dirty_end: int
 
 
-def entry_body(index: int, term: int, command: bytes) -> bytes:
+def encode_entry_body(index: int, term: int, command: bytes) -> bytes:
     return _ENTRY.pack(RecordKind.ENTRY, index, term) + command
 
 
-def number_body(kind: RecordKind, number: int) -> bytes:
+def encode_number_body(kind: RecordKind, number: int) -> bytes:
     return _NUMBER.pack(kind, number)
 
 
-def vote_body(term: int, voted_for: int | None) -> bytes:
+def encode_vote_body(term: int, voted_for: int | None) -> bytes:
     return _VOTE.pack(RecordKind.VOTE, term, -1 if voted_for is None else voted_for)
 
 
@@ -151,24 +153,24 @@ def decode_header(content: bytes) -> Header:
     return Header(node_id, directory_id, generation)
 
 
-def scan(content: bytes) -> Scan:
+def scan(content: bytes) -> ScanResult:
     """Read a whole journal file. Raises DecodeError if a part that was synced is damaged."""
     header = decode_header(content)
     seed = header.seed
     bodies: list[bytes] = []
     position = RECORDS_START
-    while (found := _record_at(content, position, seed)) is not None:
-        body, _ = found
+    while (record := _record_at(content, position, seed)) is not None:
+        body, _ = record
         bodies.append(body)
         position += _padded_size(len(body))
     dirty_end = len(content.rstrip(b"\0"))
-    for later, durable in _readable_after(content, position, dirty_end, seed):
+    for later_position, durable in _readable_records_after(content, position, dirty_end, seed):
         if durable > position:
             raise DecodeError(
-                f"the record at byte {position} is unreadable, yet the one at byte {later} shows "
-                "that it had been written to disk"
+                f"the record at byte {position} is unreadable, yet the one at byte "
+                f"{later_position} shows that it had been written to disk"
             )
-    return Scan(header, bodies, position, max(dirty_end, position))
+    return ScanResult(header, bodies, position, max(dirty_end, position))
 
 
 def _padded_size(body_size: int) -> int:
@@ -187,15 +189,15 @@ def _record_at(content: bytes, position: int, seed: int) -> tuple[bytes, int] | 
     return content[position + RECORD_HEADER_SIZE : end], durable
 
 
-def _readable_after(
+def _readable_records_after(
     content: bytes, position: int, dirty_end: int, seed: int
 ) -> Iterator[tuple[int, int]]:
     """Yield (position, durable position) for every readable record beyond `position`."""
     for candidate in range(position + 8, dirty_end - RECORD_HEADER_SIZE, 8):
         if _U64.unpack_from(content, candidate + 8)[0] != candidate:
             continue
-        if (found := _record_at(content, candidate, seed)) is not None:
-            yield candidate, found[1]
+        if (record := _record_at(content, candidate, seed)) is not None:
+            yield candidate, record[1]
 
 
 # The versions of a voter's files. The journal and the snapshot both begin with
@@ -208,7 +210,7 @@ def _readable_after(
 # checksum.
 
 
-def refuse_newer(vfs: Vfs, path: str, magic: bytes, known: int) -> None:
+def refuse_newer_file(vfs: Vfs, path: str, magic: bytes, version_max: int) -> None:
     """Raise NewerFormat if a newer release wrote the file. The file may be missing. Changes
     nothing."""
     if not vfs.exists(path):
@@ -219,13 +221,18 @@ def refuse_newer(vfs: Vfs, path: str, magic: bytes, known: int) -> None:
     finally:
         file.close()
     if len(start) == _START.size:
-        found, version = _START.unpack(start)
-        if found == magic and version > known:
-            raise NewerFormat(path, version, known)
+        file_magic, version = _START.unpack(start)
+        if file_magic == magic and version > version_max:
+            raise NewerFormat(path, version, version_max)
 
 
-def refuse_newer_mark(path: str, content: bytes, known: int) -> None:
+def refuse_newer_mark(path: str, content: bytes, version_max: int) -> None:
     """Raise NewerFormat if a newer release wrote the mark with this content."""
     name, _, version = content.partition(b"\n")[0].partition(b"=")
-    if name == b"version" and version.isdigit() and len(version) < 10 and int(version) > known:
-        raise NewerFormat(path, int(version), known)
+    if (
+        name == b"version"
+        and version.isdigit()
+        and len(version) < 10
+        and int(version) > version_max
+    ):
+        raise NewerFormat(path, int(version), version_max)

@@ -33,7 +33,7 @@ SUPPORTED_VERSION = "0.3.17"
 REGULAR, NO_OP = b"\x00", b"\x01"  # the first byte of an entry
 
 
-def require_supported(version: str) -> None:
+def require_supported_version(version: str) -> None:
     """Raise ConfigError for every release except the one whose faults are known."""
     if version != SUPPORTED_VERSION:
         raise ConfigError(
@@ -64,7 +64,7 @@ def now() -> float:
     return float(syncobj.monotonicTime())
 
 
-require_supported(VERSION)
+require_supported_version(VERSION)
 syncobj.createJournal = lambda journal: journal  # `journalFile` holds our Journal itself
 syncobj.Node = Node
 syncobj.monotonicTime = time.monotonic

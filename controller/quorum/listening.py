@@ -18,10 +18,10 @@ from controller.decisions.upgrades import Software
 from controller.generated import raft_pb2, raft_pb2_grpc
 from controller.metadata.rules import RULES_FEATURE
 from controller.quorum.fragments import FragmentReceiver
-from controller.quorum.keepalives import KEEPALIVES_SINCE, Doubt
+from controller.quorum.keepalives import KEEPALIVES_LEVEL_MIN, SilenceTimer
 from controller.quorum.messages import (
     HELLO,
-    OTHER_CLUSTER,
+    OTHER_CLUSTER_TEXT,
     PROTOCOL_VERSION,
     VOTERS,
     WELCOME,
@@ -30,7 +30,7 @@ from controller.quorum.messages import (
     decode_message,
 )
 from controller.quorum.mixed_port import MixedPort
-from controller.quorum.tls import QuorumTls, certificate_names, shown_chain
+from controller.quorum.tls import QuorumTls, certificate_names, peer_certificate_chain
 from controller.quorum.voter_set import VOTERS_MAX
 from ottla.core.addresses import Address
 from ottla.core.clock import Clock, SystemClock
@@ -42,11 +42,11 @@ _log = logging.getLogger(__name__)
 CALLS_MAX = 4 * VOTERS_MAX + 4  # each call occupies a thread, a refused one only briefly
 CLOCK_AGE_MS_MAX = 2_000
 """How long the last reported wall time of a silent voter is used."""
-PROCESSES_MAX = 64  # accepted processes that are remembered
+REMEMBERED_PROCESSES_MAX = 64  # accepted processes that are remembered
 
 
 @dataclass(slots=True, eq=False)
-class _Link:
+class _IncomingCall:
     """An incoming call."""
 
     peer_id: int
@@ -54,7 +54,7 @@ class _Link:
     number: tuple[int, int]
     process: int
     context: grpc.ServicerContext
-    doubt: Doubt = field(default_factory=Doubt)
+    silence: SilenceTimer = field(default_factory=SilenceTimer)
 
     @property
     def sender(self) -> tuple[Uuid, int, int]:
@@ -65,8 +65,8 @@ class _Link:
 class RaftListener(raft_pb2_grpc.RaftServicer):
     """The gRPC server that accepts the calls of other voters.
 
-    It calls `called`, from any thread, with each voter that it accepts. It calls `outlived` instead
-    if the call of that voter's dead process was still open.
+    It calls `on_called`, from any thread, with each voter that it accepts. It calls
+    `on_stale_call_replaced` instead if the call of that voter's dead process was still open.
     """
 
     def __init__(
@@ -74,18 +74,18 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         identity: Identity,
         events: Events,
         tls: QuorumTls | None,
-        called: Callable[[int], None] = lambda peer_id: None,
-        outlived: Callable[[int], None] = lambda peer_id: None,
+        on_called: Callable[[int], None] = lambda peer_id: None,
+        on_stale_call_replaced: Callable[[int], None] = lambda peer_id: None,
         clock: Clock | None = None,
     ) -> None:
         self._identity = identity
         self._events = events
         self._tls = tls
-        self._called = called
-        self._outlived = outlived
+        self._on_called = on_called
+        self._on_stale_call_replaced = on_stale_call_replaced
         self._clock = clock or SystemClock()
         self._lock = threading.Lock()
-        self._links: dict[int, _Link] = {}
+        self._incoming_calls: dict[int, _IncomingCall] = {}
         self.software: dict[int, Software] = {}
         """The release that each voter reported in its last call. Any thread may read it."""
         self.internal: dict[int, Address] = {}
@@ -94,10 +94,12 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         """Receives the handshake of each accepted call. It must not block."""
         self._clocks: dict[int, tuple[int, int]] = {}
         """The last wall time that each voter reported, and the monotonic time of its arrival."""
-        self._senders: deque[tuple[Uuid, int, int]] = deque(maxlen=PROCESSES_MAX)
+        self._accepted_processes: deque[tuple[Uuid, int, int]] = deque(
+            maxlen=REMEMBERED_PROCESSES_MAX
+        )
         self._refusals = RefusalLog(_log)
         self._server: grpc.Server | None = None
-        self._mixed: MixedPort | None = None
+        self._mixed_port: MixedPort | None = None
         self._pool = ThreadPoolExecutor(CALLS_MAX, thread_name_prefix="quorum-call")
 
     def start(self, host: str, port: int) -> int:
@@ -108,11 +110,11 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             if self._tls is None:
                 port = server.add_insecure_port(target)
             elif self._tls.accepts_plaintext:
-                self._mixed = MixedPort(
+                self._mixed_port = MixedPort(
                     server.add_secure_port("127.0.0.1:0", self._tls.server_credentials()),
                     server.add_insecure_port("127.0.0.1:0"),
                 )
-                port = self._mixed.start(host, port)
+                port = self._mixed_port.start(host, port)
             else:
                 port = server.add_secure_port(target, self._tls.server_credentials())
         except (RuntimeError, OSError) as error:
@@ -127,24 +129,24 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
     def drop(self, peer_id: int) -> None:
         """End the call of a node that is not a peer any more."""
         with self._lock:
-            link = self._links.pop(peer_id, None)
-        if link is not None:
-            link.context.cancel()
+            call = self._incoming_calls.pop(peer_id, None)
+        if call is not None:
+            call.context.cancel()
 
     def stop(self, timeout_seconds: float) -> bool:
         """End all calls and close the port. Returns whether this was done in time."""
         with self._lock:
-            links = list(self._links.values())
-            self._links.clear()
-        for link in links:
-            link.context.cancel()
-        if self._mixed is not None:
-            self._mixed.close()
+            calls = list(self._incoming_calls.values())
+            self._incoming_calls.clear()
+        for call in calls:
+            call.context.cancel()
+        if self._mixed_port is not None:
+            self._mixed_port.close()
         stopped = self._server is None or self._server.stop(None).wait(timeout_seconds)
         self._pool.shutdown(wait=False, cancel_futures=True)
         return stopped
 
-    def clock_of(self, peer_id: int) -> int | None:
+    def wall_time_of(self, peer_id: int) -> int | None:
         """Return the current wall time of a voter, or None if it has reported none lately.
 
         Any thread may call this.
@@ -158,22 +160,22 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
     def Exchange(  # noqa: N802 - the name in the proto
         self, request_iterator: Any, context: Any
     ) -> Iterator[raft_pb2.Nothing]:
-        link = self._accept(context)
+        call = self._accept(context)
         welcome = raft_pb2.Welcome(
             node_id=self._identity.node_id,
             directory_id=self._identity.directory_id,
             accepts_fragments=True,
         )
         context.send_initial_metadata(((WELCOME, welcome.SerializeToString()),))
-        shown = b"" if self._tls is None else shown_chain(context)
+        chain = b"" if self._tls is None else peer_certificate_chain(context)
         encoded = None
         fragments = FragmentReceiver(self._clock)
         try:
             for batch in request_iterator:
-                if self._tls is not None and (fault := self._tls.revocation_of(shown)):
+                if self._tls is not None and (fault := self._tls.revocation_of(chain)):
                     self._refusals.warn(context.peer(), fault)
                     break
-                link.doubt.on_batch()
+                call.silence.on_batch()
                 arrived: Sequence[raft_pb2.Message] = batch.messages
                 if batch.fragment:
                     yield raft_pb2.Nothing()
@@ -183,37 +185,37 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
                 if encoded is None or arrived != encoded:  # an idle voter repeats itself
                     encoded = arrived
                     messages = [decode_message(message) for message in encoded]
-                if not self._is_current(link):
+                if not self._is_current(call):
                     break
                 if batch.HasField("timestamp_ms"):
-                    self._clocks[link.peer_id] = batch.timestamp_ms, self._clock.now_ms()
-                self._events.received(link.peer_id, link.directory_id, messages)
+                    self._clocks[call.peer_id] = batch.timestamp_ms, self._clock.now_ms()
+                self._events.received(call.peer_id, call.directory_id, messages)
         except DecodeError as error:
-            _log.warning("voter %d is disconnected: %s", link.peer_id, error)
+            _log.warning("voter %d is disconnected: %s", call.peer_id, error)
         except grpc.RpcError:
             pass  # the sender hung up
 
     def Status(  # noqa: N802 - the name in the proto
         self, request_iterator: Any, context: Any
     ) -> raft_pb2.VoterStatus:
-        hello = self._hello(context)
-        if (fault := self._fault(hello, context)) is not None:
+        hello = self._read_hello(context)
+        if (fault := self._handshake_refusal(hello, context)) is not None:
             self._refusals.warn(context.peer(), fault)
             context.abort(grpc.StatusCode.PERMISSION_DENIED, fault)
         return self._events.status(hello, next(request_iterator, raft_pb2.StatusRequest()))
 
-    def _accept(self, context: Any) -> _Link:
-        """Accept the call of a known voter and return its link. Abort any other call."""
-        hello = self._hello(context)
-        fault = self._fault(hello, context)
+    def _accept(self, context: Any) -> _IncomingCall:
+        """Accept the call of a known voter and return it. Abort any other call."""
+        hello = self._read_hello(context)
+        fault = self._handshake_refusal(hello, context)
         if fault is None and (fault := self._events.fault_of(hello.sender_id, hello.directory_id)):
             index, voters = self._events.committed_voters()
-            known = raft_pb2.CommittedVoters(index=index, voters=voters)
-            context.set_trailing_metadata(((VOTERS, known.SerializeToString()),))
+            committed = raft_pb2.CommittedVoters(index=index, voters=voters)
+            context.set_trailing_metadata(((VOTERS, committed.SerializeToString()),))
         if fault is not None:
             self._refusals.warn(context.peer(), fault)
             context.abort(grpc.StatusCode.PERMISSION_DENIED, fault)
-        link = _Link(
+        call = _IncomingCall(
             hello.sender_id,
             hello.directory_id,
             (hello.incarnation, hello.connection),
@@ -221,32 +223,34 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             context,
         )
         with self._lock:
-            current = self._links.get(link.peer_id)
-            conflict = None if current is None else self._conflict(current, link)
+            current = self._incoming_calls.get(call.peer_id)
+            conflict = None if current is None else self._find_conflict(current, call)
             if conflict is None:
-                self._note(link, hello)
+                self._register_call(call, hello)
         if conflict is not None:
             code, fault = conflict
             if code != grpc.StatusCode.ABORTED:
                 self._refusals.warn(context.peer(), fault)
             context.abort(code, fault)
-        notify = self._called
+        notify = self._on_called
         if current is not None:
-            if current.sender != link.sender and current.context.is_active():
-                notify = self._outlived
+            if current.sender != call.sender and current.context.is_active():
+                notify = self._on_stale_call_replaced
             current.context.cancel()
-        notify(link.peer_id)
-        return link
+        notify(call.peer_id)
+        return call
 
-    def _conflict(self, current: _Link, link: _Link) -> tuple[grpc.StatusCode, str] | None:
-        """Return why `link` may not replace `current`, the last accepted call of its node id.
+    def _find_conflict(
+        self, current: _IncomingCall, call: _IncomingCall
+    ) -> tuple[grpc.StatusCode, str] | None:
+        """Return why `call` may not replace `current`, the last accepted call of its node id.
 
         Returns None if it may.
         """
-        if link.directory_id != current.directory_id:
+        if call.directory_id != current.directory_id:
             return None
-        if link.sender == current.sender:
-            if link.number > current.number:
+        if call.sender == current.sender:
+            if call.number > current.number:
                 return None
             return grpc.StatusCode.ABORTED, "a newer call of this voter is in use"
         # A process with a copy of the folder must not silence the voter that runs (SAFETY.md,
@@ -255,61 +259,63 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             return (
                 grpc.StatusCode.ALREADY_EXISTS,
                 f"another process with the same metadata folder is connected as voter "
-                f"{link.peer_id}",
+                f"{call.peer_id}",
             )
-        if link.number[0] < current.number[0] and link.sender not in self._senders:
+        if call.number[0] < current.number[0] and call.sender not in self._accepted_processes:
             return (
                 grpc.StatusCode.PERMISSION_DENIED,
-                f"voter {link.peer_id} has an older copy of its metadata folder: start it with "
+                f"voter {call.peer_id} has an older copy of its metadata folder: start it with "
                 "its current folder, or with an empty one and --join",
             )
         return None
 
-    def _may_be_alive(self, claimed: _Link) -> bool:
+    def _may_be_alive(self, claimed: _IncomingCall) -> bool:
         """Return whether the process of an accepted call may still be running.
 
         Without a proxy, the call of a dead process closes within 9.5 s (channels.py).
         """
         if not claimed.context.is_active():
             return False
-        has_keepalives = self._events.level >= KEEPALIVES_SINCE
-        return not (has_keepalives and claimed.doubt.on_claim(self._clock.now_ms()))
+        has_keepalives = self._events.level >= KEEPALIVES_LEVEL_MIN
+        return not (has_keepalives and claimed.silence.on_claim(self._clock.now_ms()))
 
-    def _note(self, link: _Link, hello: raft_pb2.Hello) -> None:
-        self._links[link.peer_id] = link
+    def _register_call(self, call: _IncomingCall, hello: raft_pb2.Hello) -> None:
+        self._incoming_calls[call.peer_id] = call
         self.on_hello(hello)
-        self.software[link.peer_id] = Software.of(hello.software)
+        self.software[call.peer_id] = Software.of(hello.software)
         if hello.internal.host:
-            self.internal[link.peer_id] = Address(hello.internal.host, hello.internal.port)
-        if link.sender not in self._senders:
-            self._senders.append(link.sender)
+            self.internal[call.peer_id] = Address(hello.internal.host, hello.internal.port)
+        if call.sender not in self._accepted_processes:
+            self._accepted_processes.append(call.sender)
 
-    def _is_current(self, link: _Link) -> bool:
+    def _is_current(self, call: _IncomingCall) -> bool:
         with self._lock:
-            return self._links.get(link.peer_id) is link
+            return self._incoming_calls.get(call.peer_id) is call
 
-    def _hello(self, context: Any) -> raft_pb2.Hello:
-        found = dict(context.invocation_metadata()).get(HELLO, b"")
+    def _read_hello(self, context: Any) -> raft_pb2.Hello:
+        encoded = dict(context.invocation_metadata()).get(HELLO, b"")
         try:
-            return raft_pb2.Hello.FromString(found)
+            return raft_pb2.Hello.FromString(encoded)
         except Exception:  # protobuf's DecodeError has no stable import path
             context.abort(grpc.StatusCode.PERMISSION_DENIED, "the handshake cannot be read")
             raise
 
-    def _fault(self, hello: raft_pb2.Hello, context: Any) -> str | None:
-        own = self._identity
-        shown = b"" if self._tls is None else shown_chain(context)
-        if self._tls is not None and shown and (fault := self._tls.fault_of(shown)) is not None:
+    def _handshake_refusal(self, hello: raft_pb2.Hello, context: Any) -> str | None:
+        identity = self._identity
+        chain = b"" if self._tls is None else peer_certificate_chain(context)
+        if self._tls is not None and chain and (fault := self._tls.fault_of(chain)) is not None:
             return fault
         if hello.protocol_version != PROTOCOL_VERSION:
             return (
                 f"the caller has protocol version {hello.protocol_version}, not {PROTOCOL_VERSION}"
             )
-        if hello.cluster_id != own.cluster_id:
-            return f"{OTHER_CLUSTER}, {hello.cluster_id!r}"
-        if hello.receiver_id != own.node_id:
-            return f"this is voter {own.node_id}, but the call is for voter {hello.receiver_id}"
-        if hello.sender_id == own.node_id:
+        if hello.cluster_id != identity.cluster_id:
+            return f"{OTHER_CLUSTER_TEXT}, {hello.cluster_id!r}"
+        if hello.receiver_id != identity.node_id:
+            return (
+                f"this is voter {identity.node_id}, but the call is for voter {hello.receiver_id}"
+            )
+        if hello.sender_id == identity.node_id:
             return f"the caller has the node id of this voter, {hello.sender_id}"
         level_max = Software.of(hello.software).level_max
         if level_max < self._events.level:

@@ -21,7 +21,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from controller.quorum import library
-from controller.quorum.commands import voters_of
+from controller.quorum.commands import decode_voters
 from controller.quorum.journal import Entry
 from controller.quorum.voter_set import VoterHistory, VoterNode, VoterSet
 from ottla.core import checked
@@ -33,7 +33,7 @@ _log = logging.getLogger(__name__)
 
 NO_VOTER: Final = "is not a voter of this quorum"
 OTHER_DIRECTORY: Final = "but the quorum expects"
-"""Parts of the refusals by which a caller learns that the quorum does not count it."""
+"""A caller whose refusal contains one of these two texts is not a voter of the quorum."""
 
 
 class Members:
@@ -52,22 +52,22 @@ class Members:
         self._configured = configured
         self._history = VoterHistory(0, configured)
         self._commit_index = 0
-        self._told: tuple[int, VoterSet] | None = None
-        self._settled = False  # this voter has heard from a leader in the current set
+        self._reported_voters: tuple[int, VoterSet] | None = None
+        self._has_heard_leader = False  # this voter has heard from a leader in the current set
         self._on_change()
 
     def _on_change(self) -> None:
         self.changed = True
         self._directories = self._find_directories()
-        self._may_lead = self.is_in(self.voters)
+        self._may_lead = self.is_member_of(self.voters)
 
     def _find_directories(self) -> dict[int, set[Uuid | None]]:
         """Return the directory ids of each node whose messages are accepted."""
-        found: dict[int, set[Uuid | None]] = {}
-        for known in self._known_sets():
-            for node_id, node in known.voters.items():
-                found.setdefault(node_id, set()).add(node.directory_id)
-        return found
+        directory_ids: dict[int, set[Uuid | None]] = {}
+        for voters in self._known_sets():
+            for node_id, node in voters.voters.items():
+                directory_ids.setdefault(node_id, set()).add(node.directory_id)
+        return directory_ids
 
     # The set in the log
 
@@ -89,7 +89,7 @@ class Members:
         """Start from the set in the snapshot, and read the entries after it."""
         self._history = VoterHistory(*(applied or (0, self._configured)))
         for command, index, _ in entries:
-            if index > self.index and (voters := voters_in(command)) is not None:
+            if index > self.index and (voters := voter_set_in_entry(command)) is not None:
                 self._history.append(index, voters)
         self._on_new_set()
 
@@ -113,12 +113,12 @@ class Members:
         if before < commit_index and before < self.index:
             self._on_change()
         if checked.is_on:
-            computed = self._find_directories(), self.is_in(self.voters)
+            computed = self._find_directories(), self.is_member_of(self.voters)
             checked.compare(self, (self._directories, self._may_lead), computed)
 
     def _on_new_set(self) -> None:
-        if self._told is not None and self._told[0] <= self.index:
-            self._told = None
+        if self._reported_voters is not None and self._reported_voters[0] <= self.index:
+            self._reported_voters = None
         self._on_change()
 
     # This node
@@ -129,19 +129,19 @@ class Members:
         """
         return self._may_lead
 
-    def is_in(self, voters: VoterSet) -> bool:
+    def is_member_of(self, voters: VoterSet) -> bool:
         """Return whether `voters` contains this node with this disk."""
-        own = voters.get(self._node_id)
-        if own is None:
+        voter = voters.get(self._node_id)
+        if voter is None:
             return False
-        if own.directory_id is None:
+        if voter.directory_id is None:
             return self._is_founder
-        return own.directory_id == self.directory_id
+        return voter.directory_id == self.directory_id
 
     @property
-    def told(self) -> tuple[int, VoterSet] | None:
+    def reported_voters(self) -> tuple[int, VoterSet] | None:
         """The index and the voters of a committed set that is later than any in this log."""
-        return self._told
+        return self._reported_voters
 
     def is_addressee(self, directory_id: Uuid) -> bool:
         """Return whether a vote request addresses this disk. It names either this directory id or
@@ -155,12 +155,16 @@ class Members:
         """Return why this voter rejects that node with that log directory, or None if it accepts
         the node. Any thread may call this.
         """
-        known = self._directories.get(node_id, ())
-        if directory_id in known or known == {None}:
+        expected_ids = self._directories.get(node_id, ())
+        if directory_id in expected_ids or expected_ids == {None}:
             return None
-        if not known:
+        if not expected_ids:
             return f"node {node_id} {NO_VOTER}"
-        names = " or ".join(sorted(uuid_text(one) for one in known if one is not None))
+        names = " or ".join(
+            sorted(
+                uuid_text(expected_id) for expected_id in expected_ids if expected_id is not None
+            )
+        )
         return (
             f"voter {node_id} has directory {uuid_text(directory_id)}, {OTHER_DIRECTORY} "
             f"{names}: start it with its own disk, or follow the steps in its /health/ready"
@@ -175,31 +179,41 @@ class Members:
             node_id: tuple(
                 dict.fromkeys(
                     node.raft
-                    for node in (*self._nodes_of(node_id), self._configured.get(node_id))
+                    for node in (*self._known_nodes_with_id(node_id), self._configured.get(node_id))
                     if node is not None and node.raft is not None
                 )
             )
-            for node_id in sorted({one for known in self._known_sets() for one in known.ids})
+            for node_id in sorted(
+                {known_id for voters in self._known_sets() for known_id in voters.ids}
+            )
             if node_id != self._node_id
         }
 
     def _known_sets(self) -> list[VoterSet]:
-        learner, told = self.learner, self._told
-        found = [current := self.voters]
+        learner, reported = self.learner, self._reported_voters
+        sets = [current := self.voters]
         if self._commit_index < self.index:
             committed = self.voters_at(self._commit_index)[1].voters
-            found.append(VoterSet({one: committed[one] for one in committed if one not in current}))
+            sets.append(
+                VoterSet(
+                    {
+                        voter_id: committed[voter_id]
+                        for voter_id in committed
+                        if voter_id not in current
+                    }
+                )
+            )
         if learner is not None:
-            found.append(VoterSet(dict([learner])))
-        if told is not None:
-            found.append(told[1])
-        if not self._settled:
-            found.append(self._configured)
-        return found
+            sets.append(VoterSet(dict([learner])))
+        if reported is not None:
+            sets.append(reported[1])
+        if not self._has_heard_leader:
+            sets.append(self._configured)
+        return sets
 
-    def _nodes_of(self, node_id: int) -> list[VoterNode]:
-        found = (known.get(node_id) for known in self._known_sets())
-        return [node for node in found if node is not None]
+    def _known_nodes_with_id(self, node_id: int) -> list[VoterNode]:
+        nodes = (voters.get(node_id) for voters in self._known_sets())
+        return [node for node in nodes if node is not None]
 
     def set_learner(self, learner: tuple[int, VoterNode] | None) -> None:
         self.learner = learner
@@ -207,21 +221,21 @@ class Members:
 
     def note_leader(self, leader_id: int) -> None:
         """Record that this voter has heard from the leader `leader_id`."""
-        if not self._settled and leader_id in self.voters:
-            self._settled = True
+        if not self._has_heard_leader and leader_id in self.voters:
+            self._has_heard_leader = True
             self._on_change()
 
     def note_reported_voters(self, index: int, encoded: bytes) -> None:
         """Note a committed set that another voter sent. It decides only whose messages are
         accepted, never what is a majority."""
-        if index <= max(self.index, self._told[0] if self._told else 0):
+        if index <= max(self.index, self._reported_voters[0] if self._reported_voters else 0):
             return
         try:
             voters = VoterSet.decode(encoded)
         except DecodeError as error:
             _log.error("another voter sent a set of voters that cannot be read: %s", error)
             return
-        self._told = (index, voters)
+        self._reported_voters = (index, voters)
         self._on_change()
         if self.may_lead() and self._node_id not in voters:
             _log.warning(
@@ -231,11 +245,11 @@ class Members:
             )
 
 
-def voters_in(command: bytes) -> VoterSet | None:
+def voter_set_in_entry(command: bytes) -> VoterSet | None:
     if command[:1] != library.REGULAR:
         return None
     try:
-        return voters_of(command[1:])
+        return decode_voters(command[1:])
     except DecodeError as error:
         _log.critical("a set of voters in the log cannot be read and is ignored: %s", error)
         return None

@@ -23,7 +23,7 @@ HELLO = "ottla-hello-bin"  # metadata of the call: raft_pb2.Hello
 VOTERS = "ottla-voters-bin"  # trailing metadata of a refusal: raft_pb2.CommittedVoters
 WELCOME = "ottla-welcome-bin"  # initial metadata of the response: raft_pb2.Welcome
 # every release begins this refusal with these words
-OTHER_CLUSTER = "the caller belongs to another cluster"
+OTHER_CLUSTER_TEXT = "the caller belongs to another cluster"
 
 
 @dataclass(frozen=True, slots=True)
@@ -351,7 +351,7 @@ class Events(Protocol):
         """Respond to a controller of this cluster, voter or not. May block for some seconds."""
         ...
 
-    def told_voters(self, index: int, voters: bytes) -> None:
+    def voters_reported(self, index: int, voters: bytes) -> None:
         """Handle the committed set of voters that another voter sent when it rejected this node."""
         ...
 

@@ -105,7 +105,7 @@ class Leadership:
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """What a voter is doing. A number that stays the same shows that the voter is stuck."""
+    """Counters of a voter's activity. A counter that stays the same shows that it is stuck."""
 
     turn: int
     """The number of the quorum thread's current turn. It rises at least twice a second."""
@@ -205,13 +205,17 @@ class ResigningVoter(Protocol):
     (active/succession.py). Methods are called on the broker's asyncio loop."""
 
     def report_searching(self, broker_ids: frozenset[int]) -> None:
-        """Report to the leader which brokers search at this controller. A report expires unless it
-        is repeated.
+        """Report to the leader which brokers ask this controller for the active controller.
+
+        A report expires unless it is repeated.
         """
         ...
 
     def searching_elsewhere(self) -> dict[int, frozenset[int]]:
-        """Return the current reports of the voters that follow this one, without empty ones."""
+        """Return, for each follower, the brokers that ask it for the active controller.
+
+        Followers without such brokers are left out.
+        """
         ...
 
     def was_asked_to_lead(self, term: int) -> bool:

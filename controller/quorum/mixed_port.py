@@ -1,4 +1,4 @@
-"""Detection of TLS on the Raft listener."""
+"""Lets the Raft listener accept connections with and without TLS on one port."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ TLS_HANDSHAKE: Final = 0x16
 CONNECTIONS_MAX: Final = 64
 """The most open connections. Further callers wait. Each connection has two threads."""
 FIRST_BYTE_SECONDS_MAX: Final = 10.0
-_COPIED_BYTES: Final = 64 * 1024
-_PAUSE_SECONDS: Final = 0.1
+_COPY_BUFFER_BYTES: Final = 64 * 1024
+_ACCEPT_RETRY_SECONDS: Final = 0.1
 
 
 class MixedPort:
@@ -31,10 +31,10 @@ class MixedPort:
 
     def __init__(self, tls_port: int, plain_port: int) -> None:
         self._ports = {True: tls_port, False: plain_port}
-        self._listening: socket.socket | None = None
-        self._free = threading.Semaphore(CONNECTIONS_MAX)
+        self._listener: socket.socket | None = None
+        self._free_slots = threading.Semaphore(CONNECTIONS_MAX)
         self._lock = threading.Lock()
-        self._open: set[socket.socket] = set()
+        self._open_sockets: set[socket.socket] = set()
         self._closed = False
 
     def start(self, host: str, port: int) -> int:
@@ -43,37 +43,37 @@ class MixedPort:
         Raises OSError if the address is unavailable.
         """
         is_ipv6 = ":" in host or (not host and socket.has_dualstack_ipv6())
-        self._listening = socket.create_server(
+        self._listener = socket.create_server(
             (host, port),
             family=socket.AF_INET6 if is_ipv6 else socket.AF_INET,
             dualstack_ipv6=not host and is_ipv6,
         )
         threading.Thread(target=self._accept, name="quorum-mixed-port", daemon=True).start()
-        number: int = self._listening.getsockname()[1]
+        number: int = self._listener.getsockname()[1]
         return number
 
     def close(self) -> None:
         """End all connections and release the port."""
         with self._lock:
             self._closed = True
-            ending = [*self._open]
-        if self._listening is not None:
-            _end(self._listening)
-            self._listening.close()
-        for one in ending:
-            _end(one)
+            connections = [*self._open_sockets]
+        if self._listener is not None:
+            _shut_down(self._listener)
+            self._listener.close()
+        for connection in connections:
+            _shut_down(connection)
 
     def _accept(self) -> None:
-        assert self._listening is not None
+        assert self._listener is not None
         while True:
-            self._free.acquire()
+            self._free_slots.acquire()
             try:
-                caller, _ = self._listening.accept()
+                caller, _ = self._listener.accept()
             except OSError:
-                self._free.release()
+                self._free_slots.release()
                 if self._closed:
                     return
-                time.sleep(_PAUSE_SECONDS)  # most often, the process has no descriptors left
+                time.sleep(_ACCEPT_RETRY_SECONDS)  # most often, the process has no descriptors left
                 continue
             threading.Thread(target=self._serve, args=(caller,), daemon=True).start()
 
@@ -87,36 +87,36 @@ class MixedPort:
                 caller.settimeout(None)
                 port = self._ports[first[0] == TLS_HANDSHAKE]
                 with socket.create_connection(("127.0.0.1", port)) as server:
-                    self._join(caller, server)
+                    self._relay(caller, server)
         finally:
-            self._free.release()
+            self._free_slots.release()
 
-    def _join(self, caller: socket.socket, server: socket.socket) -> None:
+    def _relay(self, caller: socket.socket, server: socket.socket) -> None:
         """Copy in both directions until one of them ends."""
-        both = {caller, server}
-        for one in both:
-            one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        connections = {caller, server}
+        for connection in connections:
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         with self._lock:
             if self._closed:
                 return
-            self._open |= both
-        back = threading.Thread(target=_copy, args=(server, caller), daemon=True)
-        back.start()
+            self._open_sockets |= connections
+        reverse_thread = threading.Thread(target=_copy, args=(server, caller), daemon=True)
+        reverse_thread.start()
         _copy(caller, server)
-        back.join()
+        reverse_thread.join()
         with self._lock:
-            self._open -= both
+            self._open_sockets -= connections
 
 
 def _copy(source: socket.socket, target: socket.socket) -> None:
     with contextlib.suppress(OSError):
-        while data := source.recv(_COPIED_BYTES):
+        while data := source.recv(_COPY_BUFFER_BYTES):
             target.sendall(data)
-    _end(source)
-    _end(target)
+    _shut_down(source)
+    _shut_down(target)
 
 
-def _end(one: socket.socket) -> None:
+def _shut_down(connection: socket.socket) -> None:
     """Wake the threads that read or accept on a socket."""
     with contextlib.suppress(OSError):
-        one.shutdown(socket.SHUT_RDWR)
+        connection.shutdown(socket.SHUT_RDWR)

@@ -22,13 +22,13 @@ from ottla.core.identifiers import Uuid
 from storage.vfs import Vfs, read_file, replace_file
 
 FILE_NAME: Final = "voter.mounts"
-REMEMBERED_MAX: Final = 4 * VOTERS_MAX
+REMEMBERED_FOLDERS_MAX: Final = 4 * VOTERS_MAX
 
 
 @dataclass(frozen=True, slots=True)
 class _Folder:
     directory_id: str
-    """In hexadecimal."""
+    """The directory id as hexadecimal text."""
     host: str
     path: str
     mount_point: str
@@ -49,7 +49,7 @@ class VoterMounts:
             }
         except (OSError, ValueError, TypeError, AttributeError):
             self._folders = {}
-        self._saved = self._folders.copy()
+        self._saved_folders = self._folders.copy()
 
     def note(self, hello: raft_pb2.Hello) -> None:
         """Remember the folder of a node whose call was accepted."""
@@ -65,19 +65,23 @@ class VoterMounts:
         `voter_directory_id` is the directory of the voter with the caller's node id. Another
         machine or another path is a replacement, whatever is mounted there.
         """
-        known = self._folders.get(hello.sender_id)
-        if known is None or voter_directory_id is None or voter_directory_id == hello.directory_id:
+        remembered = self._folders.get(hello.sender_id)
+        if (
+            remembered is None
+            or voter_directory_id is None
+            or voter_directory_id == hello.directory_id
+        ):
             return ""
-        now = (voter_directory_id.hex(), hello.internal.host, hello.folder)
-        if (known.directory_id, known.host, known.path) != now:
+        reported = (voter_directory_id.hex(), hello.internal.host, hello.folder)
+        if (remembered.directory_id, remembered.host, remembered.path) != reported:
             return ""
-        is_missing = is_mounted_further_up(hello.mount_point, known.mount_point)
-        return known.mount_point if is_missing else ""
+        is_missing = is_mounted_further_up(hello.mount_point, remembered.mount_point)
+        return remembered.mount_point if is_missing else ""
 
     def save(self) -> None:
         """Write the file if a folder has changed. Blocks. Raises the OSError of the disk."""
-        folders = dict([*self._folders.copy().items()][-REMEMBERED_MAX:])
-        if folders != self._saved:
+        folders = dict([*self._folders.copy().items()][-REMEMBERED_FOLDERS_MAX:])
+        if folders != self._saved_folders:
             stored = {node_id: asdict(folder) for node_id, folder in folders.items()}
             replace_file(self._vfs, self._path, json.dumps(stored).encode())
-            self._saved = folders
+            self._saved_folders = folders

@@ -1,4 +1,4 @@
-"""Finds out why the quorum does not count a running controller, and which steps end that.
+"""Finds out why the quorum does not count a running controller, and how to repair that.
 
     the other controllers report               the remedy
     that its disk is not mounted               mount the disk
@@ -25,7 +25,7 @@ from ottla.core.identifiers import Uuid, uuid_text
 
 @dataclass(frozen=True, slots=True)
 class NonVoter:
-    """What a controller knows about itself while the quorum does not count it."""
+    """The state of a running controller that the quorum does not count as a voter."""
 
     directory_id: Uuid
     voter: VoterNode | None = None
@@ -44,13 +44,13 @@ def missing_mount_point(others: Statuses) -> str:
     return max((status.missing_mount_point for status in statuses), default="")
 
 
-def missing_mount(own: OwnController, others: Statuses) -> Problem | None:
+def missing_mount_problem(own: OwnController, others: Statuses) -> Problem | None:
     """Return the problem of a controller whose disk is not mounted, or None. Pure."""
     if not (mount_point := missing_mount_point(others)):
         return None
     steps = remedies.mount_steps(own.node_id, mount_point)
     if (leader := remedies.leader_among(others)) is not None and leader.voter_directory_id:
-        removal = remedies.removal_step(own.node_id, leader.voter_directory_id)
+        removal = remedies.remove_voter_step(own.node_id, leader.voter_directory_id)
         steps.append(removal.only_if("if the node is to do without that disk"))
     return Problem.with_steps(
         ProblemKind.DIRECTORY_MISSING,
@@ -62,41 +62,43 @@ def missing_mount(own: OwnController, others: Statuses) -> Problem | None:
 
 def why_no_voter(own: OwnController, node: NonVoter, others: Statuses) -> Problem | None:
     """Return the problem of a controller that is no voter, or None if it joins by itself. Pure."""
-    if (problem := missing_mount(own, others)) is not None:
+    if (problem := missing_mount_problem(own, others)) is not None:
         return problem
     cause = f"node {own.node_id} is no voter of the controller quorum"
     leader = remedies.leader_among(others)
     if leader is not None and leader.voter_responds:
         cause += ", because another process with its node.id is"
-        return _not_a_voter(cause, [remedies.stop_node(own.node_id)])
+        return _not_a_voter_problem(cause, [remedies.stop_node(own.node_id)])
     if not node.was_voter and own.joins_by_itself(others):
         return None
     if node.is_of_other_quorum:
         cause += f", because {own.folder} was formatted again, or is older than a recovery"
         steps = [remedies.stop_node(own.node_id), *remedies.rejoin_steps(own, others)]
-        return _not_a_voter(cause, steps)
+        return _not_a_voter_problem(cause, steps)
     if leader is None:
-        known = remedies.responding(others)
-        silent = others.keys() - known.keys()
-        waits_for_majority = not any(status.has_caught_up for status in known.values())
+        responding = remedies.responding(others)
+        silent = others.keys() - responding.keys()
+        waits_for_majority = not any(status.has_caught_up for status in responding.values())
         steps = remedies.after_majority(others, [])
         if steps and waits_for_majority and not node.was_voter:
             return Problem.with_steps(
                 ProblemKind.NO_QUORUM, f"{cause}, which has no leader", *steps
             )
-        return _not_a_voter(f"{cause}, and finds no leader", [remedies.start_controllers(silent)])
+        return _not_a_voter_problem(
+            f"{cause}, and finds no leader", [remedies.start_controllers(silent)]
+        )
     voter = node.voter
     if leader.HasField("voter_directory_id"):  # releases up to 0.6.0 do not send it
         voter = VoterNode(leader.voter_directory_id) if leader.voter_directory_id else None
-    steps = [remedies.addition_step(own, node.directory_id)]
+    steps = [remedies.add_voter_step(own, node.directory_id)]
     if voter is not None:
         if voter.directory_id == node.directory_id:
             return None  # it has just been added
         if node.was_voter and voter.directory_id is not None:
             cause += f", because directory {uuid_text(voter.directory_id)} has replaced its disk"
-        steps.insert(0, remedies.removal_step(own.node_id, voter.directory_id))
-    return _not_a_voter(cause, steps)
+        steps.insert(0, remedies.remove_voter_step(own.node_id, voter.directory_id))
+    return _not_a_voter_problem(cause, steps)
 
 
-def _not_a_voter(cause: str, steps: list[Step]) -> Problem:
+def _not_a_voter_problem(cause: str, steps: list[Step]) -> Problem:
     return Problem.with_steps(ProblemKind.NOT_A_VOTER, cause, *steps)

@@ -31,7 +31,7 @@ class Lost:
 
 @dataclass(frozen=True, slots=True)
 class Declined:
-    """A change of the voters that was rejected, and the reason."""
+    """The leader rejected a change of the voters, for the given reason."""
 
     code: ErrorCode
     message: str

@@ -9,7 +9,7 @@ from controller.decisions.upgrades import THIS_RELEASE, Software
 from controller.quorum import library
 from controller.quorum.engine import RaftEngine
 from controller.quorum.metadata_log import Leadership
-from controller.quorum.status_calls import OLD_RELEASE, StatusCalls
+from controller.quorum.status_calls import OLD_RELEASE_TEXT, StatusCalls
 from controller.quorum.transport import Transport
 from controller.quorum.voter_set import VoterSet
 from ottla.core.addresses import Address
@@ -39,13 +39,13 @@ class Peers:
         self._node_id = node_id
         self._voters = voters
         self._internal = internal
-        self._published = published
+        self._current_leadership = published
         self._engine: RaftEngine | None = None
         self._transport: Transport | None = None
         self._status_calls: StatusCalls
         self.own_disk_problems = ""
         """What this voter reports to the others as `disk_problems` of its status."""
-        self._heard_at: dict[int, float] = {}
+        self._last_message_at: dict[int, float] = {}
         self._ignored_until: dict[int, float] = {}
 
     def attach(self, engine: RaftEngine, transport: Transport, status_calls: StatusCalls) -> None:
@@ -55,8 +55,8 @@ class Peers:
         self._status_calls = status_calls
         self._engine, self._transport = engine, transport
 
-    def note_heard(self, peer_id: int) -> None:
-        self._heard_at[peer_id] = library.now()
+    def note_message_from(self, peer_id: int) -> None:
+        self._last_message_at[peer_id] = library.now()
 
     def ignore(self, peer_id: int) -> None:
         """Ignore a leader with another history for IGNORE_SECONDS."""
@@ -84,20 +84,20 @@ class Peers:
         _, voters = engine.committed_voter_set()
         current = self.with_current_addresses(voters).voters
         return [
-            current[one].internal or node.internal
-            for one, node in voters.voters.items()
+            current[voter_id].internal or node.internal
+            for voter_id, node in voters.voters.items()
             if node.internal is not None
         ]
 
     def with_current_addresses(self, voters: VoterSet) -> VoterSet:
         """Replace the addresses with which the voters were added by their current ones."""
-        for one, node in voters.voters.items():
-            if one == self._node_id or self._transport is None:
-                raft, internal = self._voters.get(one), self._internal
+        for voter_id, node in voters.voters.items():
+            if voter_id == self._node_id or self._transport is None:
+                raft, internal = self._voters.get(voter_id), self._internal
             else:
-                raft, internal = self._transport.addresses_of(one)
+                raft, internal = self._transport.addresses_of(voter_id)
             node = replace(node, raft=raft or node.raft, internal=internal or node.internal)
-            voters = voters.with_voter(one, node)
+            voters = voters.with_voter(voter_id, node)
         return voters
 
     def is_ignored(self, peer_id: int) -> bool:
@@ -111,8 +111,8 @@ class Peers:
         engine, transport = self._engine, self._transport
         if engine is None or transport is None:
             return {}
-        others = (one for one in engine.voter_set().ids if one != self._node_id)
-        return {one: transport.clock_of(one) for one in others}
+        others = (voter_id for voter_id in engine.voter_set().ids if voter_id != self._node_id)
+        return {voter_id: transport.wall_time_of(voter_id) for voter_id in others}
 
     def voter_software(self) -> dict[int, Software | None]:
         """Return the release of each voter, or None for a voter that has not called this voter."""
@@ -120,8 +120,8 @@ class Peers:
         if engine is None or transport is None:
             return {self._node_id: None}
         return {
-            one: THIS_RELEASE if one == self._node_id else transport.software_of(one)
-            for one in engine.voter_set().ids
+            voter_id: THIS_RELEASE if voter_id == self._node_id else transport.software_of(voter_id)
+            for voter_id in engine.voter_set().ids
         }
 
     def silent_voters(self) -> dict[int, str]:
@@ -131,9 +131,9 @@ class Peers:
             return {}
         since = library.now() - SILENT_SECONDS
         return {
-            one: transport.refusal_of(one)
-            for one in engine.voter_set().ids
-            if one != self._node_id and self._heard_at.get(one, since) <= since
+            voter_id: transport.refusal_of(voter_id)
+            for voter_id in engine.voter_set().ids
+            if voter_id != self._node_id and self._last_message_at.get(voter_id, since) <= since
         }
 
     def voter_absences(self) -> dict[int, bool]:
@@ -141,19 +141,22 @@ class Peers:
 
         The result is empty on a follower, which hears only from its leader.
         """
-        engine, published = self._engine, self._published()
+        engine, published = self._engine, self._current_leadership()
         if engine is None or not engine.members.may_lead():
             return {}
         voters = engine.voter_set().ids
         if published.leader_id is None:
             silent = self.silent_voters()  # candidates call each other only at elections
-            return {one: one in silent for one in voters}
+            return {voter_id: voter_id in silent for voter_id in voters}
         if not published.is_self:
             return {}
         now = library.now()
-        silent_ms = {one: int(1000 * (now - at)) for one, at in self._heard_at.copy().items()}
+        silent_ms = {
+            peer_id: int(1000 * (now - heard_at))
+            for peer_id, heard_at in self._last_message_at.copy().items()
+        }
         silent_ms[self._node_id] = 0
-        return {one: is_voter_absent(silent_ms.get(one)) for one in voters}
+        return {voter_id: is_voter_absent(silent_ms.get(voter_id)) for voter_id in voters}
 
     def voter_states(self) -> list[VoterState]:
         """Ask the other voters whether they have caught up. Blocks for a few seconds at most.
@@ -165,17 +168,26 @@ class Peers:
         if engine is None or not engine.members.may_lead():
             return []
         voters = engine.voter_set()
-        peers = {one: at for one, at in engine.members.peers().items() if one in voters}
+        peers = {
+            peer_id: addresses
+            for peer_id, addresses in engine.members.peers().items()
+            if peer_id in voters
+        }
         lags: dict[int, int | None] = {self._node_id: 0}
-        for one, found in self._status_calls.ask(peers).items():
-            if isinstance(found, str):
-                if found == OLD_RELEASE:  # the voter is running, but its release cannot report more
-                    lags[one] = 0
-            elif voters.voters[one].directory_id in (None, found.directory_id):
-                lags[one] = 0 if found.has_caught_up else None
-        if self._published().leader_id is None and not voters.is_majority(lags):
+        for peer_id, status in self._status_calls.ask(peers).items():
+            if isinstance(status, str):
+                if (
+                    status == OLD_RELEASE_TEXT
+                ):  # the voter is running, but its release cannot report more
+                    lags[peer_id] = 0
+            elif voters.voters[peer_id].directory_id in (None, status.directory_id):
+                lags[peer_id] = 0 if status.has_caught_up else None
+        if self._current_leadership().leader_id is None and not voters.is_majority(lags):
             return []
-        return [VoterState(one, 0 if one in lags else None, lags.get(one)) for one in voters.ids]
+        return [
+            VoterState(voter_id, 0 if voter_id in lags else None, lags.get(voter_id))
+            for voter_id in voters.ids
+        ]
 
     def disk_problems(self, broker_ids: Set[int]) -> list[str]:
         """Return the other voters' reports about their disks, if this voter is the leader.
@@ -183,14 +195,18 @@ class Peers:
         Voters that are among `broker_ids` are not asked. Blocks for a few seconds at most.
         """
         engine = self._engine
-        if engine is None or not self._published().is_self:
+        if engine is None or not self._current_leadership().is_self:
             return []
-        asked = {*engine.voter_set().ids} - broker_ids
-        peers = {node_id: at for node_id, at in engine.members.peers().items() if node_id in asked}
+        asked_ids = {*engine.voter_set().ids} - broker_ids
+        peers = {
+            node_id: addresses
+            for node_id, addresses in engine.members.peers().items()
+            if node_id in asked_ids
+        }
         statuses = self._status_calls.ask(peers).values()
         return [status.disk_problems for status in statuses if not isinstance(status, str)]
 
-    def supports(self, peer_id: int, level: int) -> bool:
+    def supports_level(self, peer_id: int, level: int) -> bool:
         """Return whether a connected voter supports the level."""
-        stated = None if self._transport is None else self._transport.software_of(peer_id)
-        return stated is None or stated.level_max >= level
+        software = None if self._transport is None else self._transport.software_of(peer_id)
+        return software is None or software.level_max >= level

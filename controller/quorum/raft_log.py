@@ -16,7 +16,15 @@ from collections.abc import Callable, Iterator, Mapping, Set
 from controller.decisions.upgrades import Software
 from controller.quorum.auto_join import JoinPolicy
 from controller.quorum.commands import COMMAND_BYTES_MAX, encode_command
-from controller.quorum.inbox import AddVoter, Describe, Event, RemoveVoter, Resign, Stop, Submitted
+from controller.quorum.inbox import (
+    AddVoter,
+    CommandSubmitted,
+    DescribeQuorum,
+    Event,
+    RemoveVoter,
+    Resign,
+    Stop,
+)
 from controller.quorum.metadata_log import (
     CommandTooLarge,
     Leadership,
@@ -81,7 +89,7 @@ class RaftMetadataLog:
     ) -> None:
         self._node_id = node_id
         self._voters = dict(voters)
-        self._listen = listen
+        self._listen_address = listen
         self._directory = directory
         self._loop = loop
         self._vfs = vfs
@@ -91,15 +99,17 @@ class RaftMetadataLog:
             node_id,
             self._voters,
             state_machine,
-            publish=lambda leadership: self._call_loop(lambda: self._tell_leadership(leadership)),
-            ended=lambda failure: self._call_loop(lambda: self._end(failure)),
+            publish=lambda leadership: self._call_on_loop(
+                lambda: self._announce_leadership(leadership)
+            ),
+            ended=lambda failure: self._call_on_loop(lambda: self._on_voter_ended(failure)),
             internal=internal,
             auto_join=auto_join,
         )
         self._started = False
         self._ended: asyncio.Future[None] = loop.create_future()
         self._listeners: list[Callable[[Leadership], None]] = []
-        self._told: Leadership | None = None
+        self._announced_leadership: Leadership | None = None
         self._waiting_commands = 0
         self._waiting_bytes = 0
         self.proposals = 0
@@ -157,12 +167,12 @@ class RaftMetadataLog:
         """Store the mount points of the other voters. Blocks. Raises the OSError of the disk."""
         self._voter.mounts.save()
 
-    def exchange_disk_problems(self, own: str, broker_ids: Set[int]) -> list[str]:
+    def exchange_disk_problems(self, own_problems: str, broker_ids: Set[int]) -> list[str]:
         """Set this voter's report about its disk. On the leader, return those of the others.
 
         Voters that are among `broker_ids` are not asked. Blocks for a few seconds at most.
         """
-        self._voter.peers.own_disk_problems = own
+        self._voter.peers.own_disk_problems = own_problems
         return self._voter.peers.disk_problems(broker_ids)
 
     def silent_voters(self) -> dict[int, str]:
@@ -192,7 +202,7 @@ class RaftMetadataLog:
         ConfigError if this voter may not join; the message names the remedy."""
         check(not self._started, "the metadata log is started twice")
         self.port = self._voter.start(
-            self._listen, self._directory, self._vfs, tls=self._tls, timings=self._timings
+            self._listen_address, self._directory, self._vfs, tls=self._tls, timings=self._timings
         )
         self._started = True
 
@@ -216,13 +226,13 @@ class RaftMetadataLog:
                 "disk of %s",
                 self._directory,
             )
-            self._end(None)
+            self._on_voter_ended(None)
 
     def report_searching(self, broker_ids: frozenset[int]) -> None:
-        self._voter.searches.report(broker_ids, elapsed_ms())
+        self._voter.search_reports.report(broker_ids, elapsed_ms())
 
     def searching_elsewhere(self) -> dict[int, frozenset[int]]:
-        return self._voter.searches.of_others(elapsed_ms())
+        return self._voter.search_reports.follower_reports(elapsed_ms())
 
     def was_asked_to_lead(self, term: int) -> bool:
         return self._voter.transferred_term == term
@@ -282,22 +292,22 @@ class RaftMetadataLog:
         future: asyncio.Future[QuorumDescription] = self._loop.create_future()
 
         def done(description: QuorumDescription) -> None:
-            self._call_loop(lambda: None if future.done() else future.set_result(description))
+            self._call_on_loop(lambda: None if future.done() else future.set_result(description))
 
-        self._voter.post(Describe(done))
+        self._voter.post(DescribeQuorum(done))
         async with asyncio.timeout(timeout_ms / 1000):
             return await future
 
     async def add_voter(self, node_id: int, node: VoterNode, timeout_ms: int) -> None:
         """Add a voter, as `QuorumAdmin.add_voter` specifies."""
-        await self._change(
+        await self._change_voters(
             lambda done: AddVoter(node_id, node, timeout_ms / 1000, done), timeout_ms
         )
 
     async def remove_voter(self, node_id: int, directory_id: Uuid | None, timeout_ms: int) -> None:
         """Remove a voter, as `QuorumAdmin.remove_voter` specifies."""
         try:
-            await self._change(
+            await self._change_voters(
                 lambda done: RemoveVoter(node_id, directory_id, timeout_ms / 1000, done), timeout_ms
             )
         except ProtocolError as error:
@@ -309,25 +319,25 @@ class RaftMetadataLog:
                     f"voter {node_id} leads the quorum, and no other voter could take over: try "
                     "again when another voter is running and has caught up",
                 ) from None
-            raise NotLeader(self._hint()) from None
+            raise NotLeader(self._leader_hint()) from None
 
-    async def _change(
+    async def _change_voters(
         self, event: Callable[[Callable[[Outcome], None]], Event], timeout_ms: int
     ) -> None:
         if not self._voter.is_leading:
-            raise NotLeader(self._hint())
-        await self._outcome(event, timeout_ms + CHANGE_MARGIN_MS)
+            raise NotLeader(self._leader_hint())
+        await self._post_and_await_outcome(event, timeout_ms + CHANGE_MARGIN_MS)
 
     def add_leadership_listener(self, listener: Callable[[Leadership], None]) -> None:
         """Call `listener` at each change of leadership, and at once if the leadership is known."""
         self._listeners.append(listener)
-        if self._told is not None:
-            listener(self._told)
+        if self._announced_leadership is not None:
+            listener(self._announced_leadership)
 
     async def _submit(self, entries: list[bytes], timeout_ms: int) -> Proposal:
         size = sum(len(entry) for entry in entries)
         if not self._voter.is_leading:
-            raise NotLeader(self._hint())
+            raise NotLeader(self._leader_hint())
         if (
             self._waiting_commands >= WAITING_COMMANDS_MAX
             or self._waiting_bytes + size > WAITING_BYTES_MAX
@@ -340,7 +350,9 @@ class RaftMetadataLog:
         self._waiting_bytes += size
         began_ns = time.monotonic_ns()
         try:
-            proposal = await self._outcome(lambda done: Submitted(entries, done), timeout_ms)
+            proposal = await self._post_and_await_outcome(
+                lambda done: CommandSubmitted(entries, done), timeout_ms
+            )
             self.proposals += 1
             self.proposal_ns += time.monotonic_ns() - began_ns
             return proposal
@@ -351,13 +363,13 @@ class RaftMetadataLog:
             self._waiting_commands -= 1
             self._waiting_bytes -= size
 
-    async def _outcome(
+    async def _post_and_await_outcome(
         self, event: Callable[[Callable[[Outcome], None]], Event], timeout_ms: int
     ) -> Proposal:
         future: asyncio.Future[Outcome] = self._loop.create_future()
 
         def done(outcome: Outcome) -> None:
-            self._call_loop(lambda: _resolve(future, outcome))
+            self._call_on_loop(lambda: _resolve(future, outcome))
 
         self._voter.post(event(done))
         try:
@@ -379,12 +391,12 @@ class RaftMetadataLog:
             case Lost():
                 raise ProposalLost("the outcome of the command is unknown; it may be applied")
 
-    def _hint(self) -> int | None:
+    def _leader_hint(self) -> int | None:
         leader_id = self._voter.published.leader_id
         return None if leader_id == self._node_id else leader_id
 
-    def _tell_leadership(self, leadership: Leadership) -> None:
-        self._told = leadership
+    def _announce_leadership(self, leadership: Leadership) -> None:
+        self._announced_leadership = leadership
         self.elections += leadership.leader_id is not None
         for listener in list(self._listeners):
             try:
@@ -392,13 +404,13 @@ class RaftMetadataLog:
             except Exception:
                 _log.exception("a listener for the quorum's leader failed")
 
-    def _call_loop(self, callback: Callable[[], object]) -> None:
+    def _call_on_loop(self, callback: Callable[[], object]) -> None:
         """Run `callback` on the loop, from the engine's thread. If the loop is closed, nobody waits
         for it."""
         with contextlib.suppress(RuntimeError):
             self._loop.call_soon_threadsafe(callback)
 
-    def _end(self, failure: BaseException | None) -> None:
+    def _on_voter_ended(self, failure: BaseException | None) -> None:
         if self._ended.done():
             return
         if failure is None:

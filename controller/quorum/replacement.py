@@ -21,7 +21,7 @@ from controller.metadata.state import ClusterState
 from controller.quorum import journal, library, snapshot
 from controller.quorum.applied import AppliedState
 from controller.quorum.bootstrap import MARK_NAME, MarkState, VoterMark, mark_version, write_mark
-from controller.quorum.commands import Assembler
+from controller.quorum.commands import CommandAssembler
 from controller.quorum.journal import Entry, Journal
 from controller.quorum.journal_format import Header
 from controller.quorum.snapshot import Snapshot, load_snapshot, write_snapshot
@@ -30,7 +30,7 @@ from controller.state_machine import MetadataStateMachine
 from ottla.core.errors import ConfigError
 from storage.vfs import Vfs, read_file, replace_file
 
-KEPT_PREFIX: Final = "before-recovery."
+BACKUP_PREFIX: Final = "before-recovery."
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,22 +52,22 @@ def read_voter(vfs: Vfs, folder: str) -> StoredVoter | None:
 
     No file is changed. Raises ConfigError if a file is damaged or a newer release wrote it.
     """
-    stored, is_unused = _read(vfs, folder)
+    stored, is_unused = _read_folder(vfs, folder)
     if stored is None or not is_unused:
         return stored
-    for kept in reversed(_kept_folders(vfs, folder)):
+    for backup in reversed(_backup_folders(vfs, folder)):
         try:
-            before, is_unused = _read(vfs, kept)
+            earlier, is_unused = _read_folder(vfs, backup)
         except ConfigError:
             break
-        if before is None or not before.state.brokers:
+        if earlier is None or not earlier.state.brokers:
             break
         if not is_unused:
-            return replace(stored, state=before.state, offset=before.offset)
+            return replace(stored, state=earlier.state, offset=earlier.offset)
     return stored
 
 
-def _read(vfs: Vfs, folder: str) -> tuple[StoredVoter | None, bool]:
+def _read_folder(vfs: Vfs, folder: str) -> tuple[StoredVoter | None, bool]:
     """Return the metadata in a folder, and whether nothing has happened since a recovery
     wrote it.
     """
@@ -81,7 +81,7 @@ def _read(vfs: Vfs, folder: str) -> tuple[StoredVoter | None, bool]:
         last = loaded[0]
         applied.restore(last)
         index, term = last.index, max(term, last.term)
-        is_unused = last.entries == _no_ops(last.index, last.term)
+        is_unused = last.entries == _no_op_entries(last.index, last.term)
         if entries and entries[0][1] <= index and last.last not in entries:
             entries = []  # the snapshot of a leader was about to replace them
     if entries and entries[0][1] > index:
@@ -101,18 +101,18 @@ def keep_files(vfs: Vfs, folder: str) -> str | None:
     Returns None if there are no files.
     """
     names = (MARK_NAME, journal.FILE_NAME, snapshot.FILE_NAME)
-    found = [name for name in names if vfs.exists(f"{folder}/{name}")]
-    if not found:
+    existing = [name for name in names if vfs.exists(f"{folder}/{name}")]
+    if not existing:
         return None
-    unfinished = f"{folder}/{KEPT_PREFIX}tmp"
+    unfinished = f"{folder}/{BACKUP_PREFIX}tmp"
     vfs.mkdirs(unfinished)
-    for name in found:
+    for name in existing:
         replace_file(vfs, f"{unfinished}/{name}", read_file(vfs, f"{folder}/{name}"))
-    number = max(map(_number, _kept_folders(vfs, folder)), default=0) + 1
-    kept = f"{folder}/{KEPT_PREFIX}{number}"
-    vfs.rename(unfinished, kept)
+    number = max(map(_backup_number, _backup_folders(vfs, folder)), default=0) + 1
+    backup = f"{folder}/{BACKUP_PREFIX}{number}"
+    vfs.rename(unfinished, backup)
     vfs.fsync_dir(folder)
-    return kept
+    return backup
 
 
 def write_voter(
@@ -130,8 +130,10 @@ def write_voter(
     """
     directory_id = voters.voters[node_id].directory_id
     assert directory_id is not None
-    previous, last = _no_ops(index, term)
-    content = Snapshot(previous, last, Assembler(), (index, voters), encode_snapshot(state, index))
+    previous, last = _no_op_entries(index, term)
+    content = Snapshot(
+        previous, last, CommandAssembler(), (index, voters), encode_snapshot(state, index)
+    )
     write_snapshot(vfs, folder, content.encode())
     Journal.write(vfs, folder, Header(node_id, directory_id, 0), content.entries)
     version = mark_version(rules_of(state))
@@ -140,19 +142,19 @@ def write_voter(
     vfs.fsync_dir(os.path.dirname(folder) or ".")
 
 
-def _no_ops(index: int, term: int) -> list[Entry]:
+def _no_op_entries(index: int, term: int) -> list[Entry]:
     return [(library.NO_OP, index - 1, term), (library.NO_OP, index, term)]
 
 
-def _kept_folders(vfs: Vfs, folder: str) -> list[str]:
+def _backup_folders(vfs: Vfs, folder: str) -> list[str]:
     """Return the folders with the files of earlier recoveries, oldest first."""
-    found = [
+    backups = [
         f"{folder}/{name}"
         for name in vfs.listdir(folder)
-        if name.startswith(KEPT_PREFIX) and name.removeprefix(KEPT_PREFIX).isdecimal()
+        if name.startswith(BACKUP_PREFIX) and name.removeprefix(BACKUP_PREFIX).isdecimal()
     ]
-    return sorted(found, key=_number)
+    return sorted(backups, key=_backup_number)
 
 
-def _number(kept: str) -> int:
-    return int(kept.rpartition(".")[2])
+def _backup_number(backup: str) -> int:
+    return int(backup.rpartition(".")[2])

@@ -17,7 +17,8 @@ RESIGN_RETRY_SECONDS = 0.1
 class Resignation:
     """Owns the reasons to resign, and the time of the next attempt.
 
-    The voter's thread calls `is_due` and `hand_over`. The event loop calls `note_loop_step`.
+    The voter's thread calls `is_due` and `try_transfer_leadership`. The event loop calls
+    `note_loop_step`.
     """
 
     def __init__(self) -> None:
@@ -27,7 +28,7 @@ class Resignation:
         """The voter that should take over, if the request names one."""
         self.probe: DiskProbe | None = None
         """The disk probe, which is set when the voter starts."""
-        self._resign_at = float("-inf")
+        self._next_attempt_at = float("-inf")
         self._loop_step: int | None = None
         self._disk_stall = Stall()
         self._loop_stall = Stall()
@@ -55,14 +56,14 @@ class Resignation:
         self._loop_stall.observe(self._loop_step, now_ms)
         return self._disk_stall.is_stuck or self._loop_stall.is_stuck
 
-    def hand_over(self, engine: RaftEngine) -> float:
+    def try_transfer_leadership(self, engine: RaftEngine) -> float:
         """Try to hand leadership over. Returns the seconds until the next attempt."""
         if not engine.is_leading():
             self.is_requested = False
             return float("inf")
         now = library.now()
-        if now >= self._resign_at:
-            self._resign_at = now + RESIGN_RETRY_SECONDS
+        if now >= self._next_attempt_at:
+            self._next_attempt_at = now + RESIGN_RETRY_SECONDS
             engine.try_transfer_leadership(self.successor_id if self.is_requested else None)
             return 0.0  # the next turn sends the request
-        return self._resign_at - now
+        return self._next_attempt_at - now

@@ -8,7 +8,7 @@ synced. Its layout is little-endian:
     12  u64  index, u64 term, u32 size, command: the entry before the last applied one
         u64  index, u64 term, u32 size, command: the last entry applied
         u64  term, u64 next index, u16 count, u16 received, u32 size, bytes: a command whose parts
-             are not all applied (commands.Assembler; all zero when there is none)
+             are not all applied (commands.CommandAssembler; all zero when there is none)
         u64  index of the entry with the current set of voters, u16 size, the set (voter_set.py);
              all zero while the founders are the voters
         u64  size, bytes: the state machine's own snapshot
@@ -27,10 +27,10 @@ from typing import Any
 
 import crc32c
 
-from controller.quorum.commands import Assembler
+from controller.quorum.commands import CommandAssembler
 from controller.quorum.journal import Entry
-from controller.quorum.journal_format import refuse_newer
-from controller.quorum.remedies import damaged
+from controller.quorum.journal_format import refuse_newer_file
+from controller.quorum.remedies import damaged_file_error
 from controller.quorum.voter_set import VoterSet
 from ottla.core.errors import DecodeError
 from storage.vfs import Vfs, read_file, replace_file
@@ -56,7 +56,7 @@ class Snapshot:
 
     previous: Entry
     last: Entry
-    partial: Assembler
+    partial: CommandAssembler
     voters: tuple[int, VoterSet] | None
     state: bytes
 
@@ -76,14 +76,20 @@ class Snapshot:
         parts = [_PREFIX.pack(MAGIC, VERSION)]
         for command, index, term in self.entries:
             parts += [_ENTRY.pack(index, term, len(command)), command]
-        kept = self.partial
+        assembler = self.partial
         parts.append(
-            _PARTIAL.pack(kept.term, kept.next_index, kept.count, kept.received, len(kept.parts))
+            _PARTIAL.pack(
+                assembler.term,
+                assembler.next_index,
+                assembler.part_count,
+                assembler.received_count,
+                len(assembler.parts),
+            )
         )
         index, voters = (
             (0, b"") if self.voters is None else (self.voters[0], self.voters[1].encode())
         )
-        parts += [kept.parts, _VOTERS.pack(index, len(voters)), voters]
+        parts += [assembler.parts, _VOTERS.pack(index, len(voters)), voters]
         parts += [_SIZE.pack(len(self.state)), self.state]
         content = b"".join(parts)
         return content + _CRC.pack(crc32c.crc32c(content))
@@ -113,7 +119,7 @@ class Snapshot:
             index, term, size = reader.fields(_ENTRY)
             entries.append((reader.bytes(size), index, term))
         term, next_index, count, received, size = reader.fields(_PARTIAL)
-        partial = Assembler(term, next_index, count, reader.bytes(size), received)
+        partial = CommandAssembler(term, next_index, count, reader.bytes(size), received)
         index, size = reader.fields(_VOTERS)
         voters = (index, VoterSet.decode(reader.bytes(size))) if size else None
         (size,) = reader.fields(_SIZE)
@@ -151,12 +157,12 @@ def load_snapshot(vfs: Vfs, folder: str) -> tuple[Snapshot, bytes] | None:
     path = f"{folder}/{FILE_NAME}"
     if not vfs.exists(path):
         return None
-    refuse_newer(vfs, path, MAGIC, VERSION)
+    refuse_newer_file(vfs, path, MAGIC, VERSION)
     content = read_file(vfs, path)
     try:
         return Snapshot.decode(content), content
     except DecodeError as error:
-        raise damaged(path, str(error)) from error
+        raise damaged_file_error(path, str(error)) from error
 
 
 class OutgoingSnapshot:

@@ -1,4 +1,4 @@
-"""Raft snapshots on disk."""
+"""Takes, stores, sends and installs the snapshots of one voter, and compacts its journal."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from controller.quorum import library
 from controller.quorum.applied import AppliedState
 from controller.quorum.journal import Compaction, Journal
 from controller.quorum.library import Node
-from controller.quorum.remedies import damaged
+from controller.quorum.remedies import damaged_file_error
 from controller.quorum.snapshot import (
     FILE_NAME,
     IncomingSnapshot,
@@ -27,7 +27,7 @@ from storage.vfs import Vfs
 
 _log = logging.getLogger(__name__)
 
-_PURGED: Final = library.NO_OP + b"purged"
+_PURGED_COMMAND: Final = library.NO_OP + b"purged"
 """Replaces the command of the entry before a snapshot's last one. As the first entry of a journal,
 that entry is never sent or applied."""
 
@@ -67,11 +67,11 @@ class SnapshotStore:
         self._timings = timings
         self._worker = worker
         self._has_credit = has_credit
-        self._index = 1
+        self._snapshot_index = 1
         self._bytes_after_compaction = 0
         self._is_purge_unfinished = False
         self._retry_at = float("-inf")
-        self._running: tuple[Future[None], Compaction, int] | None = None
+        self._running_compaction: tuple[Future[None], Compaction, int] | None = None
         self._outgoing: dict[Node, OutgoingSnapshot] = {}
         self._incoming = IncomingSnapshot()
         self.was_restored = False
@@ -96,21 +96,25 @@ class SnapshotStore:
         first = journal[0][1] if len(journal) else 0
         if loaded is None:
             if first > 1:
-                raise damaged(path, f"it is missing, but the journal begins at {first}")
+                raise damaged_file_error(path, f"it is missing, but the journal begins at {first}")
             return 1
         snapshot, _ = loaded
         if first > snapshot.index:
-            raise damaged(path, f"it ends at {snapshot.index}, but the journal begins at {first}")
-        if not _holds(journal, snapshot):
+            raise damaged_file_error(
+                path, f"it ends at {snapshot.index}, but the journal begins at {first}"
+            )
+        if not _contains_last_entry(journal, snapshot):
             journal.replace_entries(snapshot.entries)
         try:
             state.restore(snapshot)
         except ConfigError:
             raise
         except Exception as error:
-            raise damaged(path, f"the controller cannot read its state: {error}") from error
-        self._note(snapshot.index, journal)
-        if snapshot.previous[0] == _PURGED and journal[0] != snapshot.previous:
+            raise damaged_file_error(
+                path, f"the controller cannot read its state: {error}"
+            ) from error
+        self._on_new_snapshot(snapshot.index, journal)
+        if snapshot.previous[0] == _PURGED_COMMAND and journal[0] != snapshot.previous:
             self._is_purge_unfinished = True
         return snapshot.index
 
@@ -118,29 +122,29 @@ class SnapshotStore:
 
     @property
     def has_snapshot(self) -> bool:
-        return self._index > 1
+        return self._snapshot_index > 1
 
     @property
     def is_compacting(self) -> bool:
-        return self._running is not None
+        return self._running_compaction is not None
 
     def step(self, journal: Journal, state: AppliedState, applied: int, now: float) -> None:
         """Begin a compaction that is due, or finish one whose files are written."""
-        if self._running is not None:
-            if self._running[0].done():
-                self._finish(journal, now)
+        if self._running_compaction is not None:
+            if self._running_compaction[0].done():
+                self._finish_compaction(journal, now)
             return
         grown = journal.bytes_used - self._bytes_after_compaction
-        due = applied > self._index and (
-            applied - self._index >= self._timings.snapshot_entries
+        due = applied > self._snapshot_index and (
+            applied - self._snapshot_index >= self._timings.snapshot_entries
             or grown >= self._timings.snapshot_bytes
         )
         position = applied - journal[0][1]
-        is_purge = self._index <= state.purge_index < applied or self._is_purge_unfinished
+        is_purge = self._snapshot_index <= state.purge_index < applied or self._is_purge_unfinished
         if not (due or is_purge or self.is_rewrite_due) or position < 1 or now < self._retry_at:
             return
         command, index, term = journal[position - 1]
-        previous = (_PURGED if is_purge else command, index, term)
+        previous = (_PURGED_COMMAND if is_purge else command, index, term)
         try:
             snapshot = state.snapshot(previous, journal[position])
             content = snapshot.encode()
@@ -156,12 +160,12 @@ class SnapshotStore:
             write_snapshot(self._vfs, self._folder, content)
             compaction.write()
 
-        self._running = (self._worker(write), compaction, snapshot.index)
+        self._running_compaction = (self._worker(write), compaction, snapshot.index)
 
-    def _finish(self, journal: Journal, now: float) -> None:
-        assert self._running is not None
-        future, compaction, index = self._running
-        self._running = None
+    def _finish_compaction(self, journal: Journal, now: float) -> None:
+        assert self._running_compaction is not None
+        future, compaction, index = self._running_compaction
+        self._running_compaction = None
         try:
             future.result()
             journal.finish_compaction(compaction)
@@ -173,16 +177,16 @@ class SnapshotStore:
             journal.abandon_compaction()
             self._retry_at = now + self._timings.snapshot_retry_ms / 1000
             return
-        self._note(index, journal)
+        self._on_new_snapshot(index, journal)
         self._outgoing.clear()
 
     def wait_for_worker(self) -> None:
         """Wait until the worker has finished with the files."""
-        if self._running is not None:
-            self._running[0].exception()
+        if self._running_compaction is not None:
+            self._running_compaction[0].exception()
 
-    def _note(self, index: int, journal: Journal) -> None:
-        self._index = index
+    def _on_new_snapshot(self, index: int, journal: Journal) -> None:
+        self._snapshot_index = index
         self.is_rewrite_due = self._is_purge_unfinished = False
         self._bytes_after_compaction = journal.bytes_used
 
@@ -247,22 +251,22 @@ class SnapshotStore:
             _log.error("rejected a snapshot from the leader: %s", error)
             self._incoming.reset()
             return None
-        if snapshot.index <= applied or _holds(journal, snapshot):
+        if snapshot.index <= applied or _contains_last_entry(journal, snapshot):
             return snapshot.index
         self.wait_for_worker()
-        self._running = None
-        journal.with_space(
+        self._running_compaction = None
+        journal.retry_while_disk_full(
             lambda: with_descriptors(write_snapshot, self._vfs, self._folder, content)
         )
         journal.replace_entries(snapshot.entries)
         state.restore(snapshot)
-        self._note(snapshot.index, journal)
+        self._on_new_snapshot(snapshot.index, journal)
         self._outgoing.clear()
         self.was_restored = True
         return snapshot.index
 
 
-def _holds(journal: Journal, snapshot: Snapshot) -> bool:
+def _contains_last_entry(journal: Journal, snapshot: Snapshot) -> bool:
     """Return whether the log contains the last entry of the snapshot."""
     if not len(journal):
         return False

@@ -26,7 +26,7 @@ class StoppedOnFullDisk(OSError):
     """The voter was stopped while it waited for space. Its files are as after a crash."""
 
 
-class SpaceWait:
+class DiskSpaceWaiter:
     """Repeats the writes of one voter. Any thread may call `cancel` and `problems`."""
 
     def __init__(self, node_id: int) -> None:

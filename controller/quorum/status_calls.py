@@ -16,7 +16,7 @@ from controller.quorum.tls import QuorumTls
 from ottla.core.addresses import Address
 
 CALL_SECONDS_MAX: Final = 3.0
-OLD_RELEASE: Final = "runs an earlier release"
+OLD_RELEASE_TEXT: Final = "runs an earlier release"
 
 
 class StatusCalls:
@@ -40,7 +40,7 @@ class StatusCalls:
         if join_at is not None:
             request.join_at.host, request.join_at.port = join_at
             seconds *= 2  # the leader calls back before it responds
-        found: dict[int, raft_pb2.VoterStatus | str] = {}
+        statuses: dict[int, raft_pb2.VoterStatus | str] = {}
         with contextlib.ExitStack() as channels:
             calls = []
             for peer_id, addresses in peers.items():
@@ -51,19 +51,19 @@ class StatusCalls:
                     call = stub.Status.future(iter([request]), seconds, hello)
                     calls.append((peer_id, address, call))
             for peer_id, address, call in calls:
-                if isinstance(found.get(peer_id), raft_pb2.VoterStatus):
+                if isinstance(statuses.get(peer_id), raft_pb2.VoterStatus):
                     continue
                 try:
-                    found[peer_id] = call.result(2 * seconds)
+                    statuses[peer_id] = call.result(2 * seconds)
                 except (grpc.RpcError, grpc.FutureTimeoutError) as error:
-                    found.setdefault(peer_id, _fault(error, address))
-        return found
+                    statuses.setdefault(peer_id, _describe_failure(error, address))
+        return statuses
 
 
-def _fault(error: Exception, address: Address) -> str:
+def _describe_failure(error: Exception, address: Address) -> str:
     if isinstance(error, grpc.RpcError):
         if error.code() == grpc.StatusCode.UNIMPLEMENTED:
-            return OLD_RELEASE
+            return OLD_RELEASE_TEXT
         if error.code() == grpc.StatusCode.PERMISSION_DENIED:
             return f"refuses the call ({error.details()})"
         if "handshake failed" in (error.details() or "").lower():

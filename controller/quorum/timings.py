@@ -1,4 +1,4 @@
-"""Times and sizes of the quorum."""
+"""The timeouts and intervals of the quorum, and the sizes at which it takes a snapshot."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ class Timings:
     The defaults suit voters within one region. With a round trip of 300 ms it takes 2 to 6 s to
     elect a leader, because each election without a result makes the next one longer (elections.py).
 
-    Election times are well above the p99 of a journal sync while brokers write 150 MB/s to the same
-    disk. A leader that hears from no majority for `leader_fallback_ms` steps down. It can therefore
-    lead for that long after its successor was elected, which is why every call of a controller
-    carries the term. Election and fallback times grow where heartbeats are usually late.
+    Election timeouts are well above the p99 of a journal sync while brokers write 150 MB/s to the
+    same disk. A leader that hears from no majority for `leader_fallback_ms` steps down. It can
+    therefore lead for that long after its successor was elected, which is why every call of a
+    controller carries the term. Both timeouts grow where heartbeats are usually late.
     """
 
     election_min_ms: int = 300

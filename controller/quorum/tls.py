@@ -45,11 +45,12 @@ class QuorumTls:
     """Whether callers may also come without TLS, because the cluster is changing to it."""
     dials: bool = True
     """Whether this voter uses TLS when it calls others."""
-    fault_of: Callable[[bytes], str | None] = lambda shown: None
-    """Returns why a caller is refused although gRPC has verified its chain (`shown_chain`), or
-    None.
+    fault_of: Callable[[bytes], str | None] = lambda chain: None
+    """Returns why a caller is refused although gRPC has verified its chain, or None.
+
+    Its argument is the result of `peer_certificate_chain`.
     """
-    revocation_of: Callable[[bytes], str | None] = lambda shown: None
+    revocation_of: Callable[[bytes], str | None] = lambda chain: None
     """The part of `fault_of` that also ends open calls. It is cheap enough for each batch."""
 
     def server_credentials(self) -> grpc.ServerCredentials:
@@ -62,7 +63,7 @@ class QuorumTls:
         """
         in_use = self.pem()
 
-        def renewed() -> grpc.ServerCertificateConfiguration | None:
+        def configuration_if_renewed() -> grpc.ServerCertificateConfiguration | None:
             nonlocal in_use
             pem = self.pem()
             if pem == in_use:
@@ -73,7 +74,7 @@ class QuorumTls:
 
         return grpc.dynamic_ssl_server_credentials(
             in_use.server_configuration(),
-            renewed,  # type: ignore[arg-type]  # the stubs lack None, which means "unchanged"
+            configuration_if_renewed,  # type: ignore[arg-type]  # the stubs lack None, which means "unchanged"
             require_client_authentication=True,
         )
 
@@ -81,19 +82,25 @@ class QuorumTls:
         return self.pem().channel_credentials()
 
 
-def shown_chain(context: Any) -> bytes:
+def peer_certificate_chain(context: Any) -> bytes:
     """Return the certificates that the caller has sent, in PEM, with its own certificate first.
 
     The result is empty without TLS.
     """
-    proved: dict[str, list[bytes]] = context.auth_context()
-    return b"".join((*proved.get("x509_pem_cert", ()), *proved.get("x509_pem_cert_chain", ())))
+    auth_context: dict[str, list[bytes]] = context.auth_context()
+    return b"".join(
+        (*auth_context.get("x509_pem_cert", ()), *auth_context.get("x509_pem_cert_chain", ()))
+    )
 
 
 def certificate_names(context: Any) -> set[str]:
     """Return the subject alternative names of the caller's certificate, or its common name if it
     has none.
     """
-    proved: dict[str, list[bytes]] = context.auth_context()
-    names = proved.get("x509_subject_alternative_name") or proved.get("x509_common_name") or []
+    auth_context: dict[str, list[bytes]] = context.auth_context()
+    names = (
+        auth_context.get("x509_subject_alternative_name")
+        or auth_context.get("x509_common_name")
+        or []
+    )
     return {name.decode("utf-8", "replace") for name in names}

@@ -54,14 +54,14 @@ class Transport:
         on_hello: Callable[[raft_pb2.Hello], None] = lambda hello: None,
     ) -> None:
         self._identity = identity
-        self._listen = listen
+        self._listen_address = listen
         self._events = events
         self._timings = timings
         self._tls = tls
         self._peers: dict[int, Peer] = {}
-        self._dropped: list[Peer] = []
+        self._closed_peers: list[Peer] = []
         self._call_numbers = itertools.count(1)
-        self._listener = RaftListener(identity, events, tls, self._dial_now, self._dial_again)
+        self._listener = RaftListener(identity, events, tls, self._dial_now, self._redial)
         self._listener.on_hello = on_hello
         self.port = 0
         """The port of the listener; 0 until it is open."""
@@ -69,15 +69,17 @@ class Transport:
     def listen(self) -> None:
         """Open the listener, unless it is open. Raises ConfigError."""
         if not self.port:
-            self.port = self._listener.start(*self._listen)
+            self.port = self._listener.start(*self._listen_address)
 
     def update(self, wanted: Mapping[int, Sequence[Address]]) -> None:
         """Dial exactly these voters from now on. Raises ConfigError if the listener cannot
         start."""
-        for peer_id in [one for one in self._peers if one not in wanted]:
+        for peer_id in [peer_id for peer_id in self._peers if peer_id not in wanted]:
             peer = self._peers.pop(peer_id)
             peer.close()
-            self._dropped = [one for one in self._dropped if one.is_running] + [peer]
+            self._closed_peers = [
+                dropped for dropped in self._closed_peers if dropped.is_running
+            ] + [peer]
             self._listener.drop(peer_id)
             self._events.disconnected(peer_id)
         if wanted:
@@ -112,9 +114,9 @@ class Transport:
         """Return the release of a voter, or None if it has not called yet."""
         return self._listener.software.get(peer_id)
 
-    def clock_of(self, peer_id: int) -> int | None:
+    def wall_time_of(self, peer_id: int) -> int | None:
         """Return the wall time of a voter, or None if it has reported none lately."""
-        return self._listener.clock_of(peer_id)
+        return self._listener.wall_time_of(peer_id)
 
     def refusal_of(self, peer_id: int) -> str:
         """Return why one side refused the last call to a voter, or an empty string if
@@ -133,7 +135,9 @@ class Transport:
         An unknown address is None.
         """
         peer = self._peers.get(peer_id)
-        return None if peer is None else peer.connected_at, self._listener.internal.get(peer_id)
+        return None if peer is None else peer.connected_address, self._listener.internal.get(
+            peer_id
+        )
 
     def stop(self) -> None:
         """Close everything and wait for all threads. Blocks for at most `STOP_SECONDS_MAX`.
@@ -142,7 +146,7 @@ class Transport:
         stop of a node (SAFETY.md, rule 14).
         """
         deadline = time.monotonic() + STOP_SECONDS_MAX
-        peers = [*self._peers.values(), *self._dropped]
+        peers = [*self._peers.values(), *self._closed_peers]
         for peer in peers:
             peer.close()
         ended = self._listener.stop(STOP_SECONDS_MAX) if self.port else True
@@ -156,7 +160,7 @@ class Transport:
         if peer is not None:
             peer.dial_now()
 
-    def _dial_again(self, peer_id: int) -> None:
+    def _redial(self, peer_id: int) -> None:
         peer = self._peers.get(peer_id)
         if peer is not None:
-            peer.dial_again()
+            peer.redial()

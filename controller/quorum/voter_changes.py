@@ -1,6 +1,6 @@
 """Adds and removes voters. The leader makes one change at a time, and each is an entry of the log.
 
-    add     send the log to the node as a learner → within one election time, the node has all
+    add     send the log to the node as a learner → within one election timeout, the node has all
             entries that existed when the round began → append the set with the node → a majority
             of the new set commits it
     remove  a majority of the other voters responds → append the set without the node → a majority
@@ -44,7 +44,7 @@ ADMIT_SECONDS_MAX = 30.0
 """The time limit for one step of `admit`. The node then asks again, and keeps what it has received.
 """
 
-Done = Callable[[Outcome], None]
+OutcomeCallback = Callable[[Outcome], None]
 
 
 class Leader(Protocol):
@@ -61,20 +61,21 @@ class Leader(Protocol):
     def match_index(self, node_id: int) -> int: ...
     def set_learner(self, node_id: int, node: VoterNode) -> None: ...
     def drop_learner(self) -> None: ...
-    def append_voters(self, voters: VoterSet, done: Done) -> None: ...
+    def append_voters(self, voters: VoterSet, done: OutcomeCallback) -> None: ...
 
 
 @dataclass(slots=True)
-class _Change:
+class _PendingChange:
     """A change that is under way but not in the log yet. `node` describes the voter to add; it is
     None when the voter is removed. A removal has one round, which begins with the request."""
 
     node_id: int
     node: VoterNode | None
     deadline: float
-    done: Done
-    target: int
-    round_began: float
+    done: OutcomeCallback
+    target_index: int
+    """The entry that the new voter must reach in this round."""
+    round_started_at: float
     waits_because: str = ""
 
 
@@ -88,26 +89,27 @@ class VoterChanges:
         self._leader = leader
         self._own_id = own_id
         self._round_seconds = round_seconds
-        self._change: _Change | None = None
+        self._change: _PendingChange | None = None
 
     def add(
-        self, node_id: int, node: VoterNode, *, now: float, deadline: float, done: Done
+        self, node_id: int, node: VoterNode, *, now: float, deadline: float, done: OutcomeCallback
     ) -> None:
         """Begin to add a voter. `done` receives Applied once the new set is committed, and Declined
         or Refused if nothing changed."""
         leader = self._leader
-        if self._is_declined(done):
+        if self._decline_unless_ready(done):
             return
         voters = leader.voter_set()
-        known = voters.get(node_id)
-        if known is not None and known.directory_id == node.directory_id:
+        current_voter = voters.get(node_id)
+        if current_voter is not None and current_voter.directory_id == node.directory_id:
             done(Declined(ErrorCode.DUPLICATE_VOTER, f"node {node_id} is already a voter"))
-        elif known is not None:
+        elif current_voter is not None:
             done(
                 Declined(
                     ErrorCode.DUPLICATE_VOTER,
-                    f"node {node_id} is already a voter, with {_directory(known)}: remove that one "
-                    f"first with 'ottla quorum remove-voter {node_id}'",
+                    f"node {node_id} is already a voter, with "
+                    f"{_describe_directory(current_voter)}: remove that one first with "
+                    f"'ottla quorum remove-voter {node_id}'",
                 )
             )
         elif len(voters) >= VOTERS_MAX:
@@ -118,26 +120,35 @@ class VoterChanges:
                 )
             )  # fmt: skip
         else:
-            self._change = _Change(node_id, node, deadline, done, leader.last_log_index(), now)
+            self._change = _PendingChange(
+                node_id, node, deadline, done, leader.last_log_index(), now
+            )
             leader.set_learner(node_id, node)
 
     def remove(
-        self, node_id: int, directory_id: Uuid | None, *, now: float, deadline: float, done: Done
+        self,
+        node_id: int,
+        directory_id: Uuid | None,
+        *,
+        now: float,
+        deadline: float,
+        done: OutcomeCallback,
     ) -> None:
         """Begin to remove a voter, whatever its directory if `directory_id` is None. `done` is as
         in `add`."""
         leader = self._leader
-        if self._is_declined(done):
+        if self._decline_unless_ready(done):
             return
         voters = leader.voter_set()
-        known = voters.get(node_id)
-        if known is None:
+        current_voter = voters.get(node_id)
+        if current_voter is None:
             done(Declined(ErrorCode.VOTER_NOT_FOUND, f"node {node_id} is not a voter"))
-        elif directory_id is not None and known.directory_id not in (None, directory_id):
+        elif directory_id is not None and current_voter.directory_id not in (None, directory_id):
             done(
                 Declined(
                     ErrorCode.VOTER_NOT_FOUND,
-                    f"voter {node_id} has {_directory(known)}, not {uuid_text(directory_id)}",
+                    f"voter {node_id} has {_describe_directory(current_voter)}, "
+                    f"not {uuid_text(directory_id)}",
                 )
             )
         elif len(voters) == 1:
@@ -147,12 +158,12 @@ class VoterChanges:
                     f"node {node_id} is the last voter: add another one first",
                 )
             )
-        elif refusal := removal_refusal(node_id, voters.ids, self._silent(now)):
+        elif refusal := removal_refusal(node_id, voters.ids, self._silent_voter_ids(now)):
             done(Declined(ErrorCode.INVALID_REQUEST, refusal))
         elif node_id == self._own_id:
             done(Declined(ErrorCode.NOT_CONTROLLER, "a leader does not remove itself"))
         else:
-            self._change = _Change(node_id, None, deadline, done, 0, now)
+            self._change = _PendingChange(node_id, None, deadline, done, 0, now)
 
     def admit(self, node_id: int, node: VoterNode, now: float) -> None:
         """Begin the next change for a node that asks again until it is a voter: remove a silent
@@ -162,19 +173,25 @@ class VoterChanges:
             if isinstance(outcome, Declined):
                 logger.warning("controller %d cannot join yet: %s", node_id, outcome.message)
 
-        if node_id == self._own_id or self._is_declined(lambda _: None):
+        if node_id == self._own_id or self._decline_unless_ready(lambda _: None):
             return
-        known = self._leader.voter_set().get(node_id)
-        if known is None:
-            logger.info("adding controller %d with %s to the quorum", node_id, _directory(node))
+        current_voter = self._leader.voter_set().get(node_id)
+        if current_voter is None:
+            logger.info(
+                "adding controller %d with %s to the quorum", node_id, _describe_directory(node)
+            )
             self.add(node_id, node, now=now, deadline=now + ADMIT_SECONDS_MAX, done=done)
         elif (
-            known.directory_id != node.directory_id
+            current_voter.directory_id != node.directory_id
             and now - self._leader.last_response_at(node_id) >= REPLACE_SILENT_SECONDS
         ):
-            logger.warning("voter %d has a new disk, which replaces %s", node_id, _directory(known))
+            logger.warning(
+                "voter %d has a new disk, which replaces %s",
+                node_id,
+                _describe_directory(current_voter),
+            )
             # The deadline allows no wait, since the old disk could return meanwhile.
-            self.remove(node_id, known.directory_id, now=now, deadline=now, done=done)
+            self.remove(node_id, current_voter.directory_id, now=now, deadline=now, done=done)
 
     def step(self, now: float) -> None:
         """Continue the change that is under way."""
@@ -182,27 +199,27 @@ class VoterChanges:
         if not leader.is_ready_leader():
             self.abandon()
             return
-        self._name_directories()
+        self._record_founder_directories()
         change = self._change
         if change is None:
             return
-        if change.node is None and (refusal := self._why_refused(change, now)):
-            self._end(change)
+        if change.node is None and (refusal := self._removal_refusal(change, now)):
+            self._finish_change(change)
             change.done(Declined(ErrorCode.INVALID_REQUEST, refusal))
             return
         if change.node is not None and not self._has_caught_up(change, change.node, now):
-            fault = self._why_late(change.node_id, change.node)
+            fault = self._catch_up_failure(change.node_id, change.node)
         else:
             fault = change.waits_because = self._maybe_append(change)
         if fault and now > change.deadline:
-            self._end(change)
+            self._finish_change(change)
             change.done(Declined(ErrorCode.REQUEST_TIMED_OUT, fault))
 
     def abandon(self) -> None:
         """Cancel the change, because this voter does not lead. Its caller receives Refused."""
         change = self._change
         if change is not None:
-            self._end(change)
+            self._finish_change(change)
             change.done(Refused(self._leader.leader_id()))
 
     def is_under_way(self) -> bool:
@@ -211,19 +228,19 @@ class VoterChanges:
     def next_deadline(self) -> float:
         return float("inf") if self._change is None else self._change.deadline
 
-    def _has_caught_up(self, change: _Change, node: VoterNode, now: float) -> bool:
+    def _has_caught_up(self, change: _PendingChange, node: VoterNode, now: float) -> bool:
         """Return whether the node has all entries that existed when the round began, and the round
         was short enough. If the round took too long, a new one begins.
         """
         leader = self._leader
-        if leader.match_index(change.node_id) < change.target:
+        if leader.match_index(change.node_id) < change.target_index:
             return False
-        if now - change.round_began <= self._round_seconds:
+        if now - change.round_started_at <= self._round_seconds:
             return True
-        change.target, change.round_began = leader.last_log_index(), now
+        change.target_index, change.round_started_at = leader.last_log_index(), now
         return False
 
-    def _silent(self, now: float) -> set[int]:
+    def _silent_voter_ids(self, now: float) -> set[int]:
         """Return the voters that have had enough time to respond to this leader, and have not."""
         leader = self._leader
         return {
@@ -232,7 +249,7 @@ class VoterChanges:
             if now - leader.last_response_at(voter_id) > VOTER_SILENT_MS_MAX / 1000
         }
 
-    def _responding(self, change: _Change) -> set[int]:
+    def _responding_ids(self, change: _PendingChange) -> set[int]:
         """Return the nodes that count for the majority of the new set.
 
         If a responding voter is removed, the others must respond after the request. A voter that
@@ -245,19 +262,20 @@ class VoterChanges:
         return {
             voter_id
             for voter_id in responding
-            if voter_id == self._own_id or leader.last_response_at(voter_id) >= change.round_began
+            if voter_id == self._own_id
+            or leader.last_response_at(voter_id) >= change.round_started_at
         }
 
-    def _why_refused(self, removal: _Change, now: float) -> str | None:
+    def _removal_refusal(self, removal: _PendingChange, now: float) -> str | None:
         """Return why a removal is refused, or None if it may proceed or wait."""
         voter_ids = self._leader.voter_set().ids
-        if now - removal.round_began > REMOVE_WAIT_SECONDS_MAX:
-            silent = set(voter_ids) - self._responding(removal)
+        if now - removal.round_started_at > REMOVE_WAIT_SECONDS_MAX:
+            silent = set(voter_ids) - self._responding_ids(removal)
         else:
-            silent = self._silent(now)
+            silent = self._silent_voter_ids(now)
         return removal_refusal(removal.node_id, voter_ids, silent)
 
-    def _maybe_append(self, change: _Change) -> str:
+    def _maybe_append(self, change: _PendingChange) -> str:
         """Append the new set if a majority of it responds.
 
         Returns why the set was not appended, or an empty string if it was.
@@ -268,39 +286,41 @@ class VoterChanges:
             voters = voters.without(change.node_id)
         else:
             voters = voters.with_voter(change.node_id, change.node)
-        responding = self._responding(change)
+        responding = self._responding_ids(change)
         if not voters.is_majority(responding):
-            silent = ", ".join(str(one) for one in voters.ids if one not in responding)
+            silent = ", ".join(
+                str(voter_id) for voter_id in voters.ids if voter_id not in responding
+            )
             return (
                 f"the new set of voters has no majority, because these do not respond: {silent}; "
                 "start or remove them first"
             )
         leader.append_voters(voters, change.done)
-        self._end(change)
+        self._finish_change(change)
         return ""
 
-    def _end(self, change: _Change) -> None:
+    def _finish_change(self, change: _PendingChange) -> None:
         self._change = None
         if change.node is not None:
             self._leader.drop_learner()
 
-    def _is_declined(self, done: Done) -> bool:
+    def _decline_unless_ready(self, done: OutcomeCallback) -> bool:
         if not self._leader.is_ready_leader():
             done(Refused(self._leader.leader_id()))
             return True
         if self._change is not None or self._leader.has_uncommitted_voters():
             # A client that repeats its request finds its own first attempt under way.
-            why = self._change and self._change.waits_because
+            reason = self._change and self._change.waits_because
             message = (
-                f"a change of the voters waits: {why}"
-                if why
+                f"a change of the voters waits: {reason}"
+                if reason
                 else "another change of the voters is under way: try again when it is done"
             )
             done(Declined(ErrorCode.REQUEST_TIMED_OUT, message))
             return True
         return False
 
-    def _name_directories(self) -> None:
+    def _record_founder_directories(self) -> None:
         leader = self._leader
         voters = leader.voter_set()
         if all(node.directory_id for node in voters.voters.values()):
@@ -309,13 +329,13 @@ class VoterChanges:
         if named != voters and not leader.has_uncommitted_voters():
             leader.append_voters(named, lambda _: None)
 
-    def _why_late(self, node_id: int, node: VoterNode) -> str:
+    def _catch_up_failure(self, node_id: int, node: VoterNode) -> str:
         host, port = node.raft or ("an unknown address", 0)
         if self._leader.connected_directories().get(node_id) != node.directory_id:
             return (
-                f"node {node_id} at {host}:{port} was not reached with {_directory(node)}: check "
-                "that it runs there, with this cluster.id and this directory, and that its "
-                "controller.quorum.voters names the current voters"
+                f"node {node_id} at {host}:{port} was not reached with "
+                f"{_describe_directory(node)}: check that it runs there, with this cluster.id and "
+                "this directory, and that its controller.quorum.voters names the current voters"
             )
         return (
             f"node {node_id} at {host}:{port} could not catch up in time: try again with a longer "
@@ -323,7 +343,7 @@ class VoterChanges:
         )
 
 
-def _directory(node: VoterNode) -> str:
+def _describe_directory(node: VoterNode) -> str:
     return (
         "an unknown directory"
         if node.directory_id is None

@@ -1,4 +1,4 @@
-"""Finds damage in the files of a running voter, and has them written anew from memory.
+"""Finds damage in the files of a running voter, and rewrites them from memory.
 
 A voter reads its files only at a start, and refuses to start with a damaged one. While it runs, its
 memory has all that they contain.
@@ -19,8 +19,8 @@ from controller.quorum import journal, snapshot
 from controller.quorum.bootstrap import (
     MARK_NAME,
     VoterMark,
+    block_earlier_releases,
     decode_mark,
-    keep_out_earlier_releases,
     mark_version,
     write_mark,
 )
@@ -56,12 +56,12 @@ class VoterFiles:
     def is_rewrite_due(self) -> bool:
         return self._snapshots.is_rewrite_due
 
-    def mark_level(self, level: int) -> None:
-        """Keep releases without this level from starting the voter."""
+    def write_level_to_mark(self, level: int) -> None:
+        """Write `level` to `voter.mark`, so that releases without it cannot start the voter."""
         with self._mark_lock:
             self._mark = replace(self._mark, version=mark_version(level))
             try:
-                keep_out_earlier_releases(self._folder, level, self._vfs)
+                block_earlier_releases(self._folder, level, self._vfs)
             except ConfigError:
                 write_mark(self._vfs, self._folder, self._mark)
 

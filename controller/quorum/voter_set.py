@@ -67,14 +67,18 @@ class VoterSet:
         return VoterSet({**self.voters, node_id: node})
 
     def without(self, node_id: int) -> VoterSet:
-        return VoterSet({one: node for one, node in self.voters.items() if one != node_id})
+        return VoterSet(
+            {voter_id: node for voter_id, node in self.voters.items() if voter_id != node_id}
+        )
 
-    def with_directories(self, found: Mapping[int, Uuid]) -> VoterSet:
-        """Return this set, with directory ids from `found` for the voters that have none yet."""
+    def with_directories(self, directory_ids: Mapping[int, Uuid]) -> VoterSet:
+        """Return this set, with `directory_ids` filled in for the voters that have none yet."""
         return VoterSet(
             {
-                one: replace(node, directory_id=node.directory_id or found.get(one))
-                for one, node in self.voters.items()
+                voter_id: replace(
+                    node, directory_id=node.directory_id or directory_ids.get(voter_id)
+                )
+                for voter_id, node in self.voters.items()
             }
         )
 
@@ -99,8 +103,8 @@ class VoterSet:
                 node_id, directory_id = _VOTER.unpack_from(data, position)
                 raft, position = _decode_address(data, position + _VOTER.size)
                 internal, position = _decode_address(data, position)
-                known = None if directory_id == NIL_UUID else directory_id
-                voters[node_id] = VoterNode(known, raft, internal)
+                known_directory_id = None if directory_id == NIL_UUID else directory_id
+                voters[node_id] = VoterNode(known_directory_id, raft, internal)
         except (IndexError, struct.error, UnicodeDecodeError) as error:
             raise DecodeError("a set of voters is cut short or contains an invalid host") from error
         if position != len(data) or len(voters) != data[0]:
@@ -110,7 +114,7 @@ class VoterSet:
 
 def founders(addresses: Mapping[int, Address]) -> VoterSet:
     """Return the set at index 0, with the addresses from the settings."""
-    return VoterSet({one: VoterNode(raft=address) for one, address in addresses.items()})
+    return VoterSet({voter_id: VoterNode(raft=address) for voter_id, address in addresses.items()})
 
 
 def _encode_address(address: Address | None) -> bytes:
@@ -148,7 +152,7 @@ class VoterHistory:
 
         If there is none, return the oldest known set.
         """
-        return next((one for one in reversed(self._sets) if one[0] <= index), self._sets[0])
+        return next((entry for entry in reversed(self._sets) if entry[0] <= index), self._sets[0])
 
     def append(self, index: int, voters: VoterSet) -> None:
         check(index > self.index, "a set of voters is appended before another", index=index)
@@ -163,4 +167,4 @@ class VoterHistory:
         """Drop the sets that were replaced at or before `index`. Truncation cannot restore them,
         because that index is committed."""
         oldest, _ = self.at(index)
-        self._sets = [one for one in self._sets if one[0] >= oldest]
+        self._sets = [entry for entry in self._sets if entry[0] >= oldest]

@@ -24,25 +24,25 @@ from controller.quorum import library
 from controller.quorum.applied import AppliedState
 from controller.quorum.auto_join import AutoJoin, JoinPolicy
 from controller.quorum.bootstrap import check_founders, open_voter
-from controller.quorum.contacts import Contacts
+from controller.quorum.contacts import MajorityContactTracker
 from controller.quorum.description import describe_quorum
 from controller.quorum.disk_probe import DiskProbe
 from controller.quorum.engine import ForeignLeader, RaftEngine
 from controller.quorum.inbox import (
     AddVoter,
-    Admit,
-    Connected,
+    AdmitVoter,
+    CommandSubmitted,
     CreateQuorum,
-    Describe,
-    Disconnected,
+    DescribeQuorum,
     Event,
-    Gone,
-    Received,
+    MessagesReceived,
+    PeerConnected,
+    PeerDisconnected,
+    PeerGone,
     RemoveVoter,
     Resign,
     Stop,
-    Submitted,
-    ToldVoters,
+    VotersReported,
 )
 from controller.quorum.messages import AppendEntries, InstallSnapshot, Message, TimeoutNow
 from controller.quorum.metadata_log import Leadership, Progress, StateMachine
@@ -54,7 +54,7 @@ from controller.quorum.remedies import Statuses
 from controller.quorum.resignation import Resignation
 from controller.quorum.search_reports import SearchReports
 from controller.quorum.snapshot_store import SnapshotStore
-from controller.quorum.space_wait import SpaceWait, StoppedOnFullDisk
+from controller.quorum.space_wait import DiskSpaceWaiter, StoppedOnFullDisk
 from controller.quorum.status_calls import StatusCalls
 from controller.quorum.timings import Timings
 from controller.quorum.tls import QuorumTls
@@ -98,26 +98,26 @@ class VoterThread:
         self._internal = internal
         self._voters = voters
         self._publish_change = publish
-        self._ended = ended
+        self._on_ended = ended
         self._inbox: queue.SimpleQueue[Event] = queue.SimpleQueue()
-        self._drained = threading.Event()
+        self._inbox_drained = threading.Event()
         self._has_ended = False
         self._engine: RaftEngine | None = None
         self._thread: threading.Thread | None = None
         self._transport: Transport | None = None
-        self._marked_level = Level.FIRST
+        self._level_in_mark = Level.FIRST
         """The level for which this voter has written its mark, or tried to."""
         self.files: VoterFiles
         """The voter's files. `start` sets this attribute."""
         self.mounts: VoterMounts
         """The mount points of the other voters. `start` sets this attribute."""
         self._resignation = Resignation()
-        self._space_wait = SpaceWait(node_id)
-        self._turn = 0
+        self._space_wait = DiskSpaceWaiter(node_id)
+        self._turn_count = 0
         self._has_successor = False
         self.peers = Peers(node_id, voters, internal, lambda: self.published)
-        self._contacts = Contacts(node_id)
-        self.searches = SearchReports()
+        self._contacts = MajorityContactTracker(node_id)
+        self.search_reports = SearchReports()
         self.transferred_term = 0
         """The term for which a leader last asked this voter to take over."""
         self.state = AppliedState(state_machine)
@@ -144,15 +144,20 @@ class VoterThread:
         if self._engine is None:
             return None
         members = self._engine.members
-        was_voter, told = members.may_lead(), members.told
-        if told is None:
+        was_voter, reported = members.may_lead(), members.reported_voters
+        if reported is None:
             return None if was_voter else NonVoter(members.directory_id)
-        told_index, voters = told
-        if was_voter and members.is_in(voters):
+        reported_index, voters = reported
+        if was_voter and members.is_member_of(voters):
             return None
-        is_other = members.index == 0 or told_index >= members.index + RECOVERY_INDEX_STEP
+        is_of_other_quorum = (
+            members.index == 0 or reported_index >= members.index + RECOVERY_INDEX_STEP
+        )
         return NonVoter(
-            members.directory_id, voters.get(self._node_id), was_voter, was_voter and is_other
+            members.directory_id,
+            voters.get(self._node_id),
+            was_voter,
+            was_voter and is_of_other_quorum,
         )
 
     def ask_others(self) -> Statuses:
@@ -165,11 +170,11 @@ class VoterThread:
         if self._engine is None or self.published != Leadership(self._node_id, term, True):
             return None
         now_ms = elapsed_ms()
-        contact_ms = self._contacts.majority_ms(term, self._engine.voter_set(), now_ms)
+        contact_ms = self._contacts.last_majority_contact_ms(term, self._engine.voter_set(), now_ms)
         return None if contact_ms is None else max(now_ms - contact_ms, 0)
 
     def problems(self) -> Iterator[Problem]:
-        """Yield a full disk, and the mistakes that keep this voter apart from another voter."""
+        """Yield this voter's problems: a full disk, or a mistake that separates it from a peer."""
         if self._transport is not None:
             yield from dict.fromkeys(self._transport.problems())
             yield from self._auto_join.problems()
@@ -204,7 +209,7 @@ class VoterThread:
         Only the event loop calls this.
         """
         self._resignation.note_loop_step()
-        return Progress(self._turn, self._resignation.disk_write, self._has_successor)
+        return Progress(self._turn_count, self._resignation.disk_write, self._has_successor)
 
     def join(self, timeout_seconds: float | None = None) -> bool:
         """Wait until the thread ends, and return whether it did. If it is stuck, close its
@@ -243,24 +248,24 @@ class VoterThread:
     def status(
         self, hello: raft_pb2.Hello, request: raft_pb2.StatusRequest
     ) -> raft_pb2.VoterStatus:
-        status = self._auto_join.respond(hello, request)
+        status = self._auto_join.handle_status_request(hello, request)
         status.disk_problems = self.peers.own_disk_problems
         return status
 
-    def told_voters(self, index: int, voters: bytes) -> None:
-        self._inbox.put(ToldVoters(index, voters))
+    def voters_reported(self, index: int, voters: bytes) -> None:
+        self._inbox.put(VotersReported(index, voters))
 
     def connected(self, peer_id: int, directory_id: Uuid) -> None:
-        self._inbox.put(Connected(peer_id, directory_id))
+        self._inbox.put(PeerConnected(peer_id, directory_id))
 
     def disconnected(self, peer_id: int) -> None:
-        self._inbox.put(Disconnected(peer_id))
+        self._inbox.put(PeerDisconnected(peer_id))
 
     def gone(self, peer_id: int) -> None:
-        self._inbox.put(Gone(peer_id))
+        self._inbox.put(PeerGone(peer_id))
 
     def received(self, peer_id: int, directory_id: Uuid, messages: list[Message]) -> None:
-        self.peers.note_heard(peer_id)
+        self.peers.note_message_from(peer_id)
         published = self.published
         if published.is_self and any(
             isinstance(message, (AppendEntries, InstallSnapshot)) and message.term > published.term
@@ -268,9 +273,9 @@ class VoterThread:
         ):
             self._has_successor = True
         while self._inbox.qsize() > INBOX_EVENTS_MAX and not self._has_ended:
-            self._drained.clear()
-            self._drained.wait(0.1)
-        self._inbox.put(Received(peer_id, directory_id, messages))
+            self._inbox_drained.clear()
+            self._inbox_drained.wait(0.1)
+        self._inbox.put(MessagesReceived(peer_id, directory_id, messages))
 
     # Start and end
 
@@ -323,7 +328,7 @@ class VoterThread:
         undo.callback(lock.release)
         mark, journal = open_voter(directory, self._node_id, vfs)
         undo.callback(journal.close)
-        self._marked_level = mark.level
+        self._level_in_mark = mark.level
         identity = Identity(
             mark.cluster_id,
             self._node_id,
@@ -355,7 +360,7 @@ class VoterThread:
             journal,
             self.state,
             snapshots,
-            lambda peer_id, message: transport.send(peer_id, self._as_sent(message)),
+            lambda peer_id, message: transport.send(peer_id, self._add_stamp_and_report(message)),
             is_founder=mark.is_founder,
             timings=timings,
             source=random.Random(),
@@ -366,7 +371,7 @@ class VoterThread:
         elif voters.ids != tuple(sorted(self._voters)):
             _log.info(
                 "the voters are %s, because commands changed those of the settings",
-                _ids(voters.ids),
+                _format_ids(voters.ids),
             )
         self._status_calls = StatusCalls(identity, tls)
         self._auto_join = AutoJoin(
@@ -381,9 +386,11 @@ class VoterThread:
         journal.space_wait = self._space_wait
         return engine, transport
 
-    def _as_sent(self, message: Message) -> Message:
+    def _add_stamp_and_report(self, message: Message) -> Message:
         now_ms = elapsed_ms()
-        return self.searches.attached(self._contacts.stamped(message, now_ms), now_ms)
+        return self.search_reports.attach_report(
+            self._contacts.stamp_message(message, now_ms), now_ms
+        )
 
     def _run(self, engine: RaftEngine, resources: contextlib.ExitStack) -> None:
         failure: BaseException | None = None
@@ -393,8 +400,8 @@ class VoterThread:
         except StoppedOnFullDisk:
             _log.warning("this voter stops without closing its journal, because its disk is full")
         except BaseException as error:
-            is_ours = not isinstance(error, ConfigError)
-            _log.critical("this voter stops: %s", error, exc_info=is_ours)
+            is_unexpected = not isinstance(error, ConfigError)
+            _log.critical("this voter stops: %s", error, exc_info=is_unexpected)
             failure = error
         self._has_ended = True
         engine.abandon_pending_commands()
@@ -404,14 +411,14 @@ class VoterThread:
         except Exception as error:
             _log.exception("the quorum's resources could not be closed")
             failure = failure or error
-        self._refuse_rest()
-        self._ended(failure)
+        self._refuse_queued_commands()
+        self._on_ended(failure)
 
-    def _refuse_rest(self) -> None:
+    def _refuse_queued_commands(self) -> None:
         with contextlib.suppress(queue.Empty):
             while True:
                 event = self._inbox.get_nowait()
-                if isinstance(event, Submitted):
+                if isinstance(event, CommandSubmitted):
                     event.done(Refused(None))
 
     # The thread
@@ -419,28 +426,28 @@ class VoterThread:
     def _serve(self, engine: RaftEngine) -> None:
         while True:
             seconds = engine.turn()
-            if self.level > self._marked_level:
-                self._mark_level()
-            self._publish(self._leadership(engine))
+            if self.level > self._level_in_mark:
+                self._write_level_to_mark()
+            self._publish(self._current_leadership(engine))
             if engine.members.changed:
-                self._follow_peers(engine)
-            self._turn += 1
+                self._try_update_peers(engine)
+            self._turn_count += 1
             self._has_successor = False
             if self._resignation.is_due():
-                seconds = min(seconds, self._resignation.hand_over(engine))
-            if not self._take_events(engine, seconds):
+                seconds = min(seconds, self._resignation.try_transfer_leadership(engine))
+            if not self._handle_events(engine, seconds):
                 return
 
-    def _mark_level(self) -> None:
-        self._marked_level = self.level
+    def _write_level_to_mark(self) -> None:
+        self._level_in_mark = self.level
         try:
-            self.files.mark_level(self.level)
+            self.files.write_level_to_mark(self.level)
         except OSError as error:
             _log.warning(
                 "the mark of this voter cannot be updated before its next start: %s", error
             )
 
-    def _take_events(self, engine: RaftEngine, seconds: float) -> bool:
+    def _handle_events(self, engine: RaftEngine, seconds: float) -> bool:
         """Pass events to the engine until a turn is due. Returns False when the thread must end."""
         due = library.now() + seconds
         for _ in range(EVENTS_PER_TURN_MAX):
@@ -448,33 +455,33 @@ class VoterThread:
                 event = self._inbox.get(timeout=max(0.0, due - library.now()))
             except queue.Empty:
                 break
-            if isinstance(event, Received):
+            if isinstance(event, MessagesReceived):
                 if not self._receive(engine, event):
                     continue
             elif isinstance(event, Stop):
                 return False
             else:
-                self._take(engine, event)
+                self._handle_event(engine, event)
             due = float("-inf")
-        if not self._drained.is_set():
-            self._drained.set()
+        if not self._inbox_drained.is_set():
+            self._inbox_drained.set()
         return True
 
-    def _take(self, engine: RaftEngine, event: Event) -> None:
+    def _handle_event(self, engine: RaftEngine, event: Event) -> None:
         match event:
-            case ToldVoters(index, voters):
+            case VotersReported(index, voters):
                 engine.members.note_reported_voters(index, voters)
-            case Submitted(entries, done):
+            case CommandSubmitted(entries, done):
                 if self._resignation.is_requested:
                     done(Refused(None))
                 else:
                     engine.submit(entries, done)
-            case Connected(peer_id, directory_id):
+            case PeerConnected(peer_id, directory_id):
                 if engine.members.fault_of(peer_id, directory_id) is None:
                     engine.peer_connected(peer_id, directory_id)
-            case Disconnected(peer_id):
+            case PeerDisconnected(peer_id):
                 engine.peer_disconnected(peer_id)
-            case Gone(peer_id):
+            case PeerGone(peer_id):
                 engine.peer_gone(peer_id)
             case AddVoter(node_id, node, timeout_seconds, done):
                 now = library.now()
@@ -486,23 +493,26 @@ class VoterThread:
                 engine.changes.remove(
                     node_id, directory_id, now=now, deadline=now + timeout_seconds, done=done
                 )
-            case Admit(node_id, node, voters_index):
+            case AdmitVoter(node_id, node, voters_index):
                 if voters_index == engine.members.index:
                     engine.changes.admit(node_id, node, library.now())
             case CreateQuorum(voters):
                 engine.create_quorum(voters)
-            case Describe(describe):
-                found = describe_quorum(engine)
+            case DescribeQuorum(describe):
+                description = describe_quorum(engine)
                 describe(
-                    replace(found, voter_set=self.peers.with_current_addresses(found.voter_set))
+                    replace(
+                        description,
+                        voter_set=self.peers.with_current_addresses(description.voter_set),
+                    )
                 )
-            case Resign(wanted, successor_id):
-                self._resignation.is_requested = wanted
+            case Resign(is_requested, successor_id):
+                self._resignation.is_requested = is_requested
                 self._resignation.successor_id = successor_id
-            case Received() | Stop():
-                pass  # `_take_events` handles them
+            case MessagesReceived() | Stop():
+                pass  # `_handle_events` handles them
 
-    def _receive(self, engine: RaftEngine, event: Received) -> bool:
+    def _receive(self, engine: RaftEngine, event: MessagesReceived) -> bool:
         """Pass received messages to the engine, and return whether a turn must follow.
 
         A leader with another history is ignored for a while. It does not end this voter (SAFETY.md,
@@ -512,12 +522,12 @@ class VoterThread:
         # The set of voters or the level may have changed since that voter connected.
         if engine.members.fault_of(peer_id, event.directory_id):
             return True
-        if not self.peers.supports(peer_id, self.level) or self.peers.is_ignored(peer_id):
+        if not self.peers.supports_level(peer_id, self.level) or self.peers.is_ignored(peer_id):
             return True
         try:
             for message in event.messages:
                 self._contacts.on_received(peer_id, message)
-                self.searches.on_received(peer_id, message, elapsed_ms())
+                self.search_reports.on_received(peer_id, message, elapsed_ms())
                 if isinstance(message, TimeoutNow):
                     self.transferred_term = message.term + 1
                 needs_turn |= engine.receive(peer_id, message)
@@ -527,7 +537,7 @@ class VoterThread:
             return True
         return needs_turn
 
-    def _leadership(self, engine: RaftEngine) -> Leadership:
+    def _current_leadership(self, engine: RaftEngine) -> Leadership:
         leader_id, term = engine.leader_id(), engine.raft.current_term
         if not engine.is_leading():
             return Leadership(None if leader_id == self._node_id else leader_id, term, False)
@@ -543,7 +553,7 @@ class VoterThread:
         self.published = leadership
         self._publish_change(leadership)
 
-    def _follow_peers(self, engine: RaftEngine) -> None:
+    def _try_update_peers(self, engine: RaftEngine) -> None:
         try:
             self._update_peers(engine)
         except ConfigError as error:  # a quorum of one that cannot open its port stays alone
@@ -555,5 +565,5 @@ class VoterThread:
             self._transport.update(engine.members.peers())
 
 
-def _ids(voters: Sequence[int]) -> str:
+def _format_ids(voters: Sequence[int]) -> str:
     return ", ".join(str(voter) for voter in voters)

@@ -30,7 +30,7 @@ _on_install_snapshot = RaftEngine._on_install_snapshot
 
 
 def _forget_vote(journal: Journal, term: int, voted_for: int | None) -> None:
-    journal._term, journal._vote = term, voted_for
+    journal._term, journal._voted_for = term, voted_for
 
 
 def _send_before_sync(engine: RaftEngine) -> None:
@@ -106,7 +106,7 @@ PLANTED = (
         ((RaftEngine, "_on_request_vote_response", _count_votes),),
         20,
         "duplicates",
-        known_seed=6,
+        known_seed=9,
     ),
     PlantedFault(
         "truncate on a late append", ((RaftEngine, "_on_append_entries", _truncate_late),), 12

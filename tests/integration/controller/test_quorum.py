@@ -16,7 +16,7 @@ from controller.callers import WARNINGS_MAX
 from controller.generated import raft_pb2, raft_pb2_grpc
 from controller.quorum import auto_join, dialing, voter_changes
 from controller.quorum.bootstrap import format_joiner, format_voter
-from controller.quorum.inbox import Admit
+from controller.quorum.inbox import AdmitVoter
 from controller.quorum.listening import CALLS_MAX, RaftListener
 from controller.quorum.messages import AppendEntries
 from controller.quorum.metadata_log import Leadership, NotLeader
@@ -333,15 +333,15 @@ def _kinds(log: RaftMetadataLog) -> list[ProblemKind]:
 
 
 def test_a_copy_of_the_leader_yields_to_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(dialing, "DUPLICATE_SECONDS", 0.3)
+    monkeypatch.setattr(dialing, "DUPLICATE_REPORT_SECONDS", 0.3)
 
     async def story() -> None:
         async with running(tmp_path, 3) as voters:
             await voters.directories_known()
             leader = await voters.leader()
             others = [_listener_of(log) for one, log in voters.logs.items() if one != leader]
-            await async_wait_until(lambda: all(leader in one._links for one in others))
-            senders = [one._links[leader].sender for one in others]
+            await async_wait_until(lambda: all(leader in one._incoming_calls for one in others))
+            senders = [one._incoming_calls[leader].sender for one in others]
             shutil.copytree(tmp_path / str(leader), tmp_path / "copy")
             (elsewhere,) = _free_addresses(1)
             folder = str(tmp_path / "copy")
@@ -353,7 +353,7 @@ def test_a_copy_of_the_leader_yields_to_it(tmp_path: Path, monkeypatch: pytest.M
                 await async_wait_until(lambda: _kinds(copy) == [ProblemKind.DUPLICATE_NODE_ID])
                 await voters.commit("beside the copy")
                 await voters.applied_everywhere("beside the copy")
-                assert [one._links[leader].sender for one in others] == senders
+                assert [one._incoming_calls[leader].sender for one in others] == senders
                 assert _kinds(voters.logs[leader]) == []
             finally:
                 await copy.stop()
@@ -437,7 +437,7 @@ def test_a_replayed_handshake_is_stale(tmp_path: Path) -> None:
             await voters.commit("one")
             target = await voters.leader()
             listener = _listener_of(voters.logs[target])
-            peer_id, link = next(iter(listener._links.items()))
+            peer_id, link = next(iter(listener._incoming_calls.items()))
             replayed = raft_pb2.Hello(
                 protocol_version=1,
                 cluster_id="test",
@@ -477,8 +477,8 @@ def test_garbage_and_silence_change_nothing_and_occupy_little(
             target = await voters.leader()
             term = voters.leaderships[target].term
             listener = _listener_of(voters.logs[target])
-            await async_wait_until(lambda: len(listener._links) == 2)
-            links = dict(listener._links)
+            await async_wait_until(lambda: len(listener._incoming_calls) == 2)
+            links = dict(listener._incoming_calls)
             with ExitStack() as undo:
                 for opening in openings * 20:
                     stranger = undo.enter_context(
@@ -489,7 +489,7 @@ def test_garbage_and_silence_change_nothing_and_occupy_little(
                 await voters.commit("two")
                 await voters.applied_everywhere("two")
                 # No call, no thread, no state came of any of them.
-                assert listener._links == links
+                assert listener._incoming_calls == links
                 assert listener._pool._work_queue.qsize() == 0
                 assert len(listener._pool._threads) <= CALLS_MAX
             assert refusals(caplog) <= WARNINGS_MAX
@@ -517,7 +517,7 @@ def test_a_flood_of_refused_calls_leaves_little_behind(
                 code = await asyncio.to_thread(_call, voters.addresses[target], hello)
                 assert code == grpc.StatusCode.PERMISSION_DENIED
             assert 0 < refusals(caplog) <= WARNINGS_MAX
-            assert set(listener._links) <= {1, 2, 3}
+            assert set(listener._incoming_calls) <= {1, 2, 3}
             await voters.commit("two")
             assert voters.leaderships[target] == Leadership(target, term, True)
 
@@ -589,8 +589,8 @@ def _signed(authority: Authority, name: str) -> QuorumTls:
 async def joining(folder: Path, *, secure: bool = False) -> AsyncIterator[Voters]:
     """Three addresses for controllers that join by themselves. None has a folder."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(auto_join, "PAUSE_SECONDS", 0.05)
-        patch.setattr(auto_join, "REPORT_SECONDS", 0)
+        patch.setattr(auto_join, "RETRY_SECONDS", 0.05)
+        patch.setattr(auto_join, "REPORT_AFTER_SECONDS", 0)
         async with running(folder, 0) as voters:
             voters.auto_join = auto_join.JoinPolicy()
             voters.addresses = dict(zip((1, 2, 3), _free_addresses(3), strict=True))
@@ -636,7 +636,7 @@ def test_a_controller_at_another_address_replaces_only_a_stopped_voter(
     admissions, post = [], VoterThread.post
 
     def record(thread, event):
-        if isinstance(event, Admit):
+        if isinstance(event, AdmitVoter):
             admissions.append((thread, event))
         return post(thread, event)
 

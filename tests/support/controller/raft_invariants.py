@@ -7,7 +7,7 @@ from typing import Protocol
 
 from controller.quorum.engine import RaftEngine
 from controller.quorum.journal import Entry
-from controller.quorum.members import voters_in
+from controller.quorum.members import voter_set_in_entry
 from controller.quorum.voter_set import VoterSet, founders
 from ottla.core.identifiers import Uuid
 
@@ -89,7 +89,7 @@ class Invariants:
     def _note_committed(self, entry: Entry) -> None:
         command, index, term = entry
         self.committed[index] = (term, command)
-        voters = voters_in(command)
+        voters = voter_set_in_entry(command)
         if voters is not None and index > self.sets[-1][0]:
             self.sets.append((index, voters))
             assert len(changed(*(one for _, one in self.sets[-2:]))) <= 1, (

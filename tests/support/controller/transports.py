@@ -20,7 +20,7 @@ class Nobody:
     def committed_voters(self) -> tuple[int, bytes]:
         raise AssertionError
 
-    def told_voters(self, index: int, voters: bytes) -> None:
+    def voters_reported(self, index: int, voters: bytes) -> None:
         raise AssertionError
 
     def connected(self, peer_id: int, directory_id: bytes) -> None:

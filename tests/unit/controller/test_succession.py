@@ -11,7 +11,7 @@ from controller.active.succession import (
     Succession,
 )
 from controller.quorum.messages import AppendEntriesResponse, decode_message, encode_message
-from controller.quorum.search_reports import REPORT_MS_MAX, SearchReports
+from controller.quorum.search_reports import REPORT_AGE_MS_MAX, SearchReports
 
 PATIENCE_MS = 1_500
 RESPONSE = AppendEntriesResponse(1, next_index=2, success=True)
@@ -103,9 +103,9 @@ def test_the_number_of_searches_is_bounded() -> None:
 def test_a_report_travels_with_a_response_and_expires_at_both_ends() -> None:
     follower, leader = SearchReports(), SearchReports()
     follower.report(frozenset({2, 3}), 0)
-    leader.on_received(2, decode_message(encode_message(follower.attached(RESPONSE, 0))), 0)
-    assert leader.of_others(0) == {2: {2, 3}}
-    assert leader.of_others(REPORT_MS_MAX) == {}
-    assert follower.attached(RESPONSE, REPORT_MS_MAX) == RESPONSE
+    leader.on_received(2, decode_message(encode_message(follower.attach_report(RESPONSE, 0))), 0)
+    assert leader.follower_reports(0) == {2: {2, 3}}
+    assert leader.follower_reports(REPORT_AGE_MS_MAX) == {}
+    assert follower.attach_report(RESPONSE, REPORT_AGE_MS_MAX) == RESPONSE
     leader.on_received(2, RESPONSE, 1)
-    assert leader.of_others(1) == {}
+    assert leader.follower_reports(1) == {}

@@ -63,7 +63,7 @@ def test_a_leader_admits_only_a_node_that_it_reaches(
         leader = AutoJoin(1, {}, policy, engine, calls, events.append, mounts)
         request = StatusRequest()
         request.join_at.host, request.join_at.port = "two", 2
-        status = leader.respond(Hello(sender_id=2, directory_id=NEW_DISK), request)
+        status = leader.handle_status_request(Hello(sender_id=2, directory_id=NEW_DISK), request)
     assert text in status.waits_because
     assert len(events) == (not text)
 
@@ -137,7 +137,9 @@ def test_a_leader_replaces_no_voter_whose_disk_is_not_mounted(
         calls: Any = SimpleNamespace(ask=lambda _: {node_id: VoterStatus(directory_id=NEW_DISK)})
         leader = AutoJoin(1, {}, JoinPolicy(), engine, calls, events.append, mounts)
         hello.directory_id, hello.mount_point = NEW_DISK, mount_point
-        status = leader.respond(hello, StatusRequest(join_at={"host": "two", "port": 2}))
+        status = leader.handle_status_request(
+            hello, StatusRequest(join_at={"host": "two", "port": 2})
+        )
     assert (bool(events), bool(status.missing_mount_point)) == (is_admitted, not is_admitted)
     assert not status.voter_responds
     assert not status.needs_voter

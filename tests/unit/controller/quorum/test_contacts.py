@@ -1,6 +1,6 @@
 """A leader knows when a majority last followed it."""
 
-from controller.quorum.contacts import Contacts
+from controller.quorum.contacts import MajorityContactTracker
 from controller.quorum.messages import (
     AppendEntries,
     AppendEntriesResponse,
@@ -17,41 +17,41 @@ def voters(count):
 
 def append(leader, term, now_ms):
     message = AppendEntries(term, prev_log_index=0, prev_log_term=0, entries=(), leader_commit=0)
-    return decode_message(encode_message(leader.stamped(message, now_ms)))
+    return decode_message(encode_message(leader.stamp_message(message, now_ms)))
 
 
 def acknowledgement(follower, term, now_ms=0):
     message = AppendEntriesResponse(term, next_index=1, success=True)
-    return decode_message(encode_message(follower.stamped(message, now_ms)))
+    return decode_message(encode_message(follower.stamp_message(message, now_ms)))
 
 
 def exchange(leader, follower_id, term, sent_ms):
-    follower = Contacts(follower_id)
+    follower = MajorityContactTracker(follower_id)
     follower.on_received(1, append(leader, term, sent_ms))
     leader.on_received(follower_id, acknowledgement(follower, term, now_ms=10**9))
 
 
 def test_a_lone_voter_is_its_own_majority():
-    assert Contacts(1).majority_ms(7, voters(1), now_ms=500) == 500
+    assert MajorityContactTracker(1).last_majority_contact_ms(7, voters(1), now_ms=500) == 500
 
 
 def test_a_response_that_waited_during_a_pause_counts_from_the_sending_of_its_request():
-    leader = Contacts(1)
-    assert leader.majority_ms(7, voters(3), now_ms=100) is None
+    leader = MajorityContactTracker(1)
+    assert leader.last_majority_contact_ms(7, voters(3), now_ms=100) is None
     exchange(leader, 2, term=7, sent_ms=100)
-    assert leader.majority_ms(7, voters(3), now_ms=60_000) == 100
+    assert leader.last_majority_contact_ms(7, voters(3), now_ms=60_000) == 100
 
 
 def test_the_slowest_voter_of_the_fastest_majority_counts():
-    leader = Contacts(1)
+    leader = MajorityContactTracker(1)
     for follower_id, sent_ms in {2: 400, 3: 100, 4: 300, 9: 450}.items():
         exchange(leader, follower_id, term=7, sent_ms=sent_ms)
-    assert leader.majority_ms(7, voters(5), now_ms=500) == 300
+    assert leader.last_majority_contact_ms(7, voters(5), now_ms=500) == 300
 
 
 def test_a_voter_that_has_left_the_term_proves_nothing():
-    leader, follower = Contacts(1), Contacts(2)
+    leader, follower = MajorityContactTracker(1), MajorityContactTracker(2)
     follower.on_received(1, append(leader, 7, now_ms=100))
     leader.on_received(2, acknowledgement(follower, term=8))
     exchange(leader, 3, term=6, sent_ms=100)
-    assert leader.majority_ms(7, voters(3), now_ms=200) is None
+    assert leader.last_majority_contact_ms(7, voters(3), now_ms=200) is None

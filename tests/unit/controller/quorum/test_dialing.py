@@ -12,7 +12,7 @@ import pytest
 
 from controller.generated import raft_pb2
 from controller.quorum import dialing as module
-from controller.quorum.dialing import Outgoing, Peer
+from controller.quorum.dialing import OutgoingQueue, Peer
 from controller.quorum.messages import (
     WELCOME,
     Identity,
@@ -29,7 +29,7 @@ VOTE: Message = RequestVoteResponse(3)
 
 def test_messages_leave_in_order_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "BATCH_BYTES_MAX", 10)
-    outgoing = Outgoing()
+    outgoing = OutgoingQueue()
     messages = [encode_message(RequestVoteResponse(term)) for term in range(1, 8)]
     assert all(outgoing.put(message) for message in messages)
     assert outgoing.queued_bytes == sum(message.ByteSize() for message in messages)
@@ -45,7 +45,7 @@ def test_messages_leave_in_order_in_batches(monkeypatch: pytest.MonkeyPatch) -> 
 
 def test_a_queue_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "QUEUED_BYTES_MAX", 10)
-    outgoing = Outgoing()
+    outgoing = OutgoingQueue()
     results = [outgoing.put(encode_message(VOTE)) for _ in range(5)]
     assert results[0]
     assert not results[-1]

@@ -19,20 +19,20 @@ from controller.quorum import journal_format
 from controller.quorum.bootstrap import (
     MarkState,
     VoterMark,
+    block_earlier_releases,
     format_voter,
-    keep_out_earlier_releases,
     open_voter,
     read_mark,
     refuse_newer_folder,
 )
-from controller.quorum.commands import Assembler
+from controller.quorum.commands import CommandAssembler
 from controller.quorum.snapshot import Snapshot, load_snapshot, write_snapshot
 from ottla.core.errors import ConfigError
 from storage.vfs import OpenMode, read_file, replace_file
 from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 
 FOLDER = "/q"
-SNAPSHOT = Snapshot((b"\1", 1, 1), (b"\1", 2, 1), Assembler(), None, b"the state")
+SNAPSHOT = Snapshot((b"\1", 1, 1), (b"\1", 2, 1), CommandAssembler(), None, b"the state")
 
 
 def voter(seed: int = 0) -> MemoryVfs:
@@ -122,7 +122,7 @@ def check_migrated(vfs: MemoryVfs, before: VoterMark) -> None:
     opened, journal = open_voter(FOLDER, 1, vfs, preallocated_bytes=4096)
     assert (opened.state, len(journal)) == (MarkState.STARTED, 2)
     journal.close()
-    keep_out_earlier_releases(FOLDER, 26, vfs)
+    block_earlier_releases(FOLDER, 26, vfs)
     assert read_mark(FOLDER, vfs) == replace(before, version="2")
 
 
@@ -138,7 +138,7 @@ def test_a_crash_at_any_step_of_the_migration_is_harmless(
             assert before is not None
             vfs.crash_after(operations)
             with contextlib.suppress(SimulatedCrash):
-                keep_out_earlier_releases(FOLDER, 26, vfs)
+                block_earlier_releases(FOLDER, 26, vfs)
                 is_finished = True
             crash(vfs)
             check_migrated(vfs, before)
@@ -154,7 +154,7 @@ def test_a_full_disk_at_any_byte_of_the_migration_is_harmless() -> None:
         assert before is not None
         vfs.capacity = vfs.used_bytes() + room
         with contextlib.suppress(OSError):
-            keep_out_earlier_releases(FOLDER, 26, vfs)
+            block_earlier_releases(FOLDER, 26, vfs)
             is_finished = True
         vfs.capacity = None
         check_migrated(vfs, before)
@@ -169,5 +169,5 @@ def test_a_disk_that_refuses_a_step_of_the_migration_is_harmless(operation: str)
     assert before is not None
     vfs.fail(operation, errno.ENOSPC, path="voter.mark.tmp" if operation != "fsync_dir" else FOLDER)
     with pytest.raises(OSError, match="No space left"):
-        keep_out_earlier_releases(FOLDER, 26, vfs)
+        block_earlier_releases(FOLDER, 26, vfs)
     check_migrated(vfs, before)

@@ -215,7 +215,7 @@ def test_entries_that_were_committed_but_are_gone_refuse_the_start() -> None:
     vfs = _disk()
     journal = _create(vfs)
     journal.add(b"one", 1, 0)
-    journal._commit = 5
+    journal._commit_index = 5
     journal.onOneSecondTimer()
     journal.close()
     with pytest.raises(ConfigError, match="up to 5 were committed"):
@@ -272,7 +272,7 @@ def test_a_running_voter_waits_for_space(step: str, monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(space_wait, "RETRY_SECONDS", 0)
     vfs, entry = _disk(), (b"kept", 1, 0)
     journal = _create(vfs)
-    journal.space_wait = space_wait.SpaceWait(1)
+    journal.space_wait = space_wait.DiskSpaceWaiter(1)
     vfs.fail("rename" if step == "rename" else "write", errno.ENOSPC, times=3)
     if step == "append":
         journal.add(*entry)
@@ -287,7 +287,7 @@ def test_a_running_voter_waits_for_space(step: str, monkeypatch: pytest.MonkeyPa
 def test_a_waiting_voter_reports_its_disk_and_can_be_stopped() -> None:
     vfs = _disk()
     journal = _create(vfs)
-    wait = journal.space_wait = space_wait.SpaceWait(1)
+    wait = journal.space_wait = space_wait.DiskSpaceWaiter(1)
     vfs.fail("write", errno.ENOSPC, times=1_000)
     journal.add(b"unwritten", 1, 0)
     with ThreadPoolExecutor(1) as pool:
@@ -305,7 +305,7 @@ def test_a_waiting_voter_reports_its_disk_and_can_be_stopped() -> None:
 def test_a_running_voter_repeats_no_sync_and_no_other_error(operation: str, code: int) -> None:
     vfs = _disk()
     journal = _create(vfs)
-    journal.space_wait = space_wait.SpaceWait(1)
+    journal.space_wait = space_wait.DiskSpaceWaiter(1)
     journal.add(b"unwritten", 1, 0)
     vfs.fail(operation, code)
     with pytest.raises(OSError, match=f"Errno {code}"):

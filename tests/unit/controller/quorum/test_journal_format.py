@@ -22,8 +22,8 @@ def _file(*batches: list[bytes]) -> bytearray:
     return content + bytes(SIZE - len(content))
 
 
-ONE = [layout.entry_body(1, 1, b"first"), layout.vote_body(4, None)]
-TWO = [layout.entry_body(2, 1, b"second"), layout.number_body(RecordKind.COMMIT, 2)]
+ONE = [layout.encode_entry_body(1, 1, b"first"), layout.encode_vote_body(4, None)]
+TWO = [layout.encode_entry_body(2, 1, b"second"), layout.encode_number_body(RecordKind.COMMIT, 2)]
 
 
 def test_layout_is_the_documented_one() -> None:
@@ -48,7 +48,7 @@ def test_scan_returns_what_was_written() -> None:
     assert found.end == found.dirty_end or found.dirty_end < found.end + 8
     assert layout.parse_entry(found.bodies[0]) == (b"first", 1, 1)
     assert layout.parse_vote(found.bodies[1]) == (4, None)
-    assert layout.parse_vote(layout.vote_body(5, 2)) == (5, 2)
+    assert layout.parse_vote(layout.encode_vote_body(5, 2)) == (5, 2)
     assert layout.parse_number(found.bodies[3]) == 2
 
 
@@ -98,7 +98,7 @@ def _only_padding(content: bytearray, position: int) -> bool:
 
 
 def test_a_zeroed_sector_below_the_last_sync_is_refused() -> None:
-    whole = _file([layout.entry_body(1, 1, bytes(700))], TWO)
+    whole = _file([layout.encode_entry_body(1, 1, bytes(700))], TWO)
     whole[RECORDS_START : 2 * RECORDS_START] = bytes(RECORDS_START)
     with pytest.raises(DecodeError, match="unreadable"):
         layout.scan(bytes(whole))

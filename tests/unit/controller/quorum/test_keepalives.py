@@ -12,7 +12,7 @@ import pytest
 
 from controller.generated import control_pb2, raft_pb2
 from controller.quorum import dialing
-from controller.quorum.keepalives import KEEPALIVES_SINCE, SILENCE_MS_MAX, Doubt
+from controller.quorum.keepalives import KEEPALIVES_LEVEL_MIN, SILENCE_MS_MAX, SilenceTimer
 from controller.quorum.listening import RaftListener
 from ottla.core.addresses import Address
 from ottla.tools.local.ports import free_ports
@@ -26,20 +26,20 @@ from tests.unit.controller.quorum.handshakes import (
     hello_message,
 )
 
-SOFTWARE = control_pb2.Software(level_max=KEEPALIVES_SINCE)
+SOFTWARE = control_pb2.Software(level_max=KEEPALIVES_LEVEL_MIN)
 
 
 class Voter:
     """A listener whose clock the test sets."""
 
-    def __init__(self, level: int = KEEPALIVES_SINCE) -> None:
+    def __init__(self, level: int = KEEPALIVES_LEVEL_MIN) -> None:
         self.events = Recorder()
         self.events.level = level
         self.now_ms = 0
         self.outlived: list[int] = []
         clock = SimpleNamespace(now_ms=lambda: self.now_ms)
         self.listener = RaftListener(
-            IDENTITY, self.events, None, outlived=self.outlived.append, clock=clock
+            IDENTITY, self.events, None, on_stale_call_replaced=self.outlived.append, clock=clock
         )
         self.first = Context(hello_message(incarnation=1, process=1, software=SOFTWARE))
 
@@ -76,7 +76,7 @@ def test_a_copy_does_not_replace_a_voter_that_sends_only_keepalives() -> None:
 
 
 def test_silence_proves_nothing_while_a_voter_may_run_an_earlier_release() -> None:
-    voter = Voter(KEEPALIVES_SINCE - 1)
+    voter = Voter(KEEPALIVES_LEVEL_MIN - 1)
     voter.listener._accept(voter.first)
     assert not voter.accepts_second_process(0)
     assert not voter.accepts_second_process(10 * SILENCE_MS_MAX)
@@ -87,7 +87,7 @@ def test_an_idle_call_carries_keepalives_once_the_level_is_finalized(
 ) -> None:
     arrived = threading.Event()
     monkeypatch.setattr(dialing, "KEEPALIVE_SECONDS", 0.001)
-    monkeypatch.setattr(Doubt, "on_batch", lambda self: arrived.set())
+    monkeypatch.setattr(SilenceTimer, "on_batch", lambda self: arrived.set())
     ports = free_ports(2)
     voters = {1: Address("127.0.0.1", ports[0]), 2: Address("127.0.0.1", ports[1])}
     first = Seen()
@@ -99,8 +99,8 @@ def test_an_idle_call_carries_keepalives_once_the_level_is_finalized(
         one.update({2: [voters[2]]})
         assert first.open.wait(SECONDS_MAX)
         first.open.clear()
-        one._dial_again(2)  # as after a restart behind a proxy
+        one._redial(2)  # as after a restart behind a proxy
         assert first.open.wait(SECONDS_MAX)
         assert not arrived.is_set()
-        first.level = KEEPALIVES_SINCE
+        first.level = KEEPALIVES_LEVEL_MIN
         assert arrived.wait(SECONDS_MAX)

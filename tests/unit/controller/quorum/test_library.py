@@ -11,9 +11,9 @@ from ottla.core.errors import ConfigError
 
 
 def test_only_the_release_whose_faults_are_known() -> None:
-    library.require_supported(pysyncobj.version.VERSION)
+    library.require_supported_version(pysyncobj.version.VERSION)
     with pytest.raises(ConfigError, match="pysyncobj 0.3.15 is installed.*: install pysyncobj==0"):
-        library.require_supported("0.3.15")
+        library.require_supported_version("0.3.15")
 
 
 def test_the_library_makes_no_journal_and_no_pipe_of_its_own() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from controller.generated.raft_pb2 import VoterStatus
 from controller.quorum.non_voter import NonVoter, why_no_voter
-from controller.quorum.remedies import NOT_ENABLED, OwnController, replacement_steps
+from controller.quorum.remedies import AUTO_JOIN_DISABLED_TEXT, OwnController, replacement_steps
 from controller.quorum.voter_set import VoterNode
 from ottla.core.addresses import Address
 from ottla.core.health.steps import remedy_text
@@ -36,7 +36,11 @@ def commands(problem):
     ("own", "others", "ending"),
     [
         (AUTOMATIC, with_leader(), "which joins the quorum by itself"),
-        (AUTOMATIC, with_leader(objection=NOT_ENABLED), "run the commands that it prints"),
+        (
+            AUTOMATIC,
+            with_leader(objection=AUTO_JOIN_DISABLED_TEXT),
+            "run the commands that it prints",
+        ),
         (MANUAL, with_leader(), "run the commands that it prints"),
         (MANUAL, {1: INTACT, 2: INTACT}, "run the commands that it prints"),
     ],

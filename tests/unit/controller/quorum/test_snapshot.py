@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from controller.quorum import snapshot as module
-from controller.quorum.commands import Assembler
+from controller.quorum.commands import CommandAssembler
 from controller.quorum.snapshot import (
     IncomingSnapshot,
     OutgoingSnapshot,
@@ -24,7 +24,7 @@ from tests.support.storage.memory_vfs import MemoryVfs
 SNAPSHOT = Snapshot(
     (b"\x01", 41, 3),
     (b"\x00\x01last", 42, 4),
-    Assembler(4, 43, 3, b"half", 1),
+    CommandAssembler(4, 43, 3, b"half", 1),
     (40, VoterSet({1: VoterNode(b"a" * 16), 2: VoterNode(None, ("host", 9), ("::1", 7))})),
     b"the state",
 )

@@ -9,7 +9,7 @@ from concurrent.futures import Future
 import pytest
 
 from controller.quorum.applied import AppliedState
-from controller.quorum.commands import Assembler
+from controller.quorum.commands import CommandAssembler
 from controller.quorum.journal import Entry, Journal
 from controller.quorum.library import Node
 from controller.quorum.snapshot import (
@@ -55,7 +55,7 @@ def _snapshot(index: int, term: int = 1) -> Snapshot:
     state = History()
     state.applied = [(number, term, str(number)) for number in range(2, index + 1)]
     return Snapshot(
-        _entry(index - 1, term), _entry(index, term), Assembler(), None, state.snapshot()
+        _entry(index - 1, term), _entry(index, term), CommandAssembler(), None, state.snapshot()
     )
 
 
@@ -117,7 +117,7 @@ def test_a_gap_or_a_missing_snapshot_refuses_the_start() -> None:
 
 def test_a_state_that_cannot_be_restored_refuses_the_start() -> None:
     disk = Disk()
-    broken = Snapshot(_entry(4), _entry(5), Assembler(), None, b"not what restore reads")
+    broken = Snapshot(_entry(4), _entry(5), CommandAssembler(), None, b"not what restore reads")
     write_snapshot(disk.vfs, "/q", broken.encode())
     with pytest.raises(ConfigError, match="cannot read its state"):
         disk.store.recover(disk.journal, disk.state)

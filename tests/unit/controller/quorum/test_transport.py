@@ -44,7 +44,7 @@ def test_messages_to_a_voter_that_is_not_connected_are_dropped() -> None:
 def test_who_is_called_calls_back_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """A voter that was away comes back: nobody waits for his own next attempt to reach it."""
     failed = threading.Event()
-    monkeypatch.setattr(Peer, "_report", lambda self, error: failed.set())
+    monkeypatch.setattr(Peer, "_report_call_error", lambda self, error: failed.set())
     ports = free_ports(2)
     voters = {1: Address("127.0.0.1", ports[0]), 2: Address("127.0.0.1", ports[1])}
     first, second = Seen(), Seen()

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from controller.quorum.outcomes import Applied, Declined, Outcome, Refused
-from controller.quorum.voter_changes import Done, VoterChanges
+from controller.quorum.voter_changes import OutcomeCallback, VoterChanges
 from controller.quorum.voter_set import VOTERS_MAX, VoterNode, VoterSet
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import Uuid
@@ -66,7 +66,7 @@ class Facts:
     def drop_learner(self) -> None:
         self.learner = None
 
-    def append_voters(self, voters: VoterSet, done: Done) -> None:
+    def append_voters(self, voters: VoterSet, done: OutcomeCallback) -> None:
         self.voters, self.uncommitted = voters, True
         done(Applied(1, 1, b""))
 

@@ -134,7 +134,7 @@ def test_a_leader_replaces_a_damaged_snapshot_before_it_sends_it():
 def test_a_repaired_mark_keeps_its_level():
     voter = Voter()
     voter.flip("voter.mark", 20)
-    voter.files.mark_level(27)
+    voter.files.write_level_to_mark(27)
     voter.flip("voter.mark", 20)
     voter.files.scrub()
     assert read_mark("/q", voter.vfs).level == 27

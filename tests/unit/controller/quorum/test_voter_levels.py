@@ -13,7 +13,7 @@ import pytest
 
 from controller.decisions.upgrades import FIRST_RELEASE, THIS_RELEASE, Software
 from controller.quorum import bootstrap
-from controller.quorum.inbox import Received
+from controller.quorum.inbox import MessagesReceived
 from controller.quorum.voter_thread import VoterThread
 from storage.vfs import read_file
 from tests.unit.controller.quorum.handshakes import (
@@ -75,7 +75,7 @@ def test_a_voter_that_called_before_a_level_was_finalized_is_not_heard_after_it(
             receive=lambda peer_id, message: received.append(message) is None,
         ),
     )
-    voter({2: FIRST_RELEASE}, level)._receive(engine, Received(2, b"b" * 16, [VOTE]))
+    voter({2: FIRST_RELEASE}, level)._receive(engine, MessagesReceived(2, b"b" * 16, [VOTE]))
     assert received == [VOTE] * heard
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from controller.quorum.bootstrap import format_voter
 from controller.quorum.engine import RaftEngine
-from controller.quorum.inbox import Resign, Stop, Submitted
+from controller.quorum.inbox import CommandSubmitted, Resign, Stop
 from controller.quorum.metadata_log import Leadership
 from controller.quorum.outcomes import Applied, Outcome, Refused
 from controller.quorum.timings import Timings
@@ -81,7 +81,7 @@ def test_nobody_is_told_to_lead_before_its_no_op_is_applied(has_noop: bool) -> N
         def is_ready_leader(self) -> bool:
             return has_noop
 
-    told = Watch().voter._leadership(cast(RaftEngine, Engine()))
+    told = Watch().voter._current_leadership(cast(RaftEngine, Engine()))
     assert told == (Leadership(1, 4, True) if has_noop else Leadership(None, 4, False))
 
 
@@ -90,9 +90,9 @@ def test_events_are_taken_in_order_up_to_the_stop() -> None:
     watch.start()
     told: list[Outcome] = []
     for number in range(2000):  # more than one turn takes
-        watch.voter.post(Submitted([b"\x01%d" % number], told.append))
+        watch.voter.post(CommandSubmitted([b"\x01%d" % number], told.append))
     watch.voter.post(Stop())
-    watch.voter.post(Submitted([b"\x01late"], told.append))
+    watch.voter.post(CommandSubmitted([b"\x01late"], told.append))
     watch.voter.join()
     assert watch.failures == [None]
     assert watch.machine.commands == [str(number) for number in range(len(watch.machine.commands))]
@@ -114,11 +114,11 @@ def test_commands_are_refused_while_leadership_is_handed_over() -> None:
         done.set()
 
     watch.voter.post(Resign(True))
-    watch.voter.post(Submitted([b"\x01no"], tell))
+    watch.voter.post(CommandSubmitted([b"\x01no"], tell))
     assert done.wait(WAIT_SECONDS)
     done.clear()
     watch.voter.post(Resign(False))
-    watch.voter.post(Submitted([b"\x01yes"], tell))
+    watch.voter.post(CommandSubmitted([b"\x01yes"], tell))
     assert done.wait(WAIT_SECONDS)
     watch.stop()
     assert isinstance(told[0], Refused)
