@@ -11,10 +11,13 @@ jobs:
     timeout-minutes: 5
     outputs:
       stages: ${{ steps.list.outputs.stages }}
+      campaigns: ${{ steps.list.outputs.campaigns }}
     steps:
       - uses: actions/checkout@v5
       - id: list
-        run: echo "stages=$(.ci/run list | jq -Rc 'split(" ")')" >>"$GITHUB_OUTPUT"
+        run: |
+          echo "stages=$(.ci/run list | jq -Rc 'split(" ")')" >>"$GITHUB_OUTPUT"
+          echo "campaigns=$(python3 -I tests/tools/tasks.py nightly)" >>"$GITHUB_OUTPUT"
 
   stage:
     needs: list
@@ -33,25 +36,13 @@ jobs:
           stages: ${{ matrix.stage }}
 
   campaign:
+    needs: list
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     strategy:
       fail-fast: false
       matrix:
-        campaign:
-          - chaos MINUTES=20
-          - chaos MINUTES=10 SECURE=1
-          - chaos MINUTES=10 APP=listener
-          - damage
-          - exactly-once
-          - property-long
-          - reassign
-          - simulate
-          - simulate-planted
-          - simulate-quorum
-          - streams
-          - upgrade
-          - year
+        campaign: ${{ fromJSON(needs.list.outputs.campaigns) }}
     steps:
       - uses: actions/checkout@v5
         with:

@@ -2,8 +2,10 @@
 
 import os
 import re
+import shutil
 import signal
 import subprocess
+import sys
 
 import pytest
 
@@ -11,8 +13,14 @@ from tests.support.paths import ROOT
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.needs("bash", "git")]
 
-SCRIPT = (ROOT / ".ci/run").read_text("utf-8")
 STAGES = ["check", "faults-machines", "faults-under-load", "docs"]
+TABLE = """
+[shared.debian]
+always = { curl = "curl" }
+on_demand = { fake-package = "ottla-missing-program" }
+"""
+TABLE += "".join(f'[{name}]\nkind = "stage"\nrun = []\n' for name in STAGES)
+TABLE = TABLE.replace("[check]", "[check]\ngate = true")
 MAKE = """[ $1 = install ] && exit
 echo "make $1"
 [ $1 != "$EDITING" ] || echo edited >>source
@@ -29,10 +37,10 @@ def accept_ctrl_c():
 @pytest.fixture
 def clone(tmp_path):
     folder = tmp_path / "clone"
-    (folder / ".ci").mkdir(parents=True)
-    script = re.sub(r"\nall=\([^)]*\)", f"\nall=({' '.join(STAGES)})", SCRIPT)
-    (folder / ".ci/run").write_text(script)
-    (folder / ".ci/.gitignore").write_text((ROOT / ".ci/.gitignore").read_text())
+    for name in (".ci/run", ".ci/.gitignore", "tests/tools/tasks.py"):
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, folder / name)
+    (folder / "tests/tasks.toml").write_text(TABLE)
     (folder / "source").write_text("first")
     subprocess.run(["git", "init", "-q", folder], check=True)
     return folder
@@ -41,7 +49,8 @@ def clone(tmp_path):
 @pytest.fixture
 def run(clone, tmp_path):
     """Returns the exit code, and the stages that ran."""
-    programs = dict.fromkeys([*re.findall(r"(\w+):\w", SCRIPT), "pg_ctl", "apt-get"], "")
+    programs = dict.fromkeys(["curl", "pg_ctl"], "")
+    programs |= {"apt-get": "exit 1", "python3": f'exec "{sys.executable}" "$@"'}
     programs |= {"make": MAKE, "python3.14": "echo Python 3.14.0"}
     for name, text in programs.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{text}")
@@ -56,6 +65,29 @@ def run(clone, tmp_path):
         return done.returncode, re.findall(r"^make (\S+)", done.stdout, re.M)
 
     return run
+
+
+def test_without_arguments_only_the_gate_runs(run):
+    assert run() == (0, ["check"])
+
+
+def test_a_broken_table_fails_the_gate(run, clone):
+    (clone / "tests/tasks.toml").write_text(TABLE + "gates = true")
+    assert run() == (2, [])
+
+
+def test_a_debian_package_is_needed_only_by_the_stages_that_name_it(run, clone):
+    (clone / "tests/tasks.toml").write_text(TABLE + 'debian = ["fake-package"]')
+    assert run("check") == (0, ["check"])
+    assert run("docs") == (1, [])
+
+
+def test_without_a_system_python_the_python_of_ci_reads_the_table(run, tmp_path):
+    (tmp_path / "python3").write_text("#!/bin/sh\nexit 1")
+    (tmp_path / "python3.14").write_text(
+        f'#!/bin/sh\n[ $1 = -V ] && echo Python 3.14.0 || exec "{sys.executable}" "$@"'
+    )
+    assert run() == (0, ["check"])
 
 
 def test_all_repeats_only_the_stages_that_have_not_passed(run):

@@ -1,12 +1,15 @@
 """The targets of the Makefile."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+
+from tests.tools.tasks import Table
 
 pytestmark = pytest.mark.process
 
@@ -42,6 +45,36 @@ def test_an_unknown_name_is_refused_with_the_known_ones(target, listed):
     found = make(target, "WHAT=clean-up")
     assert found.returncode == 2
     assert listed in found.stdout.split()
+
+
+def test_an_unknown_target_is_refused_with_a_pointer_to_the_help():
+    found = make("chaoss")
+    assert found.returncode == 2
+    assert "no target or file 'chaoss'. See 'make help'" in found.stderr
+
+
+def test_the_help_describes_the_targets_of_the_makefile_and_of_the_table():
+    lines = [line.split(maxsplit=1) for line in make("help").stdout.splitlines()]
+    assert ["down", "Stop the brokers; the data stays"] in lines
+    assert ["test", Table({}).task("test").about] in lines
+
+
+def test_every_task_of_the_table_is_a_target():
+    database = make("--question", "--print-data-base", "groups").stdout
+    assert re.search(r"^TASKS := (.*)", database, re.M)[1].split() == [*Table({}).tasks]
+
+
+def test_a_dry_run_prints_the_commands_with_the_variables():
+    found = make("-n", "kafka-suite-groups", "ONLY=A*", "WORKERS=2")
+    assert "tests.kafka_suite --workers 2 --part groups --only 'A*'\n" in found.stdout
+
+
+def test_oldest_and_newest_use_the_ends_of_the_supported_versions():
+    versions = re.search(r"^VERSIONS := (.*)", (ROOT / "Makefile").read_text("utf-8"), re.M)[1]
+    newest, *_, oldest = versions.split()
+    for name, version in {"oldest": oldest, "newest": newest}.items():
+        assert f"PYTHON=python{version} " in Table({}).commands(name)[0]
+        assert Table({}).task(name).conda == [f"python{version}"]
 
 
 def test_clean_deletes_nothing_outside_a_clone_with_a_space_in_its_name(tmp_path):
@@ -86,7 +119,7 @@ def python_that_make_chooses(folder, commands):
     """`commands` has the version that each command reports, or None if the command fails."""
     for name, version in commands.items():
         pretend = f"import sys; sys.version_info = {version}; exec(sys.argv[2])"
-        script = f'exec {sys.executable} -I -c "{pretend}" "$@"' if version else "exit 127"
+        script = f'exec "{sys.executable}" -I -c "{pretend}" "$@"' if version else "exit 127"
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(f"#!/bin/sh\n{script}\n")
         (folder / name).chmod(0o755)

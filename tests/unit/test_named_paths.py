@@ -1,10 +1,9 @@
-"""Every path and module that a lint rule, the Makefile or a list of tests names exists.
+"""Every path and module that a lint rule, tests/tasks.toml or a list of tests names exists.
 
 The tools skip a name that matches nothing. After a move, a rule would then guard nothing.
 """
 
 import re
-import subprocess
 import tomllib
 from collections.abc import Iterator
 
@@ -12,9 +11,11 @@ import pytest
 
 from tests.support.paths import ROOT, existing_module, matching
 from tests.support.plugins import checked_mode, fast_clusters
+from tests.tools.tasks import Table
 
 TOOLS = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]
 MAKEFILE = (ROOT / "Makefile").read_text("utf-8")
+TABLE = Table({})
 PACKAGES = {
     "broker": "broker",
     "controller": "controller",
@@ -64,7 +65,7 @@ def test_the_paths_of_ruff_exist():
 def test_the_paths_of_mypy_exist():
     mypy = TOOLS["mypy"]
     matching(*(folder.replace("$MYPY_CONFIG_FILE_DIR", ".") + "/*" for folder in mypy["mypy_path"]))
-    excluded = re.search(r"^NOT_ON_WINDOWS := /(.*)\\\.py$", MAKEFILE, re.M)[1]
+    excluded = re.fullmatch(r"/(.*)\\\.py", TABLE.shared["words"]["not_on_windows"])[1]
     matching(*(f"clients/ottla/**/{name}.py" for name in alternatives(excluded)))
 
 
@@ -101,11 +102,14 @@ def test_the_tests_and_folders_that_get_special_clusters_exist():
     matching(*(f"tests/**/test_{name}.py" for name in fast_clusters.FIRST))
 
 
-@pytest.mark.process
-def test_the_tests_and_modules_that_the_makefile_runs_exist():
-    targets = {*re.findall(r"^([a-z][a-z0-9-]*):", MAKEFILE, re.M)}
-    targets -= {"bench", "campaign", "oldest", "newest"}  # they only call other targets
-    commands = subprocess.check_output(["make", "-n", *sorted(targets)], cwd=ROOT, text=True)
+def test_the_tests_and_modules_that_make_runs_exist():
+    lines = [MAKEFILE, *TABLE.commands(*TABLE.tasks)]
+    for name, task in TABLE.tasks.items():
+        matching(*(pattern for pattern in task.sources if pattern not in TABLE.tasks))
+        for condition in task.when:
+            variable, _, value = condition.partition("=")
+            lines += Table({variable: value or "1"}).commands(name)
+    commands = re.sub(r"#.*", "", "\n".join(lines))
     paths = re.findall(r"[ =](tests/[\w/.]+)(?:::(\w+))?", commands)
     modules = re.findall(r"-m ((?:tests|deploy|docs|ottla)\.[\w.]+)", commands)
     assert paths

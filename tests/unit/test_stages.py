@@ -6,6 +6,7 @@ import subprocess
 import pytest
 
 from tests.support.paths import ROOT, matching
+from tests.tools.tasks import Table
 
 pytestmark = [pytest.mark.process, pytest.mark.needs("bash", "git")]
 
@@ -31,19 +32,19 @@ def files(*patterns):
 def test_every_test_is_in_a_file_that_a_stage_runs_whole():
     matching(*RUN_ELSEWHERE)
     stages = set(output("bash", ".ci/run", "list").split()) - REPEATING_STAGES
-    commands = re.findall(r"-m pytest ([^;&\n]*)", output("make", "-n", *stages))
+    commands = re.findall(r"-m pytest ([^;&\n]*)", "\n".join(Table({}).commands(*stages)))
     words = {word for command in commands for word in command.split()}
     assert not words & {"-m", "-k", "--deselect"}
     assert {word.partition("=")[2] for word in words if word.startswith("--ignore")} <= words
     folders = tuple(f"{word}/" for word in words if word.startswith("tests/"))
     tests = set(files("*/test_*.py", "*_test.py")) - set(files(*RUN_ELSEWHERE))
     without_stage = sorted(name for name in tests if not f"{name}/".startswith(folders))
-    assert without_stage == [], (
-        "move them to the folder of a stage: see docs/internals/contributing.md"
-    )
+    assert without_stage == [], "move them to the folder of a stage: see tests/README.md"
 
 
 def test_no_file_imports_from_a_test():
     imports = re.compile(r"^ *(from|import) tests\b.*\b(test_\w+|conftest)\b", re.M)
-    found = [one for one in files("tests/*.py") if imports.search((ROOT / one).read_text("utf-8"))]
+    found = [
+        name for name in files("tests/*.py") if imports.search((ROOT / name).read_text("utf-8"))
+    ]
     assert found == [], "move what they share to tests/support/"
