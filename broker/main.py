@@ -275,8 +275,8 @@ def _check(nodes: Sequence[Loaded[NodeSettings]]) -> None:
     first = nodes[0].describe()
     print(*first, sep="\n")  # noqa: T201
     for node in nodes[1:]:
-        own = (line for line in node.describe() if line not in first)
-        print(f"\nbroker {node.settings.node_id} differs in:", *own, sep="\n")  # noqa: T201
+        differing_lines = (line for line in node.describe() if line not in first)
+        print(f"\nbroker {node.settings.node_id} differs in:", *differing_lines, sep="\n")  # noqa: T201
 
 
 def _fork_brokers(
@@ -477,14 +477,14 @@ def _run(
                 from broker.node.testing.channel import controlled
 
                 await stack.enter_async_context(controlled(node.parts, test_control))
-            beside = [reload(node, sighup)]
+            side_tasks = [reload(node, sighup)]
             if notify is not None:
-                beside.append(node.report(service))
+                side_tasks.append(node.report(service))
             if on_serving is not None:
-                beside.append(announce(node, on_serving))
+                side_tasks.append(announce(node, on_serving))
             if beside_node is not None:
-                beside.append(beside_node(node.parts))
-            await node.run(stop, beside)
+                side_tasks.append(beside_node(node.parts))
+            await node.run(stop, side_tasks)
 
     os.umask(0o077)
     raise_descriptor_limit()

@@ -33,10 +33,14 @@ REFILLING: Final = -2
 """The value that a leader reports as its high watermark while it waits for the archive."""
 
 Call: TypeAlias = Callable[[int, pb.Request, int], Awaitable[bytes]]
-"""(broker id, request, time-out in ms) → response. Raises ProtocolError."""
+"""Sends a request to a broker, by its id and with a timeout in ms, and returns the response. Raises
+ProtocolError.
+"""
 
 
 class Position(NamedTuple):
+    """The offsets that a partition's leader reports for a cut."""
+
     leader_id: int
     leader_epoch: int
     start_offset: int
@@ -61,6 +65,8 @@ class Position(NamedTuple):
 
 @dataclass(slots=True)
 class Cut:
+    """The offsets of all partitions at one consistent moment of the cluster."""
+
     timestamp_ms: int
     positions: dict[PartitionKey, Position] = field(default_factory=dict)
     """The positions by topic id and index, for the partitions whose leader responded."""
@@ -91,7 +97,7 @@ class Cutter:
         self._is_backed_up = is_backed_up
 
     async def take(self, timestamp_ms: int, token: int) -> Cut:
-        """Take a cut. `token` must be new for each call.
+        """Read the offsets of all partitions as one cut. `token` must be new for each call.
 
         Raises ProtocolError if no controller responds.
         """
@@ -99,27 +105,37 @@ class Cutter:
         topics = await Work(self._topics)
         transactions = self._state().topic_named(TRANSACTION_TOPIC)
         requests = [
-            await Work(partial(_requests, [one for one in topics if one.internal is internal]))
+            await Work(
+                partial(_requests, [topic for topic in topics if topic.internal is internal])
+            )
             for internal in (True, False)
         ]
-        holders: set[int] = set()
+        coordinator_ids: set[int] = set()
         if transactions is not None and any(map(self._is_backed_up, topics)):
             leaders = {partition.leader_id for partition in transactions.partitions}
-            holders = {leader_id for leader_id in leaders if leader_id is not None}
+            coordinator_ids = {leader_id for leader_id in leaders if leader_id is not None}
         release = pb.Request(release=pb.Release(token=token))
-        held = await self._on_holders(cut, holders, pb.Request(hold=pb.Hold(token=token)))
+        held_epochs = await self._on_holders(
+            cut, coordinator_ids, pb.Request(hold=pb.Hold(token=token))
+        )
         if cut.obstacle is not None:  # no commit waits for a cut that has failed
-            await self._on_holders(cut, holders, release)
-            holders = set()
+            await self._on_holders(cut, coordinator_ids, release)
+            coordinator_ids = set()
         for by_leader in requests:
             await asyncio.gather(*(self._read(cut, *item) for item in by_leader.items()))
-        if held != await self._on_holders(cut, holders, release):
+        if held_epochs != await self._on_holders(cut, coordinator_ids, release):
             cut.obstacle = cut.obstacle or "a coordinator of transactions has moved"
         await self._catch_up(CATCH_UP_MS_MAX)
-        cut.obstacle = await Work(partial(self._check, cut, held))
+        cut.obstacle = await Work(partial(self._check, cut, held_epochs))
         return cut
 
-    async def _on_holders(self, cut: Cut, holders: set[int], request: pb.Request) -> dict[int, int]:
+    async def _on_holders(
+        self, cut: Cut, coordinator_ids: set[int], request: pb.Request
+    ) -> dict[int, int]:
+        """Send a hold or a release to the transaction coordinators.
+
+        Returns the leader epoch of each partition of the transaction topic that they lead.
+        """
         epochs: dict[int, int] = {}
 
         async def call(broker_id: int) -> None:
@@ -132,30 +148,32 @@ class Cutter:
             for index, leader_epoch in pb.Held.FromString(response).leader_epochs.items():
                 epochs[index] = max(leader_epoch, epochs.get(index, -1))
 
-        await asyncio.gather(*map(call, sorted(holders)))
+        await asyncio.gather(*map(call, sorted(coordinator_ids)))
         return epochs
 
     async def _read(self, cut: Cut, leader_id: int, request: pb.Request) -> None:
         try:
-            found = pb.Offsets.FromString(await self._call(leader_id, request, CALL_MS_MAX))
+            offsets = pb.Offsets.FromString(await self._call(leader_id, request, CALL_MS_MAX))
         except ProtocolError:
             return
         rows = enumerate(
-            zip(found.log_start_offsets, found.high_watermarks, found.sizes, strict=True)
+            zip(offsets.log_start_offsets, offsets.high_watermarks, offsets.sizes, strict=True)
         )
 
-        def note() -> None:
+        def add_positions() -> None:
             for topic in request.read_offsets.topics:
-                for index, epoch in paced(zip(topic.indexes, topic.leader_epochs, strict=True)):
+                for index, leader_epoch in paced(
+                    zip(topic.indexes, topic.leader_epochs, strict=True)
+                ):
                     number, (deleted_below, high_watermark, size) = next(rows)
-                    start_offset = found.local_start_offsets.get(number, deleted_below)
+                    start_offset = offsets.local_start_offsets.get(number, deleted_below)
                     position = Position(
                         leader_id,
-                        epoch,
+                        leader_epoch,
                         start_offset,
                         high_watermark,
                         size,
-                        lost_below_offset=found.lost_below_offsets.get(number, 0),
+                        lost_below_offset=offsets.lost_below_offsets.get(number, 0),
                         unproven_count=start_offset - deleted_below,
                     )
                     if position.high_watermark >= 0:
@@ -163,9 +181,10 @@ class Cutter:
                     elif position.high_watermark == REFILLING:
                         cut.refilling[topic.topic_id, index] = position.start_offset
 
-        await Work(note)
+        await Work(add_positions)
 
-    def _check(self, cut: Cut, held: dict[int, int]) -> str | None:
+    def _check(self, cut: Cut, held_epochs: dict[int, int]) -> str | None:
+        """Return why the cut is not a restore point, or None if it is one."""
         needed = [topic for topic in self._topics() if self._is_backed_up(topic)]
         lacking = [
             f"{topic.name}-{partition.index}"
@@ -181,7 +200,7 @@ class Cutter:
             unheld = [
                 f"{TRANSACTION_TOPIC}-{partition.index}"
                 for partition in transactions.partitions
-                if held.get(partition.index) != partition.leader_epoch
+                if held_epochs.get(partition.index) != partition.leader_epoch
             ]
             if unheld:
                 return f"no coordinator holds the commits of {named('partition', unheld)}"

@@ -122,7 +122,10 @@ class PinInfo(NamedTuple):
 
     def reader(self, history_ids: Iterable[str]) -> str | None:
         """Return the id in `history_ids` of the history that wrote the pin, or None."""
-        return next((one for one in history_ids if f"{self.name}-".startswith(f"{one}-")), None)
+        return next(
+            (candidate for candidate in history_ids if f"{self.name}-".startswith(f"{candidate}-")),
+            None,
+        )
 
 
 def history_id(state: ClusterState) -> str:

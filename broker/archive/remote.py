@@ -1,4 +1,4 @@
-"""What the archive means for the logs of this broker: what they must keep, and their older records.
+"""Decides what the local logs must keep for the archive, and reads their tiered records.
 
 The offsets of a tiered partition:
 
@@ -6,8 +6,9 @@ The offsets of a tiered partition:
       |─── archive only ───|─── both tiers ───|─── local only ───|
 
 The start is the higher of the manifest's start offset and the floor that DeleteRecords left in the
-metadata. Each replica decides by its own view of the manifest, which may be old or missing. It then
-keeps more, and refuses reads with a retriable error. It never concludes that records are gone.
+metadata. Each replica decides by its own copy of the archive manifest, which may be old or missing.
+It then keeps more, and refuses reads with a retriable error. It never concludes that records are
+gone.
 """
 
 from __future__ import annotations
@@ -77,7 +78,7 @@ class RemoteTier:
             # The archive must have a transaction's marker first. A replica whose log begins inside
             # the transaction does not know where the transaction began. A restore may also abort
             # the transaction, and then needs the values that compaction would have replaced.
-            opened = (one.first_offset for one in archived.open_transactions)
+            opened = (transaction.first_offset for transaction in archived.open_transactions)
             end_offset = min([end_offset, *opened])
         if not config.is_tiered:
             return Hold(end_offset, is_suspended)
@@ -94,7 +95,7 @@ class RemoteTier:
         return TieredLog(self, log, is_leader)
 
     def is_tiered(self, log: Log) -> bool:
-        """Return whether the manifest lists the log as tiered.
+        """Return whether the archive manifest lists the log as tiered.
 
         The manifest follows the topic's setting with a delay.
         """
@@ -105,6 +106,7 @@ class RemoteTier:
         self._waiters[waiter] = None
 
     def archived(self, log: Log, must_be_tiered: bool) -> Archived | None:
+        """Return the log's partition in the archive manifest, or None if it is not listed."""
         topic = self.view.topic(log.topic_id)
         if topic is None or log.partition >= len(topic.partitions):
             return None
@@ -183,9 +185,9 @@ class TieredLog:
         if archived is None or archived.end_offset < log.log_start_offset:
             return log.epochs
         entries = [
-            (one.leader_epoch, one.start_offset)
-            for one in archived.epochs
-            if one.start_offset < log.log_start_offset
+            (entry.leader_epoch, entry.start_offset)
+            for entry in archived.epochs
+            if entry.start_offset < log.log_start_offset
         ]
         for leader_epoch, start_offset in log.epochs.entries:
             if not entries:
@@ -219,18 +221,21 @@ class TieredLog:
         if offset >= local_start:
             return log.aborted_transactions(offset, end_offset)
         remote_end = min(end_offset, local_start)
-        found = {
-            one.last_offset: AbortedTransaction(
-                one.producer_id, one.first_offset, one.last_offset, one.first_offset
+        by_last_offset = {
+            transaction.last_offset: AbortedTransaction(
+                transaction.producer_id,
+                transaction.first_offset,
+                transaction.last_offset,
+                transaction.first_offset,
             )
-            for one in self._remote(remote_end).aborted_transactions(offset, remote_end)
+            for transaction in self._remote(remote_end).aborted_transactions(offset, remote_end)
         }
         if end_offset > local_start:
             # List each transaction once: librdkafka forgets one entry at each marker.
             for aborted in log.aborted_transactions(local_start, end_offset):
-                found.setdefault(aborted.last_offset, aborted)
-        both = [*found.values(), *self._aborted_by_restore(remote_end)]
-        return sorted(both, key=lambda aborted: aborted.last_offset)
+                by_last_offset.setdefault(aborted.last_offset, aborted)
+        transactions = [*by_last_offset.values(), *self._aborted_by_restore(remote_end)]
+        return sorted(transactions, key=lambda aborted: aborted.last_offset)
 
     def _aborted_by_restore(self, end_offset: int) -> Iterator[AbortedTransaction]:
         """Yield the transactions below `end_offset` whose markers the archive lacks.

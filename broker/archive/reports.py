@@ -1,4 +1,4 @@
-"""The state of the archive and its restore points, as clients receive them."""
+"""Builds the reports for clients on the state of the archive and its restore points."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ async def pin_notes(archive: Archive) -> list[str]:
     """Describe which clusters read this cluster's objects, and whose objects this cluster reads."""
     if (manifest := archive.view.manifest) is None:
         return []
-    own = (manifest.cluster_id, *manifest.retired_cluster_ids)
+    own_ids = (manifest.cluster_id, *manifest.retired_cluster_ids)
     try:
         async with asyncio.timeout(PINS_SECONDS_MAX):
             members = await cluster_ids(archive.store)
@@ -59,9 +59,9 @@ async def pin_notes(archive: Archive) -> list[str]:
         return ["The store does not list the pins."]
     notes = []
     for pin in pins:
-        if pin.owner_id not in own and pin.reader(own):
+        if pin.owner_id not in own_ids and pin.reader(own_ids):
             notes.append(f"This cluster reads objects of cluster {pin.owner_id}, and pins them.")
-        elif pin.owner_id not in own or pin.reader(own):
+        elif pin.owner_id not in own_ids or pin.reader(own_ids):
             continue
         elif reader_id := pin.reader(retired_ids(manifest)):
             advice = "'ottla backup prune' frees them for good."
@@ -82,7 +82,7 @@ async def pin_notes(archive: Archive) -> list[str]:
 
 
 def _deletion_notes(manifest: pb.Manifest) -> Iterator[str]:
-    def left(due_ms: int) -> str:
+    def time_until(due_ms: int) -> str:
         return time_text(max(due_ms - manifest.expiry_timestamp_ms, 0) / 1000)
 
     deletions = manifest.deletions
@@ -91,11 +91,11 @@ def _deletion_notes(manifest: pb.Manifest) -> Iterator[str]:
     for retirement in deletions.retirements:
         yield (
             f"The points of cluster {retirement.cluster_ids[0]} are deleted in "
-            f"{left(retirement.due_ms)}. Until then, 'ottla backup undelete' keeps them."
+            f"{time_until(retirement.due_ms)}. Until then, 'ottla backup undelete' keeps them."
         )
     if deletions.HasField("lower_policy"):
         yield (
-            f"In {left(deletions.lower_policy_due_ms)}, ottla.backup.retention.ms becomes "
+            f"In {time_until(deletions.lower_policy_due_ms)}, ottla.backup.retention.ms becomes "
             f"{deletions.lower_policy.retention_ms}, and ottla.archive.delete.delay.ms "
             f"{deletions.lower_policy.delete_delay_ms}."
         )
@@ -108,10 +108,10 @@ def status_of(
 
     Run this function in slices.
     """
-    manifest, own = archive.view.manifest or pb.Manifest(), archive.status()
+    manifest, status = archive.view.manifest or pb.Manifest(), archive.status()
     cluster_id, deletions = manifest.cluster_id or cluster_id, manifest.deletions
     complete = [point for point in manifest.points if not point.lacks]
-    ends = described(cluster_id, [*complete[:1], *complete[-1:]])
+    oldest_and_latest = described(cluster_id, [*complete[:1], *complete[-1:]])
     topics = [topic for topic in paced(manifest.topics) if topic.name not in INTERNAL_TOPICS]
     return BackupStatus(
         url=archive.store.url,
@@ -120,8 +120,8 @@ def status_of(
         lag_ms_max=archive.settings.lag_ms_max,
         retention_ms=max(deletions.policy.retention_ms, archive.settings.backup_retention_ms),
         point_count=len(manifest.points),
-        oldest_point=ends[0] if ends else None,
-        latest_point=ends[-1] if ends else None,
+        oldest_point=oldest_and_latest[0] if oldest_and_latest else None,
+        latest_point=oldest_and_latest[-1] if oldest_and_latest else None,
         topic_count=sum(topic.is_backed_up for topic in topics),
         tiered_topic_count=sum(topic.is_tiered for topic in topics),
         records_bytes=sum(
@@ -131,8 +131,8 @@ def status_of(
             for extent in partition.extents
         ),
         generation=manifest.generation,
-        lag_offsets=own.lag,
-        obstacle=own.obstacle,
+        lag_offsets=status.lag,
+        obstacle=status.obstacle,
         problems=tuple(map(str, archive.problems())),
         expired_points=tuple(described(cluster_id, deletions.expired_points)),
         notes=(*notes, *_deletion_notes(manifest)),

@@ -24,15 +24,15 @@ def archived_topics(
     """Return the topics that belong in the archive, without those that are still
     being downloaded.
     """
-    found = []
+    topics = []
     for topic in paced([*state.topics.values()]):
         restore, config = state.restores.get(topic.topic_id), log_config(topic)
         if restore is not None and not restore.is_finished:
             if not restore.is_download:
-                found.append(topic)
+                topics.append(topic)
         elif config.is_tiered or is_backed_up(state, topic, config):
-            found.append(topic)
-    return found
+            topics.append(topic)
+    return topics
 
 
 def is_backed_up(state: ClusterState, topic: TopicMetadata, config: LogConfig) -> bool:

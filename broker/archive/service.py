@@ -1,4 +1,4 @@
-"""Everything that a broker does for the archive."""
+"""Assembles a broker's parts for backups and tiered storage, and reports their problems."""
 
 from __future__ import annotations
 
@@ -157,7 +157,7 @@ class Archive:
         )
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Run all background tasks of the archive until cancelled."""
         unsubscribe = self._metadata.subscribe(self._note_metadata)
         try:
             async with asyncio.TaskGroup() as group:

@@ -1,4 +1,4 @@
-"""A broker's copy of the committed manifest."""
+"""A broker's copy of the committed archive manifest."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ class ArchiveView:
             await asyncio.sleep((interval_ms if is_known else retry_ms) / 1000)
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Read each newly committed manifest from the store, until cancelled."""
         backoff = Backoff(RETRY_MS_MIN, RETRY_MS_MAX)
         while True:
             self._changed.clear()

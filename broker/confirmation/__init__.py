@@ -1,1 +1,1 @@
-"""Whether this broker is current, or may have been replaced (README.md)."""
+"""Finds out whether this broker is current, or may have been replaced (README.md)."""

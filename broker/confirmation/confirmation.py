@@ -47,7 +47,7 @@ class Control(Protocol):
 
 
 class Confirmation:
-    """The asyncio shell of `ConfirmationMachine`.
+    """Confirms that this broker has not been replaced, by running `ConfirmationMachine` on asyncio.
 
     Below Level.CONFIRMATIONS, the broker is always confirmed. `now_ms` includes the time in which
     the computer was suspended.
@@ -66,12 +66,14 @@ class Confirmation:
         patience_ms: int,
     ) -> None:
         self.standing: Verdict | None = None
-        """The latest responses of the other brokers, once the controller's time to respond is over.
+        """The latest verdict of the other brokers, or None while the controller still has time to
+        respond.
         """
         self.survey = Survey()
-        """What `standing` means for the replicas of this broker."""
+        """The summary of the latest verdict for all replicas of this broker."""
         self.is_refusing = False
-        """Whether even the requests that need no confirmation have to consult `standing`."""
+        """Whether even the requests that need no confirmation have to consult the latest verdict.
+        """
         self.on_refusals: Callable[[], None] = lambda: None
         """Called when `is_refusing`, or what the broker refuses, has changed."""
         self.on_isolation: Callable[[], None] = lambda: None
@@ -143,9 +145,7 @@ class Confirmation:
         self._conclude()
 
     def serving_reasons(self) -> Iterator[str]:
-        """Yield why this broker should get no new clients. An operator's consent does not change
-        that.
-        """
+        """Yield why this broker should get no new clients, even after an operator's override."""
         if self.is_isolated or self._was_isolated_at_consent:
             yield from map(str, self.problems())
 
@@ -201,7 +201,7 @@ class Confirmation:
     # ---- asking
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Count the ticks, and query the other brokers when necessary, until cancelled."""
         try:
             async with asyncio.TaskGroup() as self._group:
                 await repeat(TICK_MS / 1000, self._tick)
@@ -226,14 +226,14 @@ class Confirmation:
     def _conclude(self) -> None:
         metadata = self._metadata
         state = metadata.state
-        standing = self._machine.standing(state.brokers, metadata.applied_offset, self._patience_ms)
+        verdict = self._machine.standing(state.brokers, metadata.applied_offset, self._patience_ms)
         self._was_isolated_at_consent &= self._machine.has_consent
-        if standing != self.standing:  # a survey reads all partitions
+        if verdict != self.standing:  # a survey reads all partitions
             was_isolated, was_refusing = self.is_isolated, self.is_refusing
-            self.standing = standing
-            self.survey = Survey() if standing is None else standing.survey(state)
-            self.is_refusing = standing is not None and (
-                standing.is_cut_off or self.survey.refuses_partition
+            self.standing = verdict
+            self.survey = Survey() if verdict is None else verdict.survey(state)
+            self.is_refusing = verdict is not None and (
+                verdict.is_cut_off or self.survey.refuses_partition
             )
             if was_refusing or self.is_refusing:
                 self.on_refusals()
@@ -271,15 +271,18 @@ class Confirmation:
 
     async def _ask_peer(self, peer: BrokerRegistration) -> None:
         number = self._machine.on_question(peer.broker_id)
-        before = self._machine.report_of(peer.broker_id)
+        previous_report = self._machine.report_of(peer.broker_id)
         question = RoleQuestion(
             broker_id=self._node_id,
             broker_epoch=self._control.broker_epoch or 0,
-            known_offset=max(self._metadata.applied_offset, 0 if before is None else before.offset),
+            known_offset=max(
+                self._metadata.applied_offset,
+                0 if previous_report is None else previous_report.offset,
+            ),
         )
         try:
             response = await self._peers.call(peer.broker_id, question.SerializeToString())
-            report = questions.decode_report(response, before)
+            report = questions.decode_report(response, previous_report)
         except ProtocolError as error:
             if not await self._refuses(peer.internal_host, peer.internal_port):
                 logger.debug("broker %d does not report on this one: %s", peer.broker_id, error)

@@ -109,7 +109,7 @@ class ConfirmationMachine:
     def on_consent(self) -> None:
         """Count the silent brokers as dead, until a controller or one of them responds."""
         self._declared_dead = {
-            one for one, peer in self._peers.items() if peer.silent_ms >= FENCED_SILENCE_MS
+            peer_id for peer_id, peer in self._peers.items() if peer.silent_ms >= FENCED_SILENCE_MS
         }
 
     @property
@@ -126,7 +126,8 @@ class ConfirmationMachine:
     def standing(
         self, brokers: Mapping[int, BrokerRegistration], offset: int, patience_ms: int
     ) -> Verdict | None:
-        """Return the latest responses, or None while the controller still has time to respond.
+        """Return the verdict from the latest responses, or None while the controller still has time
+        to respond.
 
         The responses may be older than a request, so they decide only what no successor could
         contradict.
@@ -134,12 +135,12 @@ class ConfirmationMachine:
         if self.unconfirmed_ms < patience_ms:
             return None
         silent = self._silent(brokers, patience_ms)
-        heard = {
+        outcomes = {
             peer_id: peer.report
             for peer_id, peer in self._peers.items()
             if peer.number and peer_id in brokers and peer_id not in silent
         }
-        return self._verdict_of(heard, brokers, offset, patience_ms)
+        return self._verdict_of(outcomes, brokers, offset, patience_ms)
 
     def verdict(
         self,
@@ -156,16 +157,16 @@ class ConfirmationMachine:
         over.
         """
         others = brokers.keys() - {self._node_id}
-        heard = {
+        outcomes = {
             peer: self._peers[peer].report for peer in others if self.has_outcome(peer, ticket)
         }
-        if others - self._silent(brokers, patience_ms) - heard.keys():
+        if others - self._silent(brokers, patience_ms) - outcomes.keys():
             return None
-        verdict = self._verdict_of(heard, brokers, offset, patience_ms)
+        verdict = self._verdict_of(outcomes, brokers, offset, patience_ms)
         if verdict.is_survivor:
-            is_unanimous = is_read and others <= heard.keys()
+            is_unanimous = is_read and others <= outcomes.keys()
         else:
-            is_unanimous = self._unfenced(brokers) <= heard.keys()
+            is_unanimous = self._unfenced(brokers) <= outcomes.keys()
         is_unanimous &= verdict.is_metadata_current
         return verdict if is_unanimous or self.unconfirmed_ms >= patience_ms else None
 
@@ -189,32 +190,34 @@ class ConfirmationMachine:
 
     def _verdict_of(
         self,
-        heard: Mapping[int, Report | None],
+        outcomes: Mapping[int, Report | None],
         brokers: Mapping[int, BrokerRegistration],
         offset: int,
         patience_ms: int,
     ) -> Verdict:
-        reports = {peer_id: report for peer_id, report in heard.items() if report is not None}
+        reports = {peer_id: report for peer_id, report in outcomes.items() if report is not None}
         is_alone = not reports and bool(brokers.keys() - {self._node_id})
         return Verdict(
             self._node_id,
             offset,
             reports,
-            dead=frozenset(heard.keys() - reports.keys()),
+            dead=frozenset(outcomes.keys() - reports.keys()),
             silent=frozenset(
-                self._silent(brokers, patience_ms) - heard.keys() - self._declared_dead
+                self._silent(brokers, patience_ms) - outcomes.keys() - self._declared_dead
             ),
             is_survivor=is_alone or 2 * len(reports) < len(self._unfenced(brokers)),
             is_cut_off=self.is_cut_off(brokers, offset, patience_ms),
         )
 
     def _unfenced(self, brokers: Mapping[int, BrokerRegistration]) -> set[int]:
-        return {one for one, broker in brokers.items() if not broker.fenced} - {self._node_id}
+        return {broker_id for broker_id, broker in brokers.items() if not broker.fenced} - {
+            self._node_id
+        }
 
     def _silent(self, brokers: Mapping[int, BrokerRegistration], patience_ms: int) -> set[int]:
         return {
-            one
-            for one, peer in self._peers.items()
-            if one in brokers
-            and peer.silent_ms >= (FENCED_SILENCE_MS if brokers[one].fenced else patience_ms)
+            peer_id
+            for peer_id, peer in self._peers.items()
+            if peer_id in brokers
+            and peer.silent_ms >= (FENCED_SILENCE_MS if brokers[peer_id].fenced else patience_ms)
         }

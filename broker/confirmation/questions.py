@@ -1,4 +1,4 @@
-"""Both ends of the question about its role that a broker asks the others (proto/links.proto)."""
+"""Builds and decodes one broker's report on the role of another (proto/links.proto)."""
 
 from __future__ import annotations
 
@@ -18,11 +18,15 @@ async def respond(metadata: MetadataCache, payload: bytes) -> bytes:
 
 
 def _report(metadata: MetadataCache, question: RoleQuestion) -> Steps[RoleReport]:
-    asker = metadata.state.brokers.get(question.broker_id)
-    is_live = asker is not None and asker.broker_epoch == question.broker_epoch and not asker.fenced
+    requester = metadata.state.brokers.get(question.broker_id)
+    is_live = (
+        requester is not None
+        and requester.broker_epoch == question.broker_epoch
+        and not requester.fenced
+    )
     report = RoleReport(offset=metadata.offset, is_fenced=not is_live)
 
-    def note(partition: PartitionMetadata) -> None:
+    def add_if_led(partition: PartitionMetadata) -> None:
         if partition.leader_id == question.broker_id:
             report.led.add(
                 topic_id=partition.topic_id,
@@ -31,7 +35,7 @@ def _report(metadata: MetadataCache, question: RoleQuestion) -> Steps[RoleReport
             )
 
     if is_live and report.offset > question.known_offset:
-        yield from each([*metadata.state.partitions()], note, RECORDS_PER_STEP)
+        yield from each([*metadata.state.partitions()], add_if_led, RECORDS_PER_STEP)
     return report
 
 
@@ -45,5 +49,5 @@ def decode_report(payload: bytes, before: Report | None) -> Report | None:
         return None
     if before is not None and before.offset == message.offset:
         return replace(before, is_fenced=message.is_fenced)
-    leader_epochs = {(one.topic_id, one.index): one.leader_epoch for one in message.led}
+    leader_epochs = {(led.topic_id, led.index): led.leader_epoch for led in message.led}
     return Report(message.offset, message.is_fenced, leader_epochs)

@@ -14,7 +14,7 @@ UNCONFIRMED: Final = "this broker may have been replaced, and no other node conf
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What the metadata of another broker records about this broker."""
+    """The state of this broker according to the metadata of another broker."""
 
     offset: int
     is_fenced: bool = False
@@ -26,7 +26,7 @@ class Report:
 
 
 class Survey(NamedTuple):
-    """What a verdict means for all replicas of the broker together."""
+    """Summarizes a verdict for all replicas of the broker."""
 
     serves_partition: bool = True
     """Whether clients can read at least one partition that the broker leads."""

@@ -1,4 +1,4 @@
-"""Administration of topics."""
+"""Sends the commands that create, grow, delete and undelete topics to the controller."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class TopicAdmin:
     async def create_topics(
         self, topics: Sequence[NewTopic], *, validate_only: bool, timeout_ms: int
     ) -> list[TopicResult]:
-        settled: list[TopicResult] = []
+        results: list[TopicResult] = []
         command = pb.Command(create_topics=pb.CreateTopics(validate_only=validate_only))
         # Fill the command in place, because a constructor would copy all topics in one step.
         messages = command.create_topics.topics
@@ -67,17 +67,17 @@ class TopicAdmin:
                     self._check_configs(message)
                     messages.append(message)
                 else:
-                    settled.append(
+                    results.append(
                         await self._undelete(topic.name, topic.undelete, validate_only, timeout_ms)
                     )
             except ProtocolError as error:
-                settled.append(_failure(topic.name, error.code, error.message))
+                results.append(_failure(topic.name, error.code, error.message))
         if not messages:
-            return settled
+            return results
         outcome = await self._execute(command, timeout_ms, changes=not validate_only)
-        own = {message.name: dict(message.configs) for message in paced(messages)}
-        return settled + [
-            self._result(result, own.get(result.name, {}))
+        configs_by_topic = {message.name: dict(message.configs) for message in paced(messages)}
+        return results + [
+            self._result(result, configs_by_topic.get(result.name, {}))
             for result in paced(outcome.result.topics)
         ]
 
@@ -104,8 +104,8 @@ class TopicAdmin:
         )
         command = pb.Command(undelete_topic=message)
         outcome = await self._execute(command, timeout_ms, changes=not validate_only)
-        own = self._cache.state.configs.get((TOPIC, name), {})
-        return self._result(outcome.result.topics[0], own)
+        configs = self._cache.state.configs.get((TOPIC, name), {})
+        return self._result(outcome.result.topics[0], configs)
 
     async def delete_topics(
         self, names: Sequence[str | Uuid], timeout_ms: int
@@ -123,16 +123,16 @@ class TopicAdmin:
     async def _delete_topics(
         self, names: Sequence[str | Uuid], timeout_ms: int
     ) -> list[TopicResult]:
-        known = self._cache.state.topic_ids
-        wanted: list[pb.TopicName] = []
+        topic_ids = self._cache.state.topic_ids
+        topics: list[pb.TopicName] = []
         for name in names:
             if not isinstance(name, str):
-                wanted.append(_by_id(name))
-            elif name in known:
-                wanted.append(_by_id(known[name]))
+                topics.append(_by_id(name))
+            elif name in topic_ids:
+                topics.append(_by_id(topic_ids[name]))
             else:
-                wanted.append(_by_name(name))
-        results = await self._delete(wanted, timeout_ms)
+                topics.append(_by_name(name))
+        results = await self._delete(topics, timeout_ms)
         outdated = [
             position
             for position, name in enumerate(names)
@@ -140,10 +140,10 @@ class TopicAdmin:
         ]
         if outdated:
             # This broker's metadata was outdated: the name belongs to another topic, or to none.
-            again = await self._delete(
+            retried = await self._delete(
                 [_by_name(str(names[position])) for position in outdated], timeout_ms
             )
-            for position, result in zip(outdated, again, strict=True):
+            for position, result in zip(outdated, retried, strict=True):
                 results[position] = result
         return [
             TopicResult(
@@ -164,8 +164,8 @@ class TopicAdmin:
         After a lost response, a topic that has disappeared since the call began counts as deleted.
         """
         state = self._cache.state
-        ids = (one.topic_id for one in topics if one.topic_id in state.topics)
-        gone = {topic_id: state.topics[topic_id].name for topic_id in ids}
+        ids = (topic.topic_id for topic in topics if topic.topic_id in state.topics)
+        deleted_names = {topic_id: state.topics[topic_id].name for topic_id in ids}
         latest = next(reversed(state.deleted_topics), None)
         command = pb.Command(delete_topics=pb.DeleteTopics(topics=topics))
         outcome = await self._execute(command, timeout_ms, changes=True)
@@ -174,13 +174,13 @@ class TopicAdmin:
             return results
         # This broker may not have known a topic. Its deletion is then the only trace.
         deleted = self._cache.state.deleted_topics.values()
-        for topic in takewhile(lambda one: one.topic_id != latest, reversed(deleted)):
-            gone[topic.topic_id] = topic.name
-        by_name = {name: topic_id for topic_id, name in gone.items()}
+        for topic in takewhile(lambda topic: topic.topic_id != latest, reversed(deleted)):
+            deleted_names[topic.topic_id] = topic.name
+        by_name = {name: topic_id for topic_id, name in deleted_names.items()}
         for position, result in enumerate(results):
             topic_id = result.topic_id or by_name.get(result.name, b"")
-            if result.error_code in _NOT_FOUND and topic_id in gone:
-                results[position] = pb.TopicResult(name=gone[topic_id], topic_id=topic_id)
+            if result.error_code in _NOT_FOUND and topic_id in deleted_names:
+                results[position] = pb.TopicResult(name=deleted_names[topic_id], topic_id=topic_id)
         return results
 
     async def create_partitions(
@@ -196,9 +196,9 @@ class TopicAdmin:
                 message.assignments.add(replicas=replicas)
         outcome = await self._execute(command, timeout_ms, changes=not validate_only)
         if outcome.repeated:
-            for wanted, result in zip(messages, outcome.result.topics, strict=True):
-                topic = self._cache.state.topic_named(wanted.name)
-                if topic is not None and len(topic.partitions) == wanted.count:
+            for requested, result in zip(messages, outcome.result.topics, strict=True):
+                topic = self._cache.state.topic_named(requested.name)
+                if topic is not None and len(topic.partitions) == requested.count:
                     result.error_code = 0  # an earlier attempt added the partitions
         return [self._result(result, {}) for result in paced(outcome.result.topics)]
 
@@ -211,7 +211,7 @@ class TopicAdmin:
                 await self._cache.wait_offset(outcome.offset, OWN_METADATA_MS)
         return outcome
 
-    def _result(self, result: pb.TopicResult, own: Mapping[str, str]) -> TopicResult:
+    def _result(self, result: pb.TopicResult, configs: Mapping[str, str]) -> TopicResult:
         if result.error_code:
             return _failure(result.name, ErrorCode(result.error_code), result.message)
         state = self._cache.state
@@ -224,7 +224,9 @@ class TopicAdmin:
             result.partition_count,
             result.replication_factor,
             # The active controller's values take precedence over this node's settings file.
-            effective_topic_configs(own, dynamic, state.election_defaults(), self._topic_defaults),
+            effective_topic_configs(
+                configs, dynamic, state.election_defaults(), self._topic_defaults
+            ),
         )
 
 

@@ -34,7 +34,7 @@ class ArchiveAdmin:
         self._cache = cache
 
     async def commit(self, generation: int, manifest_key: str) -> None:
-        """Make a manifest the head, in place of the preceding generation.
+        """Commit an archive manifest as the head, in place of the preceding generation.
 
         Raises INVALID_UPDATE_VERSION if the head is another manifest. If the response to the first
         attempt was lost, that head may be a successor of this manifest.
@@ -48,7 +48,10 @@ class ArchiveAdmin:
     async def delete_before(
         self, floors: Mapping[tuple[Uuid, int], int], timeout_ms: int = TIMEOUT_MS
     ) -> None:
-        """Raise the floors of partitions, which are named by topic id and index."""
+        """Raise the offsets below which the archived records of partitions count as deleted.
+
+        The keys of `floors` are a topic id and a partition index.
+        """
         for part in in_parts([*floors.items()]):
             message = pb.RaiseArchiveFloors()
             for (topic_id, index), offset in part:

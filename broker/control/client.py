@@ -1,4 +1,4 @@
-"""The client of the controller's service."""
+"""Registers a broker with the active controller, keeps its session, and sends its commands."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ class ControllerClient:
     one.
 
         the controller reports that                  the broker
-        a live process has this id                   retries for DUPLICATE_MS_MAX, then ends
+        a live process has this id                   retries for a limited time, then ends
         it does not know this broker's data          retries until an operator has mended that
         another process has registered meanwhile     raises Superseded: the node starts again
         it belongs to another cluster                looks for its own controller (locator.py)
@@ -171,7 +171,9 @@ class ControllerClient:
             untold_folders=self._untold_folders,
         )
         self.logs_opened: Callable[[], Awaitable[None]] = partial(asyncio.sleep, 0)
-        """Awaited after a creation, so that the client's first request finds the new logs."""
+        """Waits until the new logs are open, so that a client's first request finds a created
+        topic.
+        """
         self.measure_disks: Callable[[], Awaitable[control_pb2.DiskReport]] | None = None
         self.is_full: Callable[[], bool] = lambda: False
         """Whether no log directory can store records. New partitions then avoid this broker."""
@@ -228,18 +230,18 @@ class ControllerClient:
             try:
                 if self.broker_epoch is None:
                     await self._register()
-                why = await self._run_session(controller)
+                end_reason = await self._run_session(controller)
             except ProtocolError as error:
-                why = error
+                end_reason = error
             finally:
                 self.commands.set_controller(None)
-            if why.code is ErrorCode.STALE_BROKER_EPOCH:
-                raise Superseded(why.message or str(why))
-            if why.code is ErrorCode.INVALID_REGISTRATION:
-                raise ConfigError(why.message or str(why))
-            self._refusal = problem_of(why)
-            waits = waits_for_id or (why.message or "").endswith(UNHEARD)
-            if why.code is not ErrorCode.DUPLICATE_BROKER_REGISTRATION or waits:
+            if end_reason.code is ErrorCode.STALE_BROKER_EPOCH:
+                raise Superseded(end_reason.message or str(end_reason))
+            if end_reason.code is ErrorCode.INVALID_REGISTRATION:
+                raise ConfigError(end_reason.message or str(end_reason))
+            self._refusal = problem_of(end_reason)
+            waits = waits_for_id or (end_reason.message or "").endswith(UNHEARD)
+            if end_reason.code is not ErrorCode.DUPLICATE_BROKER_REGISTRATION or waits:
                 duplicate_since_ms = None
             elif duplicate_since_ms is None:
                 duplicate_since_ms = self._clock.now_ms()
@@ -252,7 +254,7 @@ class ControllerClient:
                 "session with controller %d at %s ended: %s",
                 controller.node_id,
                 controller.address,
-                why,
+                end_reason,
             )
             await asyncio.sleep(self._locator.pause_s())
 
@@ -355,8 +357,12 @@ class ControllerClient:
     def _on_delta(self, delta: MetadataDelta) -> None:
         if self._identity.broker_id not in delta.brokers:
             return
-        us = self._cache.state.brokers.get(self._identity.broker_id)
-        if us is not None and us.broker_epoch == self.broker_epoch and not us.fenced:
+        registration = self._cache.state.brokers.get(self._identity.broker_id)
+        if (
+            registration is not None
+            and registration.broker_epoch == self.broker_epoch
+            and not registration.fenced
+        ):
             self.unfenced.set()
         else:
             self.unfenced.clear()
@@ -411,7 +417,7 @@ class ControllerClient:
         return results
 
     def must_draw_producer_ids(self) -> bool:
-        """Whether the next block of producer ids needs a new range.
+        """Whether the next block of producer ids needs a new random range (producer_ranges.py).
 
         If so, earlier blocks must not be used.
         """

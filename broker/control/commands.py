@@ -1,4 +1,4 @@
-"""Commands for the active controller."""
+"""Sends commands to the active controller, with retries and time limits."""
 
 from __future__ import annotations
 
@@ -35,12 +35,14 @@ PART_ITEMS_MAX: Final = 1_000
 Larger requests are split, because the quorum does nothing else while it decides a command.
 """
 _MARGIN_MS = 500
-"""The broker waits this much longer than the controller, whose timeout error has more detail."""
+"""The extra time that one attempt waits, because the controller's own timeout error has more
+detail.
+"""
 WAIT_MS_MAX: Final = 120_000
 DECISION_MS: Final = 10_000
 """How long a command with a timeout of 0 waits. This outlasts a failover of the controller."""
 _GRACE_MS: Final = 1_000
-"""The broker waits this much longer than the controller, which reports one error per partition."""
+"""The extra time that `ask` waits, so that the controller can report an error per partition."""
 
 Result = TypeVar("Result")
 
@@ -199,13 +201,13 @@ async def _attempt(
             return None
 
     async with asyncio.TaskGroup() as group:
-        asked = group.create_task(call())
+        call_task = group.create_task(call())
         lost = group.create_task(controller.lost.wait())
-        await asyncio.wait((asked, lost), return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait((call_task, lost), return_when=asyncio.FIRST_COMPLETED)
         lost.cancel()
-        if asked.done():
-            return asked.result()
-        asked.cancel()
+        if call_task.done():
+            return call_task.result()
+        call_task.cancel()
     return None
 
 

@@ -169,16 +169,18 @@ class FeatureAdmin:
 
         A higher level satisfies an upgrade: for release 4.2, Kafka's tool asks for share.version 1.
         """
-        wanted = {name: level for name, level, _ in updates}
+        requested_levels = {name: level for name, level, _ in updates}
         downgraded = {name for name, _, downgrade in updates if downgrade}
-        for name, level in following_levels({**self._cache.state.features, **wanted}).items():
+        for name, level in following_levels(
+            {**self._cache.state.features, **requested_levels}
+        ).items():
             lowest = level if name in downgraded else min(level, 1)
-            if not lowest <= wanted.get(name, level) <= level:
+            if not lowest <= requested_levels.get(name, level) <= level:
                 remedy = "" if level else ": run 'ottla upgrade finalize'"
                 raise ProtocolError(
                     ErrorCode.INVALID_UPDATE_VERSION,
-                    f"{name} cannot be set to {wanted[name]}. It is 0 below {RULES_FEATURE} 26 "
-                    f"and {FOLLOWING[name]} from then on{remedy}",
+                    f"{name} cannot be set to {requested_levels[name]}. It is 0 below "
+                    f"{RULES_FEATURE} 26 and {FOLLOWING[name]} from then on{remedy}",
                 )
 
 
@@ -218,4 +220,7 @@ class QuotaAdmin:
         if not validate_only:
             with contextlib.suppress(ProtocolError):
                 await self._cache.wait_offset(response.offset, OWN_METADATA_MS)
-        return [(ErrorCode(one.error_code), one.message or None) for one in response.result.quotas]
+        return [
+            (ErrorCode(result.error_code), result.message or None)
+            for result in response.result.quotas
+        ]

@@ -31,7 +31,7 @@ PAUSE_MS_MAX: Final = 5_000
 
 
 class DirectoryReports:
-    """The `Placement` of a broker with several log directories.
+    """Reports which log directory has each replica. It is the log manager's `Placement`.
 
     It reports the differences between the open logs and the applied metadata, so a lost report is
     repeated. The controller trusts a stored directory when another one goes missing. A log that
@@ -66,14 +66,19 @@ class DirectoryReports:
     # ---- Placement
 
     def new_copy(self, topic_id: Uuid, partition: int) -> NewCopy | None:
-        info, us = self._cache.state.partition(topic_id, partition), self._broker_id
+        info, broker_id = self._cache.state.partition(topic_id, partition), self._broker_id
         if info is None or not info.partition_epoch or not self._is_enabled:
             return None
         stored = self._stored(topic_id, partition)
         if stored is not None and not stored.is_planned:
             return NewCopy(None, is_first=False)
-        has_had_log = us in (*info.isr, *info.elr, *info.last_known_elr, *info.without_directory)
-        is_first = us in info.adding_replicas and not has_had_log
+        has_had_log = broker_id in (
+            *info.isr,
+            *info.elr,
+            *info.last_known_elr,
+            *info.without_directory,
+        )
+        is_first = broker_id in info.adding_replicas and not has_had_log
         return NewCopy(None if stored is None else stored.directory_id, is_first)
 
     def may_swap(self, topic_id: Uuid, partition: int) -> bool:
@@ -122,9 +127,9 @@ class DirectoryReports:
         self._unsent.clear()
 
     def _change_of(self, log: Log) -> pb.DirectoryChange | None:
-        key, us = (log.topic_id, log.partition), self._broker_id
+        key, broker_id = (log.topic_id, log.partition), self._broker_id
         info = self._cache.state.partition(*key)
-        if info is None or us not in info.replicas or self._logs.get_log(*key) is not log:
+        if info is None or broker_id not in info.replicas or self._logs.get_log(*key) is not log:
             return None
         directory_id = NIL_UUID if key in self._logs.moving.copies else log.directory.directory_id
         stored = self._stored(*key)

@@ -1,4 +1,4 @@
-"""Batches of ISR changes."""
+"""Sends a leader's ISR changes to the controller in batches."""
 
 from __future__ import annotations
 
@@ -60,6 +60,7 @@ class IsrBatches:
         return await future
 
     async def run(self) -> None:
+        """Send the waiting changes, one batch at a time, until cancelled."""
         while True:
             await self._wanted.wait()
             batch, self._waiting = self._waiting[:BATCH_MAX], self._waiting[BATCH_MAX:]

@@ -1,4 +1,4 @@
-"""The search for the active controller."""
+"""Finds the active controller among the controllers that a broker knows."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ FOREIGN_SECONDS: Final = 300.0
 COMPARE_MS_MAX: Final = 500
 """How long a silent controller delays the restart of a broker."""
 RENEWAL_SECONDS: Final = 1.0
-"""A channel that is younger than this is not replaced."""
+"""The age in seconds below which a gRPC channel is not replaced."""
 PING_MS_MAX: Final = 10_000
 """How long gRPC waits for a controller's response to a ping.
 
@@ -105,7 +105,9 @@ class Locator:
         self._told: tuple[str, ...] = ()
         self._has_met_own = False
         self._foreign: dict[str, tuple[str, float]] = {}
-        """By address: the cluster id of a foreign controller, and when it responded last."""
+        """The cluster id and the last response time of each controller of another cluster, by
+        address.
+        """
         self._outdated: tuple[str, int, int] | None = None
         """The address and epoch of an outdated controller in this search, and the lowest valid
         epoch.
@@ -175,7 +177,7 @@ class Locator:
         voters have returned, both quorums are active. If the command ran for several controllers,
         each leads a quorum with the same epoch, and all brokers must choose the same one."""
 
-        async def ask(address: str) -> KnownController:
+        async def query(address: str) -> KnownController:
             try:
                 response = await self._stub(address).Locate(
                     self._request, timeout=COMPARE_MS_MAX / 1000
@@ -189,8 +191,11 @@ class Locator:
                 response.node_id, response.controller_epoch, address, stub, asyncio.Event()
             )
 
-        others = await asyncio.gather(*map(ask, self._addresses(but=found.address)))
-        return max([found, *others], key=lambda one: (one.controller_epoch, -one.node_id))
+        others = await asyncio.gather(*map(query, self._addresses(but=found.address)))
+        return max(
+            [found, *others],
+            key=lambda controller: (controller.controller_epoch, -controller.node_id),
+        )
 
     async def has_successor(self, controller: KnownController) -> bool:
         """Ask the other controllers until one is active with a higher epoch, then return True.
@@ -209,25 +214,25 @@ class Locator:
 
     async def _find(self, controller_epoch_min: int, but: str | None = None) -> KnownController:
         addresses = self._addresses(but)
-        asked: dict[str, asyncio.Task[KnownController | None]] = {}
+        queries: dict[str, asyncio.Task[KnownController | None]] = {}
         try:
             while True:
                 addresses = self._addresses(but) or addresses
                 for address in addresses:
-                    if address not in asked:
-                        asked[address] = asyncio.create_task(
+                    if address not in queries:
+                        queries[address] = asyncio.create_task(
                             self._ask(address, controller_epoch_min)
                         )
-                await asyncio.wait(asked.values(), return_when=asyncio.FIRST_COMPLETED)
-                for address, task in [*asked.items()]:
+                await asyncio.wait(queries.values(), return_when=asyncio.FIRST_COMPLETED)
+                for address, task in [*queries.items()]:
                     if task.done():
-                        del asked[address]
+                        del queries[address]
                         if (found := task.result()) is not None:
                             return found
         finally:
-            for task in asked.values():
+            for task in queries.values():
                 task.cancel()
-            await asyncio.gather(*asked.values(), return_exceptions=True)
+            await asyncio.gather(*queries.values(), return_exceptions=True)
 
     def pause_s(self) -> float:
         """Return a random pause between two attempts, in seconds."""
@@ -276,14 +281,14 @@ class Locator:
         )
 
     def _stub(self, address: str) -> ControlAsyncStub:
-        known = self._channels.get(address)
-        if known is None:
-            known = (asyncio.get_running_loop().time(), self._open_channel(address))
-            self._channels[address] = known
-        return control_pb2_grpc.ControlStub(known[1])
+        cached = self._channels.get(address)
+        if cached is None:
+            cached = (asyncio.get_running_loop().time(), self._open_channel(address))
+            self._channels[address] = cached
+        return control_pb2_grpc.ControlStub(cached[1])
 
     def _maybe_retire(self, address: str) -> None:
-        """Replace the channel for the next attempt, unless it is younger than RENEWAL_SECONDS.
+        """Replace the channel for the next attempt, unless it was opened very recently.
 
         The connection of the old channel may be dead. The old channel also waits longer after each
         failed look-up of the controller's name, up to two minutes. A new one looks it up at once.

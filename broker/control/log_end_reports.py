@@ -69,7 +69,7 @@ class LogEndReports:
         is_first, self._has_new_directory = self._has_new_directory, False
         may_be_missing = is_first and rules_of(self._cache.state) < Level.DIRECTORY_MARKS
 
-        def note(partition: PartitionMetadata) -> None:
+        def track(partition: PartitionMetadata) -> None:
             key = (partition.topic_id, partition.index)
             if self._broker_id not in partition.last_known_elr:
                 self._maybe_missing.discard(key)
@@ -80,7 +80,7 @@ class LogEndReports:
                 if self._is_asked(partition):
                     self._wanted.add(key)
 
-        yield from each(delta.partitions, note, PARTITIONS_PER_RECORD)
+        yield from each(delta.partitions, track, PARTITIONS_PER_RECORD)
         if self._wanted:
             self._wake.set()
 
@@ -133,11 +133,11 @@ class LogEndReports:
         """Whether the partition waits for log ends and has none from this incarnation."""
         if self._broker_id not in partition.replicas or not awaits_log_ends(partition):
             return False
-        us = self._cache.state.brokers.get(self._broker_id)
-        if us is None:
+        registration = self._cache.state.brokers.get(self._broker_id)
+        if registration is None:
             return False
         return not any(
-            end.broker_id == self._broker_id and end.broker_epoch == us.broker_epoch
+            end.broker_id == self._broker_id and end.broker_epoch == registration.broker_epoch
             for end in partition.log_ends
         )
 

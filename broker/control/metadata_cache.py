@@ -1,4 +1,4 @@
-"""The broker's copy of the metadata, and how it catches up."""
+"""Keeps the broker's copy of the cluster metadata, and lets callers wait until it is current."""
 
 from __future__ import annotations
 
@@ -78,8 +78,11 @@ class MetadataDelta:
     """Whether a topic was undeleted. False after a snapshot."""
     brokers: set[int] = field(default_factory=set)
     configs: set[tuple[str, str]] = field(default_factory=set)
-    """(resource type, resource name) of changed settings, including those with a new default,
-    and topics whose restore is finished or released, or whose state in a mirror changed."""
+    """The type and name of each resource whose settings or defaults changed.
+
+    It includes the topics whose restore is finished or released, or whose state in a mirror
+    changed.
+    """
     mirrors: bool = False
     """Whether a mirror link or the state of a mirrored topic changed."""
     directories: bool = False
@@ -106,7 +109,9 @@ class MetadataDelta:
 
 
 Listener = Callable[[MetadataDelta], Steps[None] | None]
-"""A listener whose work grows with the delta is a generator (controller/metadata/staging.py)."""
+"""A function that is called after each change of the metadata. If its work grows with the delta, it
+is a generator (controller/metadata/staging.py).
+"""
 
 
 class MetadataCache:
@@ -129,7 +134,9 @@ class MetadataCache:
         """The image contains everything up to this offset; 0 before the first metadata arrives."""
         self.controller_epoch = 0
         self.inherited_position = (0, 0)
-        """(controller epoch, offset) of the copy of the metadata that the last process left."""
+        """The controller epoch and the offset of the metadata that the previous process left on
+        disk.
+        """
         self._listeners: list[Listener] = []
         self._unfinished: deque[Steps[None]] = deque()
         """The listeners that have yet to finish the latest change."""
@@ -139,7 +146,7 @@ class MetadataCache:
 
     @property
     def applied_offset(self) -> int:
-        """All listeners have applied everything up to this offset."""
+        """The metadata offset up to which all listeners have applied every change."""
         return self._previous_offset if self._unfinished else self.offset
 
     def subscribe(self, listener: Listener) -> Callable[[], None]:
@@ -235,8 +242,13 @@ def _difference(before: ClusterState, after: ClusterState) -> Steps[MetadataDelt
     delta = MetadataDelta(snapshot=True, mirrors=bool(before.mirror_links or after.mirror_links))
     delta.brokers.update(after.brokers, before.brokers)
     delta.configs.update(after.configs, before.configs)
-    held = {*before.restores, *after.restores, *before.mirrored_topics, *after.mirrored_topics}
-    for topic_id in held & after.topics.keys():
+    restored_or_mirrored_ids = {
+        *before.restores,
+        *after.restores,
+        *before.mirrored_topics,
+        *after.mirrored_topics,
+    }
+    for topic_id in restored_or_mirrored_ids & after.topics.keys():
         delta.configs.add((TOPIC, after.topics[topic_id].name))
     for deleted, _ in before.undeletable_topics():
         if deleted.topic_id not in after.deleted_partitions:

@@ -1,4 +1,4 @@
-"""The limits that moves put on this broker's replication rates."""
+"""Limits this broker's replication rates while partitions are being moved."""
 
 from __future__ import annotations
 
@@ -57,6 +57,7 @@ class MoveRates:
         return {*self._sending.values()}, {*self._receiving.values()}
 
     def _note(self, partition: PartitionMetadata) -> None:
+        """Update the rate of the partition's move, or forget it if the move has ended."""
         key = (partition.topic_id, partition.index)
         self._sending.pop(key, None)
         self._receiving.pop(key, None)

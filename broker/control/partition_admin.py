@@ -27,7 +27,7 @@ PartitionNames = Sequence[tuple[str, int]]
 
 
 class PartitionAdmin:
-    """Administration of partitions and their leaders."""
+    """Sends reassignments, elections and the removal of brokers to the controller."""
 
     def __init__(self, commands: Commands, cache: MetadataCache) -> None:
         self._commands = commands

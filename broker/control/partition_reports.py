@@ -1,4 +1,4 @@
-"""The commands in which a broker reports the state of its partitions to the controller."""
+"""Sends the commands in which a broker reports the state of its partitions to the controller."""
 
 from __future__ import annotations
 
@@ -84,7 +84,10 @@ class PartitionReports:
         return response.response
 
     async def release_replicas(self, removals: Sequence[pb.ReplicaRemoval]) -> None:
-        """Report proofs as the verifier of moves. Raises ProtocolError."""
+        """Report that this broker has verified moves, so that their old replicas may be removed.
+
+        Raises ProtocolError if the report fails.
+        """
         report = pb.ReleaseReplicas(
             broker_id=self._broker_id, broker_epoch=self._broker_epoch(), partitions=removals
         )

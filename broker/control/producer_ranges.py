@@ -10,7 +10,9 @@ because a broker cannot know whether it has started on a copy of its disks. So a
 range that this history has drawn, and a switch needs no step of its own. A restore also draws,
 since it raises the counter to that of another history.
 
-    0 ... Kafka, levels below 28 | DRAWN_ID_MIN ... draws | _DRAWN_ID_MAX ... | MIRRORED_ID_MIN ...
+    - Kafka and the levels below 28 count from 0.
+    - The random ranges lie between `DRAWN_ID_MIN` and `_DRAWN_ID_MAX`.
+    - The ids of mirrored producers begin at `MIRRORED_ID_MIN`.
 
 A step is a fraction of what is left, so that the draws of decades stay below the mirrored ids.
 """

@@ -1,4 +1,4 @@
-"""Reports about failed replicas."""
+"""Reports this broker's full, offline and damaged replicas to the controller."""
 
 from __future__ import annotations
 
@@ -76,15 +76,15 @@ class ReplicaReports:
             self._noted.clear()
         elif delta.deleted:
             self._noted = {key for key in self._noted if key[0] not in delta.deleted}
-        us = self._broker_id
+        broker_id = self._broker_id
 
-        def note(partition: PartitionMetadata) -> None:
-            if us in partition.offline_replicas or us in partition.full_replicas:
+        def track(partition: PartitionMetadata) -> None:
+            if broker_id in partition.offline_replicas or broker_id in partition.full_replicas:
                 self._noted.add((partition.topic_id, partition.index))
             else:
                 self._noted.discard((partition.topic_id, partition.index))
 
-        yield from each(delta.partitions, note, PARTITIONS_PER_RECORD)
+        yield from each(delta.partitions, track, PARTITIONS_PER_RECORD)
 
     async def run(self) -> None:
         backoff = Backoff(PAUSE_MS_MIN, PAUSE_MS_MAX)
@@ -103,9 +103,9 @@ class ReplicaReports:
 
     async def _report(self) -> None:
         """Report all differences, in batches."""
-        untold, folders = self._untold(), self._untold_folders()
-        while untold or folders is not None:
-            batch, untold = untold[:BATCH_MAX], untold[BATCH_MAX:]
+        unreported, folders = self._untold(), self._untold_folders()
+        while unreported or folders is not None:
+            batch, unreported = unreported[:BATCH_MAX], unreported[BATCH_MAX:]
             report = pb.ReportReplicas(
                 partitions=[
                     pb.ReplicaReport(topic_id=topic_id, index=index, state=_STATES[state])
@@ -120,19 +120,22 @@ class ReplicaReports:
 
     def _untold(self) -> list[tuple[PartitionId, ReplicaState]]:
         states = self._states()
-        untold = []
+        unreported = []
         for key in sorted({*states, *self._noted}):
             partition = self._cache.state.partition(*key)
             state = states.get(key, ReplicaState.ABLE)
             if partition is not None and not self._is_told(partition, state):
-                untold.append((key, state))
-        return untold
+                unreported.append((key, state))
+        return unreported
 
     def _is_told(self, partition: PartitionMetadata, state: ReplicaState) -> bool:
-        us = self._broker_id
-        if us not in partition.replicas:
+        broker_id = self._broker_id
+        if broker_id not in partition.replicas:
             return True
-        offline, full = us in partition.offline_replicas, us in partition.full_replicas
+        offline, full = (
+            broker_id in partition.offline_replicas,
+            broker_id in partition.full_replicas,
+        )
         match state:
             case ReplicaState.ABLE:
                 return not offline and not full

@@ -81,6 +81,7 @@ class ReplicaState(Enum):
     """Whether a broker can use its replica of a partition."""
 
     ABLE = "able"
+    """The replica works."""
     FULL = "full"
     """The replica accepts no appends, because its disk is full."""
     OFFLINE = "offline"
@@ -116,7 +117,7 @@ class NewTopic:
 
 @dataclass(frozen=True, slots=True)
 class RestoredTopic:
-    """A topic to create from the topic `source_topic_id` of a manifest."""
+    """A topic to create from the topic `source_topic_id` of an archive manifest."""
 
     name: str
     topic_id: Uuid

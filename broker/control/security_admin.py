@@ -30,7 +30,9 @@ COMPARISONS_MAX: Final = 200_000
 """How many entries the filters of one command are compared with. Larger requests are split, because
 the quorum does nothing else while it decides a command."""
 Credentials: TypeAlias = Sequence[tuple[str, int, ScramCredential | None]]
-"""User, number of the mechanism, and the new credential; None removes the credential."""
+"""Changes of SCRAM credentials, each as the user, the mechanism's number and the new credential. A
+credential of None removes the old one.
+"""
 
 
 class AclResult(NamedTuple):
@@ -83,11 +85,11 @@ class AclAdmin:
             await self._cache.wait_offset(outcome.offset, OWN_METADATA_MS)
         return [
             AclResult(
-                ErrorCode(one.error_code),
-                one.message or None,
-                tuple(map(acl_from_message, paced(one.acls))),
+                ErrorCode(item.error_code),
+                item.message or None,
+                tuple(map(acl_from_message, paced(item.acls))),
             )
-            for one in outcome.result.items
+            for item in outcome.result.items
         ]
 
 
@@ -98,12 +100,12 @@ def _parts(filters: Sequence[AclFilter], entries: int) -> Iterator[Sequence[AclF
     """
     part: list[AclFilter] = []
     comparisons = 0
-    for wanted in filters:
-        cost = 1 if wanted.only_match() is not None else entries
+    for acl_filter in filters:
+        cost = 1 if acl_filter.only_match() is not None else entries
         if part and (comparisons + cost > COMPARISONS_MAX or len(part) == PART_ITEMS_MAX):
             yield part
             part, comparisons = [], 0
-        part.append(wanted)
+        part.append(acl_filter)
         comparisons += cost
     if part:
         yield part
@@ -165,10 +167,15 @@ class UserAdmin:
             (user, int(mechanism)): credential
             for (user, mechanism), credential in self._cache.state.scram_credentials.items()
         }
-        return {one.user for one in alteration.deletions if (one.user, one.mechanism) in known} | {
-            one.user
-            for one in paced(alteration.upsertions)
-            if known.get((one.user, one.mechanism)) != scram_credential_from_message(one)
+        return {
+            deletion.user
+            for deletion in alteration.deletions
+            if (deletion.user, deletion.mechanism) in known
+        } | {
+            upsertion.user
+            for upsertion in paced(alteration.upsertions)
+            if known.get((upsertion.user, upsertion.mechanism))
+            != scram_credential_from_message(upsertion)
         }
 
 
@@ -176,7 +183,9 @@ def _results(
     alteration: pb.AlterScramCredentials, outcome: CommandOutcome
 ) -> dict[str, tuple[ErrorCode, str | None]]:
     """Return (code, message) by user. All items of a user have the same result."""
-    users = [one.user for one in alteration.upsertions] + [one.user for one in alteration.deletions]
+    users = [upsertion.user for upsertion in alteration.upsertions] + [
+        deletion.user for deletion in alteration.deletions
+    ]
     return {
         user: (ErrorCode(result.error_code), result.message or None)
         for user, result in paced(zip(users, outcome.result.items, strict=True))

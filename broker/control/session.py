@@ -1,4 +1,4 @@
-"""The heartbeat stream to the controller."""
+"""Runs the stream on which a broker sends heartbeats to the controller and receives metadata."""
 
 from __future__ import annotations
 

@@ -49,9 +49,9 @@ class SetAsideReports:
         if broker is None or rules_of(state) < Level.SET_ASIDE_FOLDERS:
             return None
         report = pb.SetAsideReport()
-        for directory, found in self._folders.by_directory().items():
+        for directory, folder_names in self._folders.by_directory().items():
             report.directory_ids.append(directory.directory_id)
-            names = [name for name in found if parse_set_aside(name) is not None]
+            names = [name for name in folder_names if parse_set_aside(name) is not None]
             for name in names[:FOLDERS_MAX]:
                 path = os.path.join(directory.path, name)
                 report.folders.add(directory_id=directory.directory_id, path=path)

@@ -15,7 +15,7 @@ _SYNCHRONIZE: Final = "synchronize that machine's clock, for example with NTP"
 
 
 class TimeReceiver:
-    """The broker's side of controller/active/time_service.py."""
+    """Applies the cluster's time from the active controller (controller/active/time_service.py)."""
 
     def __init__(self, node_id: int, clock: Clock) -> None:
         self.clock = cluster_clock_of(clock) or ClusterClock(clock)

@@ -31,7 +31,7 @@ Reserved = Callable[[Collection[str]], Awaitable[Collection[str]]]
 
 
 class TopicCreation:
-    """The creations that are under way, by topic name."""
+    """Creates topics on first use, with at most one creation under way for each name."""
 
     __slots__ = ("_running", "declared", "mirrored", "reserved", "size")
 
@@ -71,8 +71,8 @@ class TopicCreation:
         The error is TOPIC_ALREADY_EXISTS also if another request was creating the topic.
         """
         errors: dict[str, ProtocolError] = {}
-        mine: list[NewTopic] = []
-        others: list[asyncio.Future[None]] = []
+        to_create: list[NewTopic] = []
+        in_progress: list[asyncio.Future[None]] = []
         loop = asyncio.get_running_loop()
         reserved: Collection[str] = ()
         if self.reserved is not None:
@@ -91,21 +91,21 @@ class TopicCreation:
             elif name in mirrored:
                 errors[name] = ProtocolError(ErrorCode.LEADER_NOT_AVAILABLE, "a mirror creates it")
             elif (running := self._running.get(name)) is not None:
-                others.append(running)
+                in_progress.append(running)
                 errors[name] = ProtocolError(ErrorCode.TOPIC_ALREADY_EXISTS)
             elif len(self._running) >= NAMES_MAX:
                 errors[name] = _too_slow()
             else:
-                mine.append(topic)
+                to_create.append(topic)
                 self._running[name] = loop.create_future()
         try:
-            if mine:
-                errors |= await self._create(controller, mine, client)
+            if to_create:
+                errors |= await self._create(controller, to_create, client)
         finally:
-            for topic in mine:
+            for topic in to_create:
                 self._running.pop(topic.name).set_result(None)
-        if others:
-            await asyncio.wait(others, timeout=WAIT_MS / 1000)
+        if in_progress:
+            await asyncio.wait(in_progress, timeout=WAIT_MS / 1000)
         return errors
 
     async def _create(
@@ -130,7 +130,11 @@ class TopicCreation:
                     client,
                     result.message,
                 )
-        return {r.name: ProtocolError(ErrorCode(r.code), r.message) for r in results if r.code}
+        return {
+            result.name: ProtocolError(ErrorCode(result.code), result.message)
+            for result in results
+            if result.code
+        }
 
 
 class CreationWarning:

@@ -1,4 +1,4 @@
-"""Administration of the quorum."""
+"""Sends the calls that describe and change the controller quorum to the active controller."""
 
 from __future__ import annotations
 
@@ -44,11 +44,11 @@ class VoterAdmin:
     async def describe(self, timeout_ms: int) -> pb.DescribeQuorumResponse:
         """Return the quorum and its voters. May raise REQUEST_TIMED_OUT."""
 
-        async def ask(controller: KnownController, left_ms: int) -> pb.DescribeQuorumResponse:
+        async def send(controller: KnownController, left_ms: int) -> pb.DescribeQuorumResponse:
             request = pb.DescribeQuorumRequest(cluster_id=self._cluster_id, timeout_ms=left_ms)
             return await controller.stub.DescribeQuorum(request, timeout=_seconds(left_ms))
 
-        response, _ = await self._ask(ask, timeout_ms)
+        response, _ = await self._ask(send, timeout_ms)
         _check(response.error_code, response.message)
         return response
 
@@ -65,7 +65,7 @@ class VoterAdmin:
         if internal is not None:
             node.internal.CopyFrom(pb.QuorumAddress(host=internal[0], port=internal[1]))
 
-        async def ask(controller: KnownController, left_ms: int) -> pb.ChangeVotersResponse:
+        async def send(controller: KnownController, left_ms: int) -> pb.ChangeVotersResponse:
             request = pb.AddVoterRequest(
                 cluster_id=self._cluster_id,
                 timeout_ms=left_ms,
@@ -74,7 +74,7 @@ class VoterAdmin:
             )
             return await controller.stub.AddVoter(request, timeout=_seconds(left_ms))
 
-        response, repeated = await self._ask(ask, timeout_ms)
+        response, repeated = await self._ask(send, timeout_ms)
         if repeated and response.error_code == ErrorCode.DUPLICATE_VOTER:
             return
         _check(response.error_code, response.message)
@@ -82,7 +82,7 @@ class VoterAdmin:
     async def remove(self, node_id: int, directory_id: Uuid | None, timeout_ms: int) -> None:
         """Remove a voter. Raises VOTER_NOT_FOUND, INVALID_REQUEST or REQUEST_TIMED_OUT."""
 
-        async def ask(controller: KnownController, left_ms: int) -> pb.ChangeVotersResponse:
+        async def send(controller: KnownController, left_ms: int) -> pb.ChangeVotersResponse:
             request = pb.RemoveVoterRequest(
                 cluster_id=self._cluster_id,
                 timeout_ms=left_ms,
@@ -91,7 +91,7 @@ class VoterAdmin:
             )
             return await controller.stub.RemoveVoter(request, timeout=_seconds(left_ms))
 
-        response, repeated = await self._ask(ask, timeout_ms)
+        response, repeated = await self._ask(send, timeout_ms)
         if repeated and response.error_code == ErrorCode.VOTER_NOT_FOUND:
             return
         _check(response.error_code, response.message)
@@ -102,13 +102,13 @@ class VoterAdmin:
         Raises CONTROLLER_ID_NOT_REGISTERED, INVALID_REQUEST or REQUEST_TIMED_OUT.
         """
 
-        async def ask(controller: KnownController, left_ms: int) -> pb.ChangeVotersResponse:
+        async def send(controller: KnownController, left_ms: int) -> pb.ChangeVotersResponse:
             request = pb.UnregisterControllerRequest(
                 cluster_id=self._cluster_id, timeout_ms=left_ms, node_id=node_id
             )
             return await controller.stub.UnregisterController(request, timeout=_seconds(left_ms))
 
-        response, repeated = await self._ask(ask, timeout_ms)
+        response, repeated = await self._ask(send, timeout_ms)
         if repeated and response.error_code == ErrorCode.CONTROLLER_ID_NOT_REGISTERED:
             return
         _check(response.error_code, response.message)
@@ -116,21 +116,21 @@ class VoterAdmin:
     async def confirm_clock(self, jump_ms: int, timeout_ms: int) -> None:
         """Accept a jump of time. Raises INVALID_REQUEST or REQUEST_TIMED_OUT."""
 
-        async def ask(controller: KnownController, left_ms: int) -> pb.ChangeVotersResponse:
+        async def send(controller: KnownController, left_ms: int) -> pb.ChangeVotersResponse:
             request = pb.ConfirmClockRequest(cluster_id=self._cluster_id, jump_ms=jump_ms)
             return await controller.stub.ConfirmClock(request, timeout=_seconds(left_ms))
 
-        response, _ = await self._ask(ask, timeout_ms)
+        response, _ = await self._ask(send, timeout_ms)
         _check(response.error_code, response.message)
 
     async def describe_healing(self, timeout_ms: int) -> str:
         """Return the status of healing as JSON. Needs level 28. May raise REQUEST_TIMED_OUT."""
 
-        async def ask(controller: KnownController, left_ms: int) -> pb.DescribeHealingResponse:
+        async def send(controller: KnownController, left_ms: int) -> pb.DescribeHealingResponse:
             request = pb.DescribeHealingRequest(cluster_id=self._cluster_id)
             return await controller.stub.DescribeHealing(request, timeout=_seconds(left_ms))
 
-        response, _ = await self._ask(ask, timeout_ms)
+        response, _ = await self._ask(send, timeout_ms)
         _check(response.error_code, response.message)
         return response.status_json
 
@@ -148,23 +148,26 @@ class VoterAdmin:
             validate_only=validate_only,
         )
 
-        async def ask(controller: KnownController, left_ms: int) -> pb.CallMoverResponse:
+        async def send(controller: KnownController, left_ms: int) -> pb.CallMoverResponse:
             return await controller.stub.CallMover(request, timeout=_seconds(left_ms))
 
-        response, _ = await self._ask(ask, timeout_ms)
+        response, _ = await self._ask(send, timeout_ms)
         _check(response.error_code, response.message)
         return response.result_json
 
     async def _ask(
-        self, ask: Callable[[KnownController, int], Awaitable[Response]], timeout_ms: int
+        self, send: Callable[[KnownController, int], Awaitable[Response]], timeout_ms: int
     ) -> tuple[Response, bool]:
-        """Return the response, and whether an earlier attempt may already have succeeded."""
+        """Send a call to the active controller, with retries.
+
+        Returns the response, and whether an earlier attempt may already have succeeded.
+        """
         deadline_ms = self._clock.now_ms() + decision_ms(timeout_ms)
         repeated = False
         while True:
             controller = await self._commands.wait_controller(deadline_ms)
             try:
-                response = await ask(controller, max(deadline_ms - self._clock.now_ms(), 1))
+                response = await send(controller, max(deadline_ms - self._clock.now_ms(), 1))
             except grpc.aio.AioRpcError:
                 repeated = True
             else:

@@ -97,8 +97,8 @@ class _Launcher:
         """
         signal.set_wakeup_fd(-1)
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-        for one in (self._requests, self._signals, self._wakeup, *self._reports.values()):
-            one.close()
+        for open_socket in (self._requests, self._signals, self._wakeup, *self._reports.values()):
+            open_socket.close()
 
     def _serve_request(self) -> list[str] | None:
         """Fork a node. Returns its arguments in the node, and None in the launcher."""

@@ -105,7 +105,8 @@ class LoadWatch:
             for (principal, client_id), ns in period.items():
                 used_ns[principal.removeprefix("User:")[:NAME_CHARACTERS_MAX], client_id] += ns
         clients = (
-            ClientLoad(*who, ns / 1e9 / seconds) for who, ns in used_ns.most_common(NAMED_MAX)
+            ClientLoad(*client_key, ns / 1e9 / seconds)
+            for client_key, ns in used_ns.most_common(NAMED_MAX)
         )
         cores = last.quota_cores if first.quota_cores == last.quota_cores else None
         return BrokerLoad(
@@ -114,7 +115,7 @@ class LoadWatch:
             waiting=rate(first.waiting, last.waiting),
             quota_used=rate(first.container, last.container) / cores if cores else 0.0,
             lag_ms=1000 * (last.lag - first.lag) / max(last.lag_count - first.lag_count, 1),
-            clients=tuple(one for one in clients if one.share >= _NAMED_SHARE_MIN),
+            clients=tuple(client for client in clients if client.share >= _NAMED_SHARE_MIN),
         )
 
 

@@ -1,4 +1,4 @@
-"""`ottla-server --brokers N`: several brokers on one machine, from the settings of one node.
+"""Derives the settings of several brokers on one machine (`ottla-server --brokers N`).
 
 The first broker is that node itself, so a node can get more brokers and keep its data. The settings
 of another broker depend only on its number, and not on how many there are:
@@ -55,24 +55,28 @@ def brokers_of(node: Loaded[NodeSettings], count: int) -> list[Loaded[NodeSettin
 
 
 def _broker(node: Loaded[NodeSettings], number: int) -> Loaded[NodeSettings]:
-    given = values(node.settings)
+    base_values = values(node.settings)
     node_id = node.settings.node_id + ID_STEP * number
-    own: dict[str, Any] = {}
-    if not given["broker.rack"]:
+    overrides: dict[str, Any] = {}
+    if not base_values["broker.rack"]:
         # The host name is unsuitable: a container changes it, and machines may share it.
-        own["broker.rack"] = f"machine-{node.settings.node_id}"
+        overrides["broker.rack"] = f"machine-{node.settings.node_id}"
     if number:
-        own["node.id"] = node_id
-        own["process.roles"] = ("broker",)
-        own["log.dirs"] = tuple(os.path.join(one, f"node.{node_id}") for one in given["log.dirs"])
-        for name in filter(given.get, _LISTENERS):
-            own[name] = tuple(_later_port(one, number) for one in given[name])
-        for name in filter(given.get, _ADDRESSES):
-            own[name] = _later_port(given[name], number)
-        for name in filter(given.get, ("log.file", "audit.log.file")):
-            stem, suffix = os.path.splitext(given[name])
-            own[name] = given[name] if stem.startswith("/dev/") else f"{stem}.{node_id}{suffix}"
-    settings = with_values(node.settings, own)
+        overrides["node.id"] = node_id
+        overrides["process.roles"] = ("broker",)
+        overrides["log.dirs"] = tuple(
+            os.path.join(log_dir, f"node.{node_id}") for log_dir in base_values["log.dirs"]
+        )
+        for name in filter(base_values.get, _LISTENERS):
+            overrides[name] = tuple(_later_port(listener, number) for listener in base_values[name])
+        for name in filter(base_values.get, _ADDRESSES):
+            overrides[name] = _later_port(base_values[name], number)
+        for name in filter(base_values.get, ("log.file", "audit.log.file")):
+            stem, suffix = os.path.splitext(base_values[name])
+            overrides[name] = (
+                base_values[name] if stem.startswith("/dev/") else f"{stem}.{node_id}{suffix}"
+            )
+    settings = with_values(node.settings, overrides)
     if number:  # the first node reads the controller's settings, or warns about them
         settings = with_values(settings, {"settings.shared": True})
     if number == 1 and node.settings.node_id >= ID_STEP:
@@ -81,7 +85,7 @@ def _broker(node: Loaded[NodeSettings], number: int) -> Loaded[NodeSettings]:
         )
         settings = replace(settings, remarks=(*settings.remarks, remark))
     return replace(
-        node, settings=settings, sources={**node.sources, **dict.fromkeys(own, "--brokers")}
+        node, settings=settings, sources={**node.sources, **dict.fromkeys(overrides, "--brokers")}
     )
 
 
@@ -91,11 +95,15 @@ def _later_port(address: str, number: int) -> str:
 
 
 def _check_ports(brokers: Sequence[NodeSettings]) -> None:
-    bound = [(broker.node_id, *one) for broker in brokers for one in bound_addresses(broker)]
-    bound.sort(key=lambda one: one[2].port)
-    for port, users in groupby(bound, key=lambda one: one[2].port):
-        for (first_id, first, one), (second_id, second, other) in combinations(users, 2):
-            if hosts_overlap(one.host, other.host):
+    bound = [
+        (broker.node_id, *binding) for broker in brokers for binding in bound_addresses(broker)
+    ]
+    bound.sort(key=lambda binding: binding[2].port)
+    for port, bindings in groupby(bound, key=lambda binding: binding[2].port):
+        for (first_id, first, first_address), (second_id, second, second_address) in combinations(
+            bindings, 2
+        ):
+            if hosts_overlap(first_address.host, second_address.host):
                 raise ConfigError(
                     f"broker {first_id} ({first}) and broker {second_id} ({second}) would both use "
                     f"port {port}; choose ports that are at least {len(brokers)} apart"
@@ -123,7 +131,7 @@ def check_no_broker_is_left_out(brokers: Sequence[NodeSettings]) -> None:
 def _folders_with_replicas(log_dirs: Sequence[str]) -> Iterator[tuple[int, str]]:
     for directory in log_dirs:
         with contextlib.suppress(OSError):  # the broker reports a directory that it cannot read
-            for found in filter(None, map(_FOLDER.fullmatch, os.listdir(directory))):
-                folder = os.path.join(directory, found[0])
+            for matched in filter(None, map(_FOLDER.fullmatch, os.listdir(directory))):
+                folder = os.path.join(directory, matched[0])
                 if os.path.isdir(folder) and any(map(parse_folder, os.listdir(folder))):
-                    yield int(found[1]), folder
+                    yield int(matched[1]), folder

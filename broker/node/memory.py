@@ -37,17 +37,22 @@ T = TypeVar("T")
 
 MEASURE_MS: Final = 100
 SURVEY_MS: Final = 2_000
-"""How often the limit is read, since a container can be resized, and the children are listed."""
+"""How often the memory limit is read and the child processes are listed. A container can be
+resized.
+"""
 RESERVE_BYTES_MAX: Final = 256 * MIB
 FREE_CACHES_MS: Final = 2_000
 TRIM_MS: Final = 10_000
 TRIM_BYTES: Final = 4 * MIB
 """Freed memory is returned to the system if the process has grown by this much."""
 COLLECT_MS: Final = 60_000
-"""Python starts a full collection by the number of new objects, which takes hours in a quiet node.
-But a closed TLS connection is a reference cycle with few objects and half a MiB of buffers."""
+"""The interval between full garbage collections.
+
+Python starts one by the number of new objects, which takes hours in a quiet node. But a closed TLS
+connection is a reference cycle with few objects and half a MiB of buffers.
+"""
 COLLECT_SHARE: Final = 500
-"""Full collections stop the node for at most 1/COLLECT_SHARE of its time, or ten times as much
+"""Full collections stop the node for at most its time divided by this number, or ten times as long
 while memory is short.
 """
 
@@ -73,8 +78,8 @@ class MemoryWatch:
         """The limit of the container or of the setting, whichever leaves less memory free."""
         self._is_of_container = False
         self._survey_ms = self._free_caches_ms = self._trim_ms = self._reported_ms = clock.now_ms()
-        """When the next survey, emptying of caches and trim are due, and until when the last
-        shortage is reported.
+        """When the limit is read again, when caches may be emptied, when the next trim is due, and
+        until when the last shortage is reported.
         """
         self._trimmed_bytes = memory_use.process_bytes(os.getpid())
         self._collected_ms, self._collection_ms = clock.now_ms(), 0
@@ -147,18 +152,20 @@ class MemoryWatch:
         if limit_bytes not in (self._budget.limit_bytes, UNLIMITED):
             logger.info("this node keeps within %d MiB of memory", limit_bytes // MIB)
         self._budget.limit_bytes = limit_bytes
-        known, self._children = self._children, await self._in_thread(_children)
-        for pid in {*self._children} - {*known}:
+        previous_children, self._children = self._children, await self._in_thread(_children)
+        for pid in {*self._children} - {*previous_children}:
             memory_use.prefer_to_kill(pid)
 
     def _measure(self) -> None:
-        found = []
+        limits = []
         if self._container is not None:
-            found.append((self._container[1], self._container[0].used_bytes(), True))
-        if self._settings.limit_bytes or not found:
+            limits.append((self._container[1], self._container[0].used_bytes(), True))
+        if self._settings.limit_bytes or not limits:
             own_bytes = sum(map(memory_use.process_bytes, (os.getpid(), *self._children)))
-            found.append((self._settings.limit_bytes or UNLIMITED, own_bytes, False))
-        self._limit_bytes, used, self._is_of_container = min(found, key=lambda f: f[0] - f[1])
+            limits.append((self._settings.limit_bytes or UNLIMITED, own_bytes, False))
+        self._limit_bytes, used, self._is_of_container = min(
+            limits, key=lambda limit: limit[0] - limit[1]
+        )
         self._budget.used_bytes, self._budget.free_bytes = used, self._limit_bytes - used
         if self.clients is not None:
             self.clients.fit_to_memory()
@@ -191,8 +198,10 @@ class MemoryWatch:
 
         Kubernetes lets the kernel kill all processes of a container, so the node acts first.
         """
-        children = _children()  # an id of the last survey may belong to another process by now
-        size, pid = max(((memory_use.process_bytes(one), one) for one in children), default=(0, 0))
+        children = _children()  # an id of the last listing may belong to another process by now
+        size, pid = max(
+            ((memory_use.process_bytes(child), child) for child in children), default=(0, 0)
+        )
         if size <= size_bytes:
             return False
         logger.warning(

@@ -1,4 +1,4 @@
-"""The life cycle of a node."""
+"""Starts and stops the components of one node, in the right order."""
 
 from __future__ import annotations
 
@@ -91,12 +91,12 @@ class Node:
                     self._parts.start(group, work)
                 group.create_task(self._serve(group, stop))
         except BaseExceptionGroup as errors:
-            known, others = errors.split(ConfigError)
-            if known is None:
+            config_errors, others = errors.split(ConfigError)
+            if config_errors is None:
                 raise
             if others is not None:
                 logger.error("another failure came with it", exc_info=others)
-            raise _first(known) from None
+            raise _first(config_errors) from None
 
     async def report(self, service: ServiceState) -> None:
         """Keep the service manager informed until cancelled."""
@@ -164,29 +164,31 @@ class Node:
 
     async def _serve_http(self, group: asyncio.TaskGroup) -> None:
         parts = self._parts
-        where = parts.settings.addresses.http()
-        if where is not None:
+        address = parts.settings.addresses.http()
+        if address is not None:
             routes = {
                 **health_routes(parts.readiness),
                 "/health/ok-to-stop": parts.ok_to_stop.respond,
                 "/metrics": parts.metrics.respond,
             }
-            both = parts.settings.addresses.ipv6_loopback
-            server = HttpServer(where.host, where.port, routes, parts.web, ipv6_loopback=both)
+            ipv6_loopback = parts.settings.addresses.ipv6_loopback
+            server = HttpServer(
+                address.host, address.port, routes, parts.web, ipv6_loopback=ipv6_loopback
+            )
             await server.start()
             parts.start(group, server.run())
             parts.start(group, parts.web.run())
 
     async def _listen_internally(self, server: GrpcServer, tls: NodeTls) -> None:
-        where = self._parts.settings.addresses.internal()
+        address = self._parts.settings.addresses.internal()
         try:
             await server.start(
-                where.host, where.port, tls.listening, accepts_plaintext=tls.accepts_plaintext
+                address.host, address.port, tls.listening, accepts_plaintext=tls.accepts_plaintext
             )
         except OSError as error:
             raise ConfigError(
-                f"internal.listener: cannot bind {where} ({error.strerror or error}); the port is "
-                "taken by another program, or the address is not of this machine"
+                f"internal.listener: cannot bind {address} ({error.strerror or error}); the port "
+                "is taken by another program, or the address is not of this machine"
             ) from None
 
 

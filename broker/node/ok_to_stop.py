@@ -59,7 +59,11 @@ class OkToStop:
         state = None if self.metadata is None else self.metadata()
         partitions = [] if state is None else await self._partitions(state)
         serves_clients = self.metadata is not None and self._readiness.stage is None
-        hosts = {} if state is None else {b: one.internal_host for b, one in state.brokers.items()}
+        hosts = (
+            {}
+            if state is None
+            else {broker_id: broker.internal_host for broker_id, broker in state.brokers.items()}
+        )
         obstacles = obstacles_to_stop(
             self._node_id,
             partitions=partitions if serves_clients else (),
@@ -70,33 +74,33 @@ class OkToStop:
         )
         facts = {
             "replicas": None if state is None else len(partitions),
-            "warnings": [_text(one) for one in obstacles if one.is_permanent],
+            "warnings": [_text(obstacle) for obstacle in obstacles if obstacle.is_permanent],
         }
-        if reasons := [_text(one) for one in obstacles if not one.is_permanent]:
+        if reasons := [_text(obstacle) for obstacle in obstacles if not obstacle.is_permanent]:
             return json_response(503, {"status": "wait", **facts, "reasons": reasons})
         return json_response(200, {"status": "ok to stop", **facts})
 
     async def _partitions(self, state: ClusterState) -> list[PartitionState]:
-        found, count = [], 0
+        partitions, count = [], 0
         for topic in [*state.topics.values()]:
             needed = state.min_insync_replicas(topic.name)
-            found += [
+            partitions += [
                 PartitionState(
                     topic.name,
-                    one.index,
-                    one.leader_id,
-                    one.replicas,
-                    one.isr,
+                    partition.index,
+                    partition.leader_id,
+                    partition.replicas,
+                    partition.isr,
                     needed,
-                    one.adding_replicas,
+                    partition.adding_replicas,
                 )
-                for one in topic.partitions
-                if self._node_id in one.replicas
+                for partition in topic.partitions
+                if self._node_id in partition.replicas
             ]
             if (count := count + len(topic.partitions)) >= _PARTITIONS_PER_TURN:
                 count = 0
                 await asyncio.sleep(0)
-        return found
+        return partitions
 
 
 def _text(obstacle: Obstacle) -> str:

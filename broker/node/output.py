@@ -35,11 +35,11 @@ def seems_to_want_json(path: str) -> bool:
 def log_uncaught_exceptions() -> None:
     """Log each traceback that Python would print as one event."""
 
-    def of_thread(failed: threading.ExceptHookArgs) -> None:
+    def log_thread_exception(failed: threading.ExceptHookArgs) -> None:
         name = "?" if failed.thread is None else failed.thread.name
         logger.error("the thread %s failed", name, exc_info=failed.exc_value)
 
-    threading.excepthook = of_thread
+    threading.excepthook = log_thread_exception
     sys.excepthook = lambda _, error, __: logger.critical("uncaught exception", exc_info=error)
     sys.unraisablehook = lambda failed: logger.warning(
         "%s", failed.err_msg or "an exception was ignored", exc_info=failed.exc_value

@@ -1,4 +1,4 @@
-"""SIGHUP: opens the log file again, and reads the settings again.
+"""Handles SIGHUP: opens the log file again, and reloads the settings.
 
 Every thread blocks the signal from the start of the process, and one thread waits for it. So it
 cannot end a node that starts or stops, and a signal during the start is not lost.
@@ -66,15 +66,15 @@ def reloaded(running: NodeSettings, read: Callable[[], NodeSettings]) -> NodeSet
     secret.
     """
     try:
-        wanted = read()
-        validate(wanted)
+        new_settings = read()
+        validate(new_settings)
     except Exception as error:  # a bad settings file must not end a running node
         is_unforeseen = not isinstance(error, ConfigError)
         logger.error("reload failed, so the old settings stay: %s", error, exc_info=is_unforeseen)
         return None
-    before, after = _all_values(running), _all_values(wanted)
+    before, after = _all_values(running), _all_values(new_settings)
     changed = {name for name in {*before, *after} if before.get(name) != after.get(name)}
-    logging.getLogger().setLevel(wanted.process_log.level.upper())
+    logging.getLogger().setLevel(new_settings.process_log.level.upper())
     resolved.invalidate()
     logger.info("reloaded the settings; applied: %s", _names(changed & RELOADED) or "nothing")
     if changed - RELOADED:
@@ -83,10 +83,12 @@ def reloaded(running: NodeSettings, read: Callable[[], NodeSettings]) -> NodeSet
 
 
 def _all_values(settings: NodeSettings) -> dict[str, Any]:
-    found = dict(values(settings))
-    for listener, own in settings.of_listeners.items():
-        found |= {f"{LISTENER_PREFIX}{listener.lower()}.{name}": own[name] for name in own}
-    return found
+    by_name = dict(values(settings))
+    for listener, overrides in settings.of_listeners.items():
+        by_name |= {
+            f"{LISTENER_PREFIX}{listener.lower()}.{name}": overrides[name] for name in overrides
+        }
+    return by_name
 
 
 def _names(names: set[str]) -> str:

@@ -185,17 +185,19 @@ class Supervisor:
                     self._on_end(*self._running.pop(ended[0]), os.waitstatus_to_exitcode(ended[1]))
 
     def _on_end(self, node_id: int, started: float, code: int) -> None:
-        how = f"exit code {code}" if code >= 0 else f"signal {-code}"
+        cause = f"exit code {code}" if code >= 0 else f"signal {-code}"
         cannot_start = (
             code not in (0, -signal.SIGKILL) and time.monotonic() < started + START_SECONDS
         )
         if not self._is_stopping and not cannot_start:
-            logger.warning("broker %d ended with %s, and starts again", node_id, how)
+            logger.warning("broker %d ended with %s, and starts again", node_id, cause)
             self._due.append(Forked(node_id, is_restart=True))
             signal.alarm(PAUSE_SECONDS)
         elif code and not (self._is_stopping and code == -signal.SIGTERM):
-            logger.error("broker %d ended with %s, and all brokers stop", node_id, how)
-            self._failure = self._failure or f"broker {node_id} ended with {how}; its log says why"
+            logger.error("broker %d ended with %s, and all brokers stop", node_id, cause)
+            self._failure = (
+                self._failure or f"broker {node_id} ended with {cause}; its log says why"
+            )
             self._is_stopping = True
 
     def _stop_next(self) -> None:

@@ -1,7 +1,7 @@
 """Reports the state of a node to its service manager, as sd_notify(3) describes.
 
     EXTEND_TIMEOUT_USEC   while the node reads its logs, and for the longest possible stop
-    READY                 when it serves, or has waited WAIT_SECONDS for a controller
+    READY                 when it serves, or has waited `WAIT_SECONDS` for a controller
     STATUS                what it does, or its first problem
     RELOADING, STOPPING   at SIGHUP and SIGTERM
 

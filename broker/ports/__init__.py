@@ -1,1 +1,1 @@
-"""What all ports of a node share: addresses, accepting connections, and limits for each client."""
+"""The code that all listeners share: addresses, accepting connections, and limits per client."""

@@ -50,7 +50,7 @@ def parse_listener(text: str, setting_name: str, protocol_map: Iterable[str]) ->
 
     `protocol_map` has a ``NAME:PROTOCOL`` entry for each name that is not itself a protocol.
     """
-    name, separator, where = text.partition("://")
+    name, separator, host_and_port = text.partition("://")
     if not separator or not _NAME.fullmatch(name):
         raise ConfigError(f"{setting_name}: expected NAME://host:port, not '{text}'{_hint(text)}")
     name = name.upper()
@@ -58,7 +58,9 @@ def parse_listener(text: str, setting_name: str, protocol_map: Iterable[str]) ->
     protocol = protocols.get(name, name)
     if protocol not in SECURITY_PROTOCOLS:
         raise ConfigError(f"{setting_name}: {_protocol_fault(name, protocol)}")
-    return ListenerAddress(name, _parse(where, setting_name, text, "NAME://host:port"), protocol)
+    return ListenerAddress(
+        name, _parse(host_and_port, setting_name, text, "NAME://host:port"), protocol
+    )
 
 
 def parse_address(text: str, setting_name: str) -> Address:
@@ -66,8 +68,8 @@ def parse_address(text: str, setting_name: str) -> Address:
     return _parse(text, setting_name, text, "host:port")
 
 
-def _parse(where: str, setting_name: str, text: str, expected: str) -> Address:
-    host, colon, port = where.rpartition(":")
+def _parse(host_and_port: str, setting_name: str, text: str, expected: str) -> Address:
+    host, colon, port = host_and_port.rpartition(":")
     if not colon or not _PORT.fullmatch(port):
         raise ConfigError(f"{setting_name}: expected {expected}, not '{text}'{_hint(text)}")
     if not 1 <= int(port) <= 65535:
@@ -131,9 +133,11 @@ def host_fault(host: str) -> str | None:
     if len(labels) > 1 and all(label.isdecimal() for label in labels):
         # Some systems accept 10.0.0 or 010.0.0.1, and they disagree on which address it means.
         return f"'{host}' is no IPv4 address"
-    odd = next((one for one in host if not (one.isalnum() or one in "-._")), None)
-    if odd is not None:
-        return f"'{host}' is no host name: {odd!r} cannot be part of one"
+    invalid_character = next(
+        (character for character in host if not (character.isalnum() or character in "-._")), None
+    )
+    if invalid_character is not None:
+        return f"'{host}' is no host name: {invalid_character!r} cannot be part of one"
     if not all(labels) or len(host) > _HOST_LENGTH_MAX:
         return f"'{host[:80]}' is no host name: a part of it is empty, or it is too long"
     if max(map(len, labels)) > _LABEL_LENGTH_MAX:

@@ -1,4 +1,4 @@
-"""What all listening sockets need: addresses to bind, accepting under load, and bind errors."""
+"""Resolves the addresses to bind, accepts connections under load, and explains bind errors."""
 
 from __future__ import annotations
 
@@ -54,11 +54,11 @@ async def hosts_to_bind(host: str) -> str | list[str] | None:
     with contextlib.suppress(ValueError):
         ipaddress.ip_address(host)
         return host
-    found = await asyncio.get_running_loop().getaddrinfo(host, 0, type=socket.SOCK_STREAM)
+    resolved = await asyncio.get_running_loop().getaddrinfo(host, 0, type=socket.SOCK_STREAM)
     numeric = socket.NI_NUMERICHOST | socket.NI_NUMERICSERV  # keeps the scope of an IPv6 address
     return [
         socket.getnameinfo(address, numeric)[0]
-        for family, *_, address in found
+        for family, *_, address in resolved
         if not _is_missing(family, address)
     ] or host
 
@@ -95,11 +95,11 @@ def bind_fault(host: str, port: int, error: OSError, setting: str) -> str:
 
     An empty `host` means every interface. `setting` names the setting that contains the address.
     """
-    where = f"{host or '*'}:{port}"
+    address = f"{host or '*'}:{port}"
     if isinstance(error, socket.gaierror) or error.errno == errno.EADDRNOTAVAIL:
-        return f"{where} is no address of this machine: correct {setting}"
+        return f"{address} is no address of this machine: correct {setting}"
     if error.errno == errno.EADDRINUSE:
-        return f"{where} is taken: stop what listens there, or choose another port in {setting}"
+        return f"{address} is taken: stop what listens there, or choose another port in {setting}"
     if error.errno == errno.EACCES:
-        return f"this user may not bind {where}: choose a port of 1024 or above in {setting}"
-    return f"cannot bind {where}: {error.strerror or error}"
+        return f"this user may not bind {address}: choose a port of 1024 or above in {setting}"
+    return f"cannot bind {address}: {error.strerror or error}"

@@ -1,4 +1,4 @@
-"""Reads a copy from the archive. Only a broker with an archive imports this module."""
+"""Reads the batches for a repair from the archive. Only a broker with an archive imports it."""
 
 from __future__ import annotations
 
@@ -47,7 +47,14 @@ async def _read_restored(
         manifest = await read_message(store, Manifest, restore.manifest_key)
     except DamagedObject:  # the point has expired
         return missing(read.end_offset)
-    topic = next((one for one in manifest.topics if one.topic_id == restore.source_topic_id), None)
+    topic = next(
+        (
+            candidate
+            for candidate in manifest.topics
+            if candidate.topic_id == restore.source_topic_id
+        ),
+        None,
+    )
     copy = await _read(store, topic, log, read, allows_gaps)
     try:
         copy.batches = bytes(await asyncio.to_thread(renumbered, copy.batches, read.base_offset))
@@ -60,7 +67,7 @@ async def _read(store: Store, topic: Topic | None, log: Log, read: Read, allows_
     if topic is None or log.partition >= len(topic.partitions):
         return missing(read.end_offset)
     archived, offset = topic.partitions[log.partition], read.base_offset
-    entries = [(one.leader_epoch, one.start_offset) for one in archived.epochs]
+    entries = [(entry.leader_epoch, entry.start_offset) for entry in archived.epochs]
     shared = shared_end(epoch_ends(entries, archived.end_offset), read.epoch_ends)
     end_offset = min(read.end_offset, shared)
     extent = _first_after(archived.extents, offset)
@@ -82,4 +89,4 @@ async def _read(store: Store, topic: Topic | None, log: Log, read: Read, allows_
 
 
 def _first_after(extents: Iterable[Extent], offset: int) -> Extent | None:
-    return next((one for one in extents if one.end_offset > offset), None)
+    return next((extent for extent in extents if extent.end_offset > offset), None)

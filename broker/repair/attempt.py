@@ -1,4 +1,4 @@
-"""One attempt to repair one damaged range."""
+"""Runs one attempt to repair a damaged range of a log from the copies of other sources."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class RangeChanged(Exception):
 
 @dataclass(slots=True)
 class Failure:
-    """Why offsets remain damaged."""
+    """The reason why an attempt has left offsets damaged."""
 
     lacking: list[Responses] = field(default_factory=list)
     """The parts without a copy."""
@@ -71,10 +71,12 @@ class Failure:
 
 
 class Attempt:
-    """Restores the first blocks of a range by their checksums. If no source has their original
-    batches, it walks through the range and writes the first run of pieces that sources have.
+    """One attempt to repair a damaged range.
 
-    What remains is a new range with its own attempt. In `given_up`, the empty batches of another
+    It restores the first blocks of the range by their checksums. If no source has their original
+    batches, it writes the first run of adjacent pieces that the sources have.
+
+    The remainder is a new range with its own attempt. In `given_up`, the empty batches of another
     replica are accepted although a source is absent.
     """
 

@@ -53,7 +53,7 @@ def best_copy(copies: Iterable[Copy]) -> Copy:
     decides.
     """
     return min(
-        copies, key=lambda one: (one.outcome != INTACT, one.outcome == MISSING, one.end_offset)
+        copies, key=lambda copy: (copy.outcome != INTACT, copy.outcome == MISSING, copy.end_offset)
     )
 
 
@@ -119,17 +119,17 @@ def find_originals(batches: bytes, damaged: bytes) -> bytes | None:
     that the CRC covers. Only the offset distinguishes equal batches. The offset may therefore be
     wrong in only one bit, and only if the rest of the batch is intact.
     """
-    found = bytearray()
+    originals = bytearray()
     for position, header in iter_headers(batches):
         new = batches[position : position + header.size]
-        old = damaged[len(found) : len(found) + header.size]
+        old = damaged[len(originals) : len(originals) + header.size]
         if wrong_bits := int.from_bytes(new[:8]) ^ int.from_bytes(old[:8]):
             is_same = wrong_bits.bit_count() == 1 and new[8:] == old[8:]
         else:
             is_same = new[_CRC] == old[_CRC] or new[_CRC.stop :] == old[_CRC.stop :]
         if is_same:
-            found += new
-    return bytes(found) if found and len(found) == len(damaged) else None
+            originals += new
+    return bytes(originals) if originals and len(originals) == len(damaged) else None
 
 
 def is_gap(

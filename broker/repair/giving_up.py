@@ -23,7 +23,9 @@ NOTIFY_MS_MAX: Final = 15_000
 
 
 class GivingUp:
-    """One replica writes the empty batches and transaction markers, and the others copy them.
+    """Replaces lost offsets by empty batches on all replicas, on an operator's request.
+
+    One replica writes the empty batches and transaction markers, and the others copy them.
 
     That replica is one that has seen the batches intact, if there is one. A replica with a
     placeholder would have to guess how their transactions ended.
@@ -64,20 +66,22 @@ class GivingUp:
         lost = await self.find_lost(replica, request)
         for part in lost:
             base_offset, end_offset = part.base_offset, part.end_offset
-            knowing = [source for source, copy in part.copies.items() if copy.knows_transactions]
-            if may_forward and knowing and not knows_transactions(log, base_offset):
+            informed_sources = [
+                source for source, copy in part.copies.items() if copy.knows_transactions
+            ]
+            if may_forward and informed_sources and not knows_transactions(log, base_offset):
                 forwarded = Request(give_up=request)
                 forwarded.give_up.base_offset, forwarded.give_up.end_offset = (
                     base_offset,
                     end_offset,
                 )
-                await self._sources.call(min(knowing), log, forwarded, FORWARD_MS_MAX)
+                await self._sources.call(min(informed_sources), log, forwarded, FORWARD_MS_MAX)
             elif log.truncations == truncations and await give_up(
                 log, base_offset, end_offset, "commit" if request.commits else "abort"
             ):
                 self._repairer.counts[log.directory.path].given_up += 1
                 others = self._sources.other_replicas(log)
-                await asyncio.gather(*(self._notify(one, log, part) for one in others))
+                await asyncio.gather(*(self._notify(broker_id, log, part) for broker_id in others))
             else:
                 raise _refusal(f"{describe(log, base_offset, end_offset)} have changed: try again")
         return lost

@@ -52,7 +52,7 @@ class Handovers:
         self._calls = asyncio.Semaphore(CALLS_MAX)
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Start a handover for each log that leaves this broker, until cancelled."""
         async with asyncio.TaskGroup() as group:
             self._leaving.on_kept = lambda log, is_copied: start_in(
                 group, self._hand_over(log, is_copied)
@@ -122,7 +122,7 @@ class LeaderChecks:
         compaction.request_check = self._request
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Run the requested checks until cancelled."""
         async with asyncio.TaskGroup() as self._group:
             await asyncio.Event().wait()
 

@@ -70,10 +70,10 @@ async def _read_once(log: Log, read: Read) -> Copy:
             knows_transactions=knows_transactions(log, damage.base_offset),
             reason="has the same damage",
         )
-    found = await when_cached(partial(_find, log, offset, end_offset))
-    if found is None:
+    log_slice = await when_cached(partial(_find, log, offset, end_offset))
+    if log_slice is None:
         return unavailable(read, "is changing its log")
-    data = await asyncio.to_thread(found.read)
+    data = await asyncio.to_thread(log_slice.read)
     # The log start may lie inside a batch.
     if (start_offset := min(offset, read_header(data).base_offset)) > base_offset:
         return Copy(outcome=MISSING, end_offset=start_offset, reason="has deleted them")
@@ -86,5 +86,5 @@ def _find(log: Log, offset: int, end_offset: int) -> LogSlice | None:
     """Read the batches that end by `end_offset`. If there are none, read the next batch, which
     proves that there is a gap.
     """
-    found = log.read(offset, PIECE_BYTES, end_offset=end_offset)
-    return found or log.read(offset, 1, end_offset=log.written_end_offset)
+    log_slice = log.read(offset, PIECE_BYTES, end_offset=end_offset)
+    return log_slice or log.read(offset, 1, end_offset=log.written_end_offset)

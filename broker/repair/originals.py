@@ -27,7 +27,10 @@ SURPLUS_BYTES_MAX: Final = 1 << 20
 
 
 class Originals:
-    """One search. It waits longer for the sources in `responsive`, which have responded before."""
+    """Searches the sources for the original batches of damaged blocks.
+
+    It waits longer for the sources in `responsive`, which have responded before.
+    """
 
     def __init__(
         self, sources: Sources, log: Log, blocks: DamagedBlocks, responsive: Collection[int]
@@ -41,21 +44,21 @@ class Originals:
         """Return the first source that has the blocks, and their bytes. Returns None if no source
         has them.
         """
-        found: list[tuple[int, bytes]] = []
+        results: list[tuple[int, bytes]] = []
         tasks: list[asyncio.Task[None]] = []
 
-        async def ask(source: int) -> None:
+        async def query_source(source: int) -> None:
             with contextlib.suppress(TimeoutError):
                 if (proven := await self._proven_by(source)) is not None:
-                    found.append((source, proven))
+                    results.append((source, proven))
                     for task in tasks:
                         task.cancel()
 
         async with asyncio.TaskGroup() as group:
-            tasks += [group.create_task(ask(broker_id)) for broker_id in brokers]
-        if not found and self._sources.has_archive:
-            await ask(ARCHIVE)
-        return found[0] if found else None
+            tasks += [group.create_task(query_source(broker_id)) for broker_id in brokers]
+        if not results and self._sources.has_archive:
+            await query_source(ARCHIVE)
+        return results[0] if results else None
 
     async def _proven_by(self, source: int) -> bytes | None:
         """Ask for the damaged parts first, since the source may differ in the rest of the blocks.

@@ -74,7 +74,7 @@ class Repairer:
         self._group: asyncio.TaskGroup | None = None
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Start a repair task for each replica that gets damaged, until cancelled."""
         unsubscribe = self._metadata.subscribe(self._on_delta)
         try:
             async with asyncio.TaskGroup() as self._group:
@@ -94,13 +94,13 @@ class Repairer:
                 damage.base_offset,
                 damage.end_offset,
                 replica.usable_log.directory.path,
-                now_ms - one.found_ms,
-                one.failure.state if one.failure else RangeState.REPAIRING,
-                str(one.failure or "the repair is under way"),
-                tuple(s for s in one.failure.absent if is_broker(s)) if one.failure else (),
+                now_ms - retry.found_ms,
+                retry.failure.state if retry.failure else RangeState.REPAIRING,
+                str(retry.failure or "the repair is under way"),
+                tuple(s for s in retry.failure.absent if is_broker(s)) if retry.failure else (),
             )
             for replica, work in self._work.items()
-            for damage, one in self._current(replica, work)
+            for damage, retry in self._current(replica, work)
         ]
 
     def retry_now(self) -> None:
@@ -125,7 +125,9 @@ class Repairer:
         while True:
             log = replica.usable_log
             await log.damage.settled()
-            damage = next((one for one in log.damage.ranges if one.end_offset > offset), None)
+            damage = next(
+                (damaged for damaged in log.damage.ranges if damaged.end_offset > offset), None
+            )
             if damage is None or damage.base_offset >= offsets.stop:
                 return failures
             try:
@@ -157,45 +159,45 @@ class Repairer:
         log = replica.log
         if log is None or not log.health.usable or replica.machine.role is Role.OFFLINE:
             return []
-        known, now_ms = work.ranges, self._clock.now_ms()
-        damaged = {(one.base_offset, one.end_offset): one for one in log.damage.ranges}
-        work.ranges = {key: known.get(key) or _Range(now_ms) for key in damaged}
+        previous, now_ms = work.ranges, self._clock.now_ms()
+        damaged = {(damage.base_offset, damage.end_offset): damage for damage in log.damage.ranges}
+        work.ranges = {key: previous.get(key) or _Range(now_ms) for key in damaged}
         return [*zip(damaged.values(), work.ranges.values(), strict=True)]
 
     async def _repair_all(self, replica: Partition, work: _Work) -> None:
         try:
             while current := self._current(replica, work):
                 work.changed.clear()
-                damage, one = min(current, key=lambda pair: pair[1].due_ms)
-                if (wait_ms := one.due_ms - self._clock.now_ms()) > 0:
+                damage, retry = min(current, key=lambda pair: pair[1].due_ms)
+                if (wait_ms := retry.due_ms - self._clock.now_ms()) > 0:
                     with contextlib.suppress(TimeoutError):
                         async with asyncio.timeout(wait_ms / 1000):
                             await work.changed.wait()
                 else:
-                    await self._try(replica, damage, one)
+                    await self._try(replica, damage, retry)
         finally:
             del self._work[replica]
             replica.resent_batch = None
 
-    async def _try(self, replica: Partition, damage: Damage, one: _Range) -> None:
-        log, before = replica.usable_log, one.failure
+    async def _try(self, replica: Partition, damage: Damage, retry: _Range) -> None:
+        log, previous_failure = replica.usable_log, retry.failure
         name = describe(log, damage.base_offset, damage.end_offset)
         failure = None
         try:
-            failure = await self._attempt(replica, log, damage, before, range(0), None)
+            failure = await self._attempt(replica, log, damage, previous_failure, range(0), None)
         except RangeChanged:
-            one.backoff.delay_ms = min(one.backoff.delay_ms, 4 * PAUSE_MS_MIN)
+            retry.backoff.delay_ms = min(retry.backoff.delay_ms, 4 * PAUSE_MS_MIN)
         except Exception as error:  # the broker still serves all other records
             logger.exception("%s: the repair has failed", name)
             failure = Failure(error=f"the repair has failed: {error!r}")
-        one.due_ms = self._clock.now_ms() + one.backoff.next_ms()
+        retry.due_ms = self._clock.now_ms() + retry.backoff.next_ms()
         if failure is None:
             return
-        one.failure = failure
-        if before is None or before.state is not failure.state:
+        retry.failure = failure
+        if previous_failure is None or previous_failure.state is not failure.state:
             logger.error("%s cannot be repaired now: %s", name, failure)
         # The log is not replaced at once: other replicas may first need it for their own repairs.
-        needs_new_log = one.backoff.is_at_max and (
+        needs_new_log = retry.backoff.is_at_max and (
             failure.is_too_large or any(part.stay_unacceptable(log) for part in failure.lacking)
         )
         if needs_new_log or (rules_of(self._metadata.state) < Level.REPAIRS and failure.lacking):
@@ -206,12 +208,16 @@ class Repairer:
         replica: Partition,
         log: Log,
         damage: Damage,
-        before: Failure | None,
+        previous_failure: Failure | None,
         given_up: range,
         former_replica: int | None,
     ) -> Failure | None:
         async with (
-            self._repeated if before else self._internal if replica.internal else self._first
+            self._repeated
+            if previous_failure
+            else self._internal
+            if replica.internal
+            else self._first
         ):
             brokers = self._sources.other_replicas(log)
             if former_replica is not None and former_replica not in brokers:
@@ -221,12 +227,14 @@ class Repairer:
             if resent is not None and read_header(resent).base_offset < damage.end_offset:
                 replica.resent_batch = None
             attempt = Attempt(self._sources, log, damage, counts, given_up=given_up)
-            before = before or Failure()
-            return await attempt.run(brokers, before.distrusted, resent, before.responsive)
+            previous_failure = previous_failure or Failure()
+            return await attempt.run(
+                brokers, previous_failure.distrusted, resent, previous_failure.responsive
+            )
 
 
 def _make_due(work: _Work) -> None:
-    for one in work.ranges.values():
-        one.due_ms = min(one.due_ms, 1)  # after the new ranges
-        one.backoff.reset()
+    for retry in work.ranges.values():
+        retry.due_ms = min(retry.due_ms, 1)  # after the new ranges
+        retry.backoff.reset()
     work.changed.set()

@@ -1,4 +1,4 @@
-"""The entry point of the repair."""
+"""Assembles the repair of a broker's logs, and serves the repair requests of other brokers."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class RepairService:
         self.needed = self._verifier.needed
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Run the repairs, handovers and verifications of moves until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._repairer.run())
             group.create_task(self._handovers.run())
@@ -61,7 +61,7 @@ class RepairService:
             group.create_task(self._verifier.run())
 
     def ranges(self) -> list[RangeStatus]:
-        """The damaged ranges of this broker's replicas."""
+        """Return the damaged ranges of this broker's replicas."""
         return self._repairer.ranges()
 
     def retry_now(self) -> None:
@@ -87,16 +87,16 @@ class RepairService:
         replica = self._replicas.partition(topic, index)
         if (damage := replica.usable_log.damage.at(offset)) is None:
             return []
-        asked = GiveUp(
+        request = GiveUp(
             base_offset=damage.base_offset,
             end_offset=damage.end_offset,
             is_forced=force,
             commits=marker == "commit",
         )
         if is_trial:
-            lost = await self._giving_up.find_lost(replica, asked)
+            lost = await self._giving_up.find_lost(replica, request)
         else:
-            lost = await self._giving_up.run(replica, asked, may_forward=True)
+            lost = await self._giving_up.run(replica, request, may_forward=True)
         return [range(part.base_offset, part.end_offset) for part in lost]
 
     async def serve(self, payload: bytes) -> bytes:
@@ -107,10 +107,10 @@ class RepairService:
             return await self._read(request)
         replica = self._replicas.partition_by_id(request.topic_id, request.partition)
         if kind == "describe":
-            offsets_held = Offsets(
+            log_offsets = Offsets(
                 base_offset=replica.log_start_offset, end_offset=replica.log_end_offset
             )
-            return offsets_held.SerializeToString()
+            return log_offsets.SerializeToString()
         if kind == "hand_over":
             return (await take_over(self._repairer, replica, request.hand_over)).SerializeToString()
         if kind == "give_up":

@@ -20,7 +20,9 @@ if TYPE_CHECKING:
 
 
 class SetAsideSource:
-    """A batch counts only if it has the leader epoch that the damaged log has at its offset.
+    """Reads the batches for a repair from set-aside folders.
+
+    A batch counts only if it has the leader epoch that the damaged log has at its offset.
 
     A stray folder was a sound replica, so its batches are intact if compaction has not touched
     them. A damaged or diverged folder may contain another log's files. Its batches are therefore

@@ -60,7 +60,7 @@ def name_of(source: int) -> str:
 
 @dataclass(slots=True)
 class Responses:
-    """What the sources have for the offsets [`base_offset`, `end_offset`)."""
+    """The copies that the sources have of the offsets [`base_offset`, `end_offset`)."""
 
     base_offset: int
     end_offset: int
@@ -87,7 +87,7 @@ class Responses:
         `log` has not applied yet. A damaged log is not compacted.
         """
         reached = max(self.base_offset, *log.rewrites.compacted)
-        refused = [self.copies[one] for one in self.having(UNAVAILABLE) if is_broker(one)]
+        refused = [self.copies[source] for source in self.having(UNAVAILABLE) if is_broker(source)]
         return bool(refused) and all(
             min(copy.removed_offset, copy.end_offset) > reached
             or (copy.reason == COMPACTED_DIFFERENTLY and not log.config.compacts)
@@ -95,8 +95,10 @@ class Responses:
         )
 
     def __str__(self) -> str:
-        each = (f"{name_of(source)} {copy.reason}" for source, copy in sorted(self.copies.items()))
-        return ", ".join(each) or "there is no other replica and no archive"
+        reasons = (
+            f"{name_of(source)} {copy.reason}" for source, copy in sorted(self.copies.items())
+        )
+        return ", ".join(reasons) or "there is no other replica and no archive"
 
 
 class Sources:
@@ -122,7 +124,7 @@ class Sources:
 
     def other_replicas(self, log: Log) -> list[int]:
         info = self._metadata.state.partition(log.topic_id, log.partition)
-        return [one for one in info.replicas if one != self.node_id] if info else []
+        return [replica for replica in info.replicas if replica != self.node_id] if info else []
 
     async def call(self, broker_id: int, log: Log, request: Request, wait_ms: int) -> bytes:
         """Send a request about the partition of `log`. Raises ProtocolError."""
@@ -156,7 +158,7 @@ class Sources:
         responses = Responses(base_offset, end_offset)
         tasks: list[asyncio.Task[None]] = []
 
-        async def ask_one(source: int, after: list[asyncio.Task[None]]) -> None:
+        async def query_source(source: int, after: list[asyncio.Task[None]]) -> None:
             if after:
                 await asyncio.wait(after, timeout=ARCHIVE_AFTER_MS / 1000)
             if source in distrusted:
@@ -170,9 +172,9 @@ class Sources:
                     task.cancel()
 
         async with asyncio.TaskGroup() as group:
-            tasks += [group.create_task(ask_one(broker_id, [])) for broker_id in brokers]
+            tasks += [group.create_task(query_source(broker_id, [])) for broker_id in brokers]
             if self._archive is not None:
-                tasks.append(group.create_task(ask_one(ARCHIVE, [*tasks])))
+                tasks.append(group.create_task(query_source(ARCHIVE, [*tasks])))
         if responses.best(waits=False) is None and SET_ASIDE not in distrusted:
             copy = await self._read_set_aside(log, read, damage)
             if copy.outcome != MISSING or copy.end_offset < end_offset:
@@ -192,7 +194,7 @@ class Sources:
         state = self._metadata.state
         copies = [missing(read.end_offset)]
 
-        async def ask(broker_id: int) -> None:
+        async def query_broker(broker_id: int) -> None:
             with contextlib.suppress(ProtocolError, DecodeError, MessageError, TimeoutError):
                 if broker_id == self.node_id:
                     async with asyncio.timeout(REPLICA_MS_MAX / 1000):
@@ -207,7 +209,7 @@ class Sources:
                     copy.reason = f"{place} may have them, which 'ottla log replay' can save"
                 copies.append(copy)
 
-        await asyncio.gather(*map(ask, filter(state.is_active, state.brokers)))
+        await asyncio.gather(*map(query_broker, filter(state.is_active, state.brokers)))
         # Below this level, a move drops the replica of a stopped broker without a proof.
         if rules_of(state) < Level.PROOFS:
             for broker_id in sorted(state.brokers.keys() - self.other_replicas(log)):
@@ -285,9 +287,9 @@ async def originals_in(batches: bytes, log: Log, damage: Damage) -> bytes | None
         damaged = await damaged_bytes(log, damage, damage.size)
     except ProtocolError:
         return None
-    found = await asyncio.to_thread(find_originals, batches, damaged)
-    if found is None or len(found) != damage.size:
+    originals = await asyncio.to_thread(find_originals, batches, damaged)
+    if originals is None or len(originals) != damage.size:
         return None
     # The end of the file may be lost too.
     is_last = damage.end_offset == log.segment_at(damage.base_offset).next_offset
-    return None if is_last and next_offset_of(found) != damage.end_offset else found
+    return None if is_last and next_offset_of(originals) != damage.end_offset else originals

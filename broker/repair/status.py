@@ -1,4 +1,4 @@
-"""What the repair reports to operators."""
+"""The states and counts of repairs that a broker reports to operators."""
 
 from __future__ import annotations
 
@@ -7,6 +7,8 @@ from enum import StrEnum
 
 
 class RangeState(StrEnum):
+    """The progress of the repair of one damaged range."""
+
     REPAIRING = "repairing"
     """The first attempt has not ended."""
     WAITING = "waiting"

@@ -1,4 +1,7 @@
-"""Proves that replicas may leave a partition (controller/decisions/removal_commands.py)."""
+"""Verifies that no records are lost if a move removes replicas from a partition.
+
+The controller's side is controller/decisions/removal_commands.py.
+"""
 
 from __future__ import annotations
 
@@ -98,7 +101,7 @@ class Verifier:
         self._group: asyncio.TaskGroup | None = None
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Verify the moves of this broker's partitions and send the proofs, until cancelled."""
         unsubscribe = self._metadata.subscribe(self._on_delta)
         try:
             async with asyncio.TaskGroup() as self._group:
@@ -176,7 +179,8 @@ class Verifier:
         leaving = releasable_replicas(self._metadata.state, info)
         offsets = await self._offsets_of_others(log, info)
         end_offset = max(
-            offsets[b].end_offset if b in offsets else log.log_end_offset for b in leaving
+            offsets[replica_id].end_offset if replica_id in offsets else log.log_end_offset
+            for replica_id in leaving
         )
         await self._read(key, log, info.removing_replicas, end_offset)
         needed = _needed_for_start(log, info, leaving, offsets)
@@ -184,7 +188,9 @@ class Verifier:
             needed = await self._needed_for_damage(replica, leaving, offsets)
         if needed is not None:
             # A request to give up names these offsets, so they must cover all that can be lost.
-            needed.end_offset = max([needed.end_offset, *(d.end_offset for d in log.damage.ranges)])
+            needed.end_offset = max(
+                [needed.end_offset, *(damaged.end_offset for damaged in log.damage.ranges)]
+            )
             self.needed[key] = needed
             return
         if key in self.needed and self.needed[key].replicas:
@@ -208,7 +214,7 @@ class Verifier:
 
         A replica that has lost its directory is not asked, since it knows nothing.
         """
-        found = {}
+        offsets = {}
         for broker_id in self._sources.other_replicas(log):
             if (
                 self._metadata.state.is_active(broker_id)
@@ -217,8 +223,8 @@ class Verifier:
                 with contextlib.suppress(ProtocolError):
                     request = Request(describe=True)
                     response = await self._sources.call(broker_id, log, request, REPLICA_MS_MAX)
-                    found[broker_id] = Offsets.FromString(response)
-        return found
+                    offsets[broker_id] = Offsets.FromString(response)
+        return offsets
 
     async def _read(
         self, key: PartitionKey, log: Log, removing: Sequence[int], end_offset: int
@@ -248,10 +254,10 @@ class Verifier:
         A read through an open file does not notice that the file was removed or replaced.
         """
 
-        def is_ours() -> bool:
+        def is_still_open() -> bool:
             return self._replicas.log_manager.get_log(*key) is log
 
-        for path in await scrub_folder(log, is_ours, asyncio.to_thread):
+        for path in await scrub_folder(log, is_still_open, asyncio.to_thread):
             logger.error("%s was damaged or removed, and is written anew", path)
         await asyncio.to_thread(log.flush)
         if not await asyncio.to_thread(has_all_files, log.vfs, log):
@@ -262,13 +268,20 @@ class Verifier:
         self, replica: Partition, leaving: Sequence[int], offsets: Mapping[int, Offsets]
     ) -> NeededReplicas | None:
         log = replica.usable_log
-        damage = next((d for d in log.damage.ranges if d.end_offset > log.log_start_offset), None)
+        damage = next(
+            (damaged for damaged in log.damage.ranges if damaged.end_offset > log.log_start_offset),
+            None,
+        )
         if damage is None:
             return None
         needed = [broker_id for broker_id in leaving if broker_id not in offsets]
         if not needed:
             failures = await self._repairer.repair_now(replica, range(log.log_end_offset))
-            needed = [b for b in leaving if any(one.error or b in one.absent for one in failures)]
+            needed = [
+                replica_id
+                for replica_id in leaving
+                if any(failure.error or replica_id in failure.absent for failure in failures)
+            ]
         if not needed:
             return None
         return NeededReplicas(
@@ -296,7 +309,9 @@ def _needed_for_start(
     Returns None if there are no such replicas, or if a deletion of these records is recorded.
     """
     starts = [
-        offsets[b].base_offset for b in info.target_replicas if b in offsets and b in info.isr
+        offsets[replica_id].base_offset
+        for replica_id in info.target_replicas
+        if replica_id in offsets and replica_id in info.isr
     ]
     start_offset = min([log.log_start_offset, *starts])
     needed = [

@@ -73,18 +73,18 @@ class Acceptor:
         hosts = await hosts_to_bind(host)
         bound = await loop.create_server(asyncio.Protocol, hosts, port, start_serving=False)
         # Closing the asyncio server closes its sockets, so duplicate them first.
-        sockets = [socket.socket(fileno=os.dup(one.fileno())) for one in bound.sockets]
+        sockets = [socket.socket(fileno=os.dup(listening.fileno())) for listening in bound.sockets]
         bound.close()
         try:
-            for one in sockets:
-                one.setblocking(False)
-                one.listen(_BACKLOG)
+            for listening in sockets:
+                listening.setblocking(False)
+                listening.listen(_BACKLOG)
         except OSError:
-            for one in sockets:
-                one.close()
+            for listening in sockets:
+                listening.close()
             raise
         self.port = sockets[0].getsockname()[1]
-        self._accepting = [loop.create_task(self._accept(one)) for one in sockets]
+        self._accepting = [loop.create_task(self._accept(listening)) for listening in sockets]
 
     async def close(self) -> None:
         """Accept no more connections, and end unfinished handshakes."""
@@ -122,10 +122,10 @@ class Acceptor:
         oldest.cancel()
         del self._unfinished[oldest]
 
-    async def _connect(self, caller: socket.socket, where: Address) -> None:
+    async def _connect(self, caller: socket.socket, address: Address) -> None:
         loop = asyncio.get_running_loop()
         tls = self.tls
-        make_protocol = partial(self._make_protocol, where.host)
+        make_protocol = partial(self._make_protocol, address.host)
         try:
             if self.accepts_plaintext and not await _begins_with_tls(caller):
                 tls = None
@@ -138,10 +138,10 @@ class Acceptor:
                 )
         except ssl.SSLError as error:
             fault = _FAULTS.get(error.reason or "", f"the TLS handshake failed: {error}")
-            self._refusals.warn(str(where), fault)
+            self._refusals.warn(str(address), fault)
         except OSError as error:
             # Controllers connect and disconnect to see whether a broker's process lives.
-            logger.debug("%s did not finish the TLS handshake: %s", where, error)
+            logger.debug("%s did not finish the TLS handshake: %s", address, error)
 
 
 def _wake(waiting: asyncio.Future[None]) -> None:

@@ -55,8 +55,8 @@ class InternalChannels:
 
     async def close(self) -> None:
         channels, self._channels = self._channels, {}
-        for known in channels.values():
-            await known.channel.close()
+        for cached in channels.values():
+            await cached.channel.close()
         await self._retired.close()
 
     async def maybe_to(self, broker_id: int) -> grpc.aio.Channel | None:
@@ -66,20 +66,20 @@ class InternalChannels:
             return None
         now = asyncio.get_running_loop().time()
         credentials = self._credentials()
-        known = self._channels.get(broker_id)
-        if known is not None:
-            current = known.broker == broker and known.credentials is credentials
-            if current and not _cannot_connect(known, now):
-                return known.channel
-            self._retired.add(known.channel)
+        cached = self._channels.get(broker_id)
+        if cached is not None:
+            current = cached.broker == broker and cached.credentials is credentials
+            if current and not _cannot_connect(cached, now):
+                return cached.channel
+            self._retired.add(cached.channel)
         target = str(Address(broker.internal_host, broker.internal_port))
         channel = open_channel(target, credentials)
         self._channels[broker_id] = _Known(broker, now, channel, credentials)
         return channel
 
 
-def _cannot_connect(known: _Known, now: float) -> bool:
+def _cannot_connect(cached: _Known, now: float) -> bool:
     return (
-        now - known.opened_at >= RENEWAL_SECONDS
-        and known.channel.get_state() is grpc.ChannelConnectivity.TRANSIENT_FAILURE
+        now - cached.opened_at >= RENEWAL_SECONDS
+        and cached.channel.get_state() is grpc.ChannelConnectivity.TRANSIENT_FAILURE
     )

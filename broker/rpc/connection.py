@@ -203,7 +203,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         transport, self._transport = self._transport, None
         return transport
 
-    # ---- Carrier
+    # ---- for its streams
 
     def try_write_message(self, stream_id: int, size: int, parts: Sequence[Buffer]) -> bool:
         if not self.takes_more or size > min(self.send_window, self.frame_bytes_max):
@@ -386,14 +386,14 @@ class Http2Connection(asyncio.BufferedProtocol):
             for stream in self.streams.values():
                 stream.window_opened()
             return
-        found = self.streams.get(stream_id)
-        if found is None:
+        target = self.streams.get(stream_id)
+        if target is None:
             return
-        found.send_window += count
-        if not count or found.send_window > _WINDOW_BYTES_MAX:
-            self.refuse_stream(found, FlowControlError("a window update is 0 or too large"))
+        target.send_window += count
+        if not count or target.send_window > _WINDOW_BYTES_MAX:
+            self.refuse_stream(target, FlowControlError("a window update is 0 or too large"))
         else:
-            found.window_opened()
+            target.window_opened()
 
     def _go_away(self, stream_id: int, payload: memoryview) -> None:
         """Process a GOAWAY frame.
@@ -542,4 +542,7 @@ class Http2Connection(asyncio.BufferedProtocol):
 
 
 def _name_of(code: object) -> str:
-    return next((one.name for one in h2.errors.ErrorCodes if one == code), f"error {code}")
+    return next(
+        (known_code.name for known_code in h2.errors.ErrorCodes if known_code == code),
+        f"error {code}",
+    )

@@ -69,8 +69,8 @@ async def _connect(
     TimeoutError of the last address.
     """
     loop = asyncio.get_running_loop()
-    found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    addresses = list(dict.fromkeys(str(where[0]) for *_, where in found))
+    resolved = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    addresses = list(dict.fromkeys(str(socket_address[0]) for *_, socket_address in resolved))
     tls_name = host if tls else None
     error: OSError = OSError(f"{host} has no address")
     for address in addresses:

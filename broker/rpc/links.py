@@ -1,4 +1,4 @@
-"""Calls to other brokers that are too frequent for `channels` (proto/links.proto).
+"""Carries the calls between brokers that are too frequent for `channels` (proto/links.proto).
 
 A link is one gRPC stream to one registration of a broker, which opens on first use. A call is one
 numbered message in each direction, so it needs neither HTTP/2 headers nor grpc's threads.
@@ -26,11 +26,11 @@ CONNECT_SECONDS_MAX: Final = 3.0
 WINDOW_BYTES: Final = 1024 * 1024
 
 OnTransit: TypeAlias = Callable[[], None] | None
-"""See `Http2Stream.on_transit`."""
+"""A callback that runs while a long message advances (see `Http2Stream.on_transit`)."""
 
 
 class Transport(Protocol):
-    """How a broker calls one service of other brokers."""
+    """Calls one service of other brokers."""
 
     async def call(self, broker_id: int, request: bytes, on_transit: OnTransit = None) -> bytes:
         """Call a broker, and return its response or raise the service's ProtocolError.
@@ -209,5 +209,7 @@ def error_of(code: int, message: str) -> ProtocolError:
         return ProtocolError(ErrorCode.UNKNOWN_SERVER_ERROR, f"error {code}: {message}")
 
 
-def _unreachable(broker_id: int, why: str) -> ProtocolError:
-    return ProtocolError(ErrorCode.NETWORK_EXCEPTION, f"broker {broker_id} does not respond: {why}")
+def _unreachable(broker_id: int, reason: str) -> ProtocolError:
+    return ProtocolError(
+        ErrorCode.NETWORK_EXCEPTION, f"broker {broker_id} does not respond: {reason}"
+    )

@@ -28,7 +28,7 @@ _KEYS: Final = "use an RSA key, or an EC key on the curve P-256 or P-384"
 
 @dataclass(frozen=True, slots=True)
 class Needs:
-    """What the certificate of a node is used for."""
+    """The requirements that the certificate of a node must meet."""
 
     node_id: int
     calls_others: bool
@@ -38,9 +38,9 @@ class Needs:
 
 def unusable(path: list[x509.Certificate], needs: Needs | None) -> str | None:
     """Return why nodes cannot use this certificate and its signers, or None if they can."""
-    own = path[0]
+    leaf = path[0]
     try:
-        key = own.public_key()
+        key = leaf.public_key()
     except (ValueError, UnsupportedAlgorithm):
         return f"gRPC does not support its key; {_KEYS}"
     if isinstance(key, ec.EllipticCurvePublicKey):
@@ -49,24 +49,29 @@ def unusable(path: list[x509.Certificate], needs: Needs | None) -> str | None:
     elif not isinstance(key, rsa.RSAPublicKey):
         kind = type(key).__name__.removesuffix("PublicKey")
         return f"gRPC does not support {kind} keys; {_KEYS}"
-    if getattr(own, "public_key_algorithm_oid", None) == SignatureAlgorithmOID.RSASSA_PSS:
+    if getattr(leaf, "public_key_algorithm_oid", None) == SignatureAlgorithmOID.RSASSA_PSS:
         return f"gRPC does not support RSA-PSS keys; {_KEYS}"
-    wanted = {"serverAuth": ExtendedKeyUsageOID.SERVER_AUTH}
+    required_usages = {"serverAuth": ExtendedKeyUsageOID.SERVER_AUTH}
     if needs is None or needs.calls_others:
-        wanted["clientAuth"] = ExtendedKeyUsageOID.CLIENT_AUTH
-    for one in path:
-        for value in (extension.value for extension in one.extensions):
-            if isinstance(value, x509.KeyUsage) and one is own and not value.digital_signature:
+        required_usages["clientAuth"] = ExtendedKeyUsageOID.CLIENT_AUTH
+    for certificate in path:
+        for value in (extension.value for extension in certificate.extensions):
+            if (
+                isinstance(value, x509.KeyUsage)
+                and certificate is leaf
+                and not value.digital_signature
+            ):
                 return "its key usage lacks digitalSignature; request a certificate that has it"
             if isinstance(value, x509.ExtendedKeyUsage):
-                for name in (name for name, oid in wanted.items() if oid not in value):
+                for name in (name for name, oid in required_usages.items() if oid not in value):
                     return (
-                        f"the extended key usage of {one.subject.rfc4514_string()!r} lacks {name}; "
+                        f"the extended key usage of {certificate.subject.rfc4514_string()!r} "
+                        f"lacks {name}; "
                         "nodes call each other, so they need serverAuth and clientAuth"
                     )
     if needs is None or not needs.calls_others:
         return None
-    return certificate_fault(names_in(own), needs.node_id, name_required=needs.name_required)
+    return certificate_fault(names_in(leaf), needs.node_id, name_required=needs.name_required)
 
 
 @functools.lru_cache(maxsize=1)
@@ -110,9 +115,10 @@ def grpc_refusal(pem: PemContents, host: str) -> str | None:
 def names_in(certificate: x509.Certificate) -> list[str]:
     """Return the DNS names in a certificate, or its common name if it has no alternative names."""
     try:
-        found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
+        extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
     except x509.ExtensionNotFound:
         return [
-            str(n.value) for n in certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+            str(attribute.value)
+            for attribute in certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
         ]
-    return found.value.get_values_for_type(x509.DNSName)
+    return extension.value.get_values_for_type(x509.DNSName)

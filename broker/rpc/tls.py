@@ -209,22 +209,22 @@ def _faults(certificate: str, key: str, authority: str, node: OwnNode | None) ->
 
     if node is None:
         return []
-    where = "internal.ssl.certificate.location"
-    shown = certificates_in(read_pem(where, certificate))
+    setting = "internal.ssl.certificate.location"
+    chain = certificates_in(read_pem(setting, certificate))
     faults = []
     fault = refusal(plain_context(certificate, key, None), authority, node.host)
-    if fault is None and shown:
+    if fault is None and chain:
         authorities = Authorities(read_pem("internal.ssl.ca.location", authority))
-        fault = authorities.chain_fault(encoded(shown))
+        fault = authorities.chain_fault(encoded(chain))
     if fault is not None:
         faults.append(
-            f"{where}: other nodes connect to {node.host} and refuse {certificate}: {fault}; have "
-            "the authority of internal.ssl.ca.location sign one for it"
+            f"{setting}: other nodes connect to {node.host} and refuse {certificate}: {fault}; "
+            "have the authority of internal.ssl.ca.location sign one for it"
         )
     with contextlib.suppress(ValueError):
-        if node.is_broker and shown and identity(node.node_id) not in names_in(shown[0]):
+        if node.is_broker and chain and identity(node.node_id) not in names_in(chain[0]):
             faults.append(
-                f"{where}: {certificate} does not contain the DNS name {identity(node.node_id)}, "
+                f"{setting}: {certificate} does not contain the DNS name {identity(node.node_id)}, "
                 "which new clusters require (internal.ssl.node.name.required); add the name"
             )
     return faults
@@ -240,12 +240,12 @@ def quorum_tls(tls: Renewed[NodeTls]) -> QuorumTls | None:
         assert pem is not None
         return pem
 
-    now = tls.current()
+    initial = tls.current()
     callers = _Callers(tls)
     return QuorumTls(
         current,
-        accepts_plaintext=now.accepts_plaintext,
-        dials=now.credentials is not None,
+        accepts_plaintext=initial.accepts_plaintext,
+        dials=initial.credentials is not None,
         fault_of=callers.fault,
         revocation_of=callers.revocation,
     )
@@ -271,7 +271,9 @@ class _Callers:
         if len(chain) != shown.count(b"-----BEGIN"):
             is_checked = self._revocations is not None or authorities.is_narrowed
             return "its certificate is malformed" if is_checked else None
-        if any(one.not_valid_after_utc.timestamp() <= time.time() for one in chain[:1]):
+        if any(
+            certificate.not_valid_after_utc.timestamp() <= time.time() for certificate in chain[:1]
+        ):
             return "its certificate has expired"  # the session is a resumed one
         return authorities.chain_fault(encoded(chain)) or self.revocation(shown)
 

@@ -131,15 +131,15 @@ class AddressSettings:
         """Return the Raft listeners of the quorum, by node id."""
         voters: dict[int, Address] = {}
         for text in self.controller_quorum_voters:
-            identity, _, where = text.partition("@")
-            if not identity.isdecimal() or not where:
+            identity, _, address = text.partition("@")
+            if not identity.isdecimal() or not address:
                 raise ConfigError(f"controller.quorum.voters: expected id@host:port, not '{text}'")
             if int(identity) in voters:
                 raise ConfigError(
                     f"controller.quorum.voters names node {int(identity)} twice; give each "
                     "controller its own node.id"
                 )
-            voters[int(identity)] = parse_address(where, "controller.quorum.voters")
+            voters[int(identity)] = parse_address(address, "controller.quorum.voters")
         return voters
 
     def controllers(self) -> list[Address]:

@@ -1,4 +1,4 @@
-"""Which settings a class has, and their values.
+"""Lists the settings that a settings class declares, and reads their values.
 
 A settings class declares settings with its fields (storage/process/setting_fields.py). A field may
 also hold another settings class, whose settings then belong to the whole.
@@ -51,7 +51,7 @@ def declared(settings_type: type) -> Mapping[str, SettingSpec]:
 
 @cache
 def _declared(settings_type: type) -> Mapping[str, SettingSpec]:
-    found: dict[str, SettingSpec] = {}
+    specs: dict[str, SettingSpec] = {}
     receivers: list[tuple[str, str]] = []
     has_topic_defaults = False
     for holder, field, hint in _all_fields(settings_type):
@@ -62,19 +62,19 @@ def _declared(settings_type: type) -> Mapping[str, SettingSpec]:
             has_topic_defaults = True
         elif SETTING in field.metadata and field.metadata[SETTING].name not in TOPIC_DEFAULTS:
             spec: SettingSpec = field.metadata[SETTING]
-            if spec.name in found:
+            if spec.name in specs:
                 raise TypeError(f"{spec.name} is declared twice; use value_of() in one place")
             if spec.update_mode is UpdateMode.READ_ONLY:
                 spec = dataclasses.replace(spec, config_type=config_type(hint))
-            found[spec.name] = dataclasses.replace(
+            specs[spec.name] = dataclasses.replace(
                 spec,
                 role=role if spec.role is None else spec.role,
                 needs=needs if spec.needs is None else spec.needs,
             )
     for name, role in receivers:
-        if name in found and found[name].role != role:  # both roles read it
-            found[name] = dataclasses.replace(found[name], role=ANY_ROLE)
-    return {**found, **_TOPIC_DEFAULT_SPECS} if has_topic_defaults else found
+        if name in specs and specs[name].role != role:  # both roles read it
+            specs[name] = dataclasses.replace(specs[name], role=ANY_ROLE)
+    return {**specs, **_TOPIC_DEFAULT_SPECS} if has_topic_defaults else specs
 
 
 def _of_sections(settings_type: type, holder: tuple[str, ...]) -> tuple[str, str]:
@@ -82,7 +82,9 @@ def _of_sections(settings_type: type, holder: tuple[str, ...]) -> tuple[str, str
     role, needs = ANY_ROLE, NOTHING
     for name in holder:
         field, settings_type = next(
-            one for one in typed_fields(settings_type) if one[0].name == name
+            typed_field
+            for typed_field in typed_fields(settings_type)
+            if typed_field[0].name == name
         )
         own_role, own_needs = field.metadata.get(SECTION, (None, None))
         role = role if own_role is None else own_role
@@ -93,16 +95,16 @@ def _of_sections(settings_type: type, holder: tuple[str, ...]) -> tuple[str, str
 def values(settings: Any) -> Mapping[str, Any]:
     """Return the value of each setting by name. Topic defaults are included only if they
     are set."""
-    found: dict[str, Any] = {}
+    by_name: dict[str, Any] = {}
     for holder, field, _ in _all_fields(settings.__class__):
         value = settings
         for name in (*holder, field.name):
             value = getattr(value, name)
         if TOPIC_DEFAULTS_FIELD in field.metadata:
-            found |= {name: value[topic] for name, topic in TOPIC_NAMES.items() if topic in value}
+            by_name |= {name: value[topic] for name, topic in TOPIC_NAMES.items() if topic in value}
         elif SETTING in field.metadata and field.metadata[SETTING].name not in TOPIC_DEFAULTS:
-            found[field.metadata[SETTING].name] = value
-    return found
+            by_name[field.metadata[SETTING].name] = value
+    return by_name
 
 
 def text_of(value: object) -> str | None:
@@ -151,13 +153,13 @@ def _all_fields(
 
     `holder` is the path of field names that leads to the object with that field.
     """
-    found: list[tuple[tuple[str, ...], dataclasses.Field[Any], Any]] = []
+    fields: list[tuple[tuple[str, ...], dataclasses.Field[Any], Any]] = []
     for field, hint in typed_fields(settings_type):
         if is_settings_class(hint):
-            found += _all_fields(hint, (*holder, field.name))
+            fields += _all_fields(hint, (*holder, field.name))
         else:
-            found.append((holder, field, hint))
-    return found
+            fields.append((holder, field, hint))
+    return fields
 
 
 _TOPIC_DEFAULT_SPECS: Final = {

@@ -1,4 +1,4 @@
-"""Settings of Apache Kafka that Ottla does not have, each with the reason, and wider ranges."""
+"""Explains the settings of Apache Kafka that Ottla lacks, or that have other names or ranges."""
 
 from __future__ import annotations
 
@@ -114,8 +114,8 @@ def explanation(name: str) -> str | None:
     if name == UNSOLVED:
         return "solve what the comments above this line describe, and then remove the line"
     if name in OTHER_NAMES:
-        ours, factor = OTHER_NAMES[name]
-        return f"it is called {ours} here" + (", in milliseconds" if factor > 1 else "")
+        ottla_name, factor = OTHER_NAMES[name]
+        return f"it is called {ottla_name} here" + (", in milliseconds" if factor > 1 else "")
     return missing_effect(name) or _reason(_NOT_NEEDED, name)
 
 
@@ -132,8 +132,8 @@ def _reason(reasons: Mapping[str, str], name: str) -> str | None:
 def unknown_names(text: str, known: Mapping[str, SettingSpec]) -> Iterator[str]:
     """Yield a sentence for each setting in a TOML file that Kafka has and Ottla lacks."""
     for name in parse_properties(text):
-        if spec_of(name, known) is None and (why := explanation(name)) is not None:
-            yield f"{name}: {why}"
+        if spec_of(name, known) is None and (reason := explanation(name)) is not None:
+            yield f"{name}: {reason}"
 
 
 def is_kafka_file(text: str, path: str) -> bool:

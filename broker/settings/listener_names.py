@@ -39,8 +39,8 @@ def of_file(name: str, known: Mapping[str, SettingSpec]) -> OwnSetting | None:
 
 def spec_of(name: str, known: Mapping[str, SettingSpec]) -> SettingSpec | None:
     """Return the setting that `name` sets for the node or for one listener, or None."""
-    own = of_file(name, known)
-    return known.get(name) if own is None else own.spec
+    listener_setting = of_file(name, known)
+    return known.get(name) if listener_setting is None else listener_setting.spec
 
 
 def of_variables(

@@ -1,4 +1,4 @@
-"""A settings class from a TOML file and the environment.
+"""Loads a settings class from a TOML file and the environment.
 
 Names are Kafka's (``log.segment.bytes``). In the environment they are ``OTTLA_LOG_SEGMENT_BYTES``,
 and the environment wins. Single listeners may have values of their own (listener_names.py). Spaces,
@@ -70,10 +70,15 @@ class Loaded(Generic[Settings]):
     def describe(self) -> list[str]:
         """Return a line with the name, value and source of each given setting. Secrets
         are hidden."""
-        found = values(self.settings)
+        by_name = values(self.settings)
         specs = declared(type(self.settings))
-        lines = [(name, spec, found[name]) for name, spec in specs.items() if name in self.sources]
-        lines += [(own.name, own.spec, value) for own, value in self.of_listeners.items()]
+        lines = [
+            (name, spec, by_name[name]) for name, spec in specs.items() if name in self.sources
+        ]
+        lines += [
+            (listener_setting.name, listener_setting.spec, value)
+            for listener_setting, value in self.of_listeners.items()
+        ]
         return [
             f"{name} = {_shown(spec, value)}  ({self.sources[name]})" for name, spec, value in lines
         ]
@@ -97,32 +102,32 @@ def load(
     """
     environment = environment or {}
     known = declared(settings_type)
-    found: dict[str, Any] = {}
-    own: dict[OwnSetting, Any] = {}
+    given_values: dict[str, Any] = {}
+    listener_values: dict[OwnSetting, Any] = {}
     sources: dict[str, str] = {}
     for name, value in toml_text.parse(text, file_name).items():
         where = f"{file_name}, line {toml_text.line_of(text, name)}"
-        of_listener = listener_names.of_file(name, known)
-        if of_listener is not None:
-            own[of_listener] = read_with_unit(of_listener.spec, value, where)
-            sources[of_listener.name] = where
+        listener_setting = listener_names.of_file(name, known)
+        if listener_setting is not None:
+            listener_values[listener_setting] = read_with_unit(listener_setting.spec, value, where)
+            sources[listener_setting.name] = where
             continue
         if name not in known:
             raise ConfigError(f"{where}: unknown setting '{name}'{_suggestion(name, known)}")
-        found[name] = read_with_unit(known[name], value, where)
+        given_values[name] = read_with_unit(known[name], value, where)
         sources[name] = where
     variables = {environment_name(name): name for name in known}
     for variable in sorted(environment.keys() & variables.keys()):
         name = variables[variable]
-        found[name] = read_with_unit(known[name], unwrapped(environment[variable]), variable)
+        given_values[name] = read_with_unit(known[name], unwrapped(environment[variable]), variable)
         sources[name] = variable
     variables_of_listeners = dict(listener_names.of_variables(environment, known))
-    for variable, of_listener in variables_of_listeners.items():
+    for variable, listener_setting in variables_of_listeners.items():
         value = unwrapped(environment[variable])
-        own[of_listener] = read_with_unit(of_listener.spec, value, variable)
-        sources[of_listener.name] = variable
+        listener_values[listener_setting] = read_with_unit(listener_setting.spec, value, variable)
+        sources[listener_setting.name] = variable
     for spec in known.values():
-        if spec.required and spec.name not in found:
+        if spec.required and spec.name not in given_values:
             raise ConfigError(
                 f"{file_name}: setting '{spec.name}' is missing ({_phrase(spec.documentation)}); "
                 f"add it to the file or set {environment_name(spec.name)}"
@@ -136,14 +141,16 @@ def load(
     )
     _refuse_other_units(
         {variable: unwrapped(environment[variable]) for variable in unknown},
-        [spec for name, spec in known.items() if name not in found],
+        [spec for name, spec in known.items() if name not in given_values],
     )
     # Fields made by value_of() have no default of their own. Topics have theirs elsewhere.
     defaults = {name: spec.default for name, spec in known.items() if name not in TOPIC_DEFAULTS}
     settings = settings_type(
-        **_arguments(settings_type, {**defaults, **found}, own, frozenset(found))
+        **_arguments(
+            settings_type, {**defaults, **given_values}, listener_values, frozenset(given_values)
+        )
     )
-    return Loaded(settings, sources, unknown, own)
+    return Loaded(settings, sources, unknown, listener_values)
 
 
 def _refuse_other_units(unknown: Mapping[str, str], unset: Iterable[SettingSpec]) -> None:
@@ -204,31 +211,31 @@ def with_texts(settings: Settings, texts: Mapping[str, str]) -> Settings:
 
 def _arguments(
     settings_type: type,
-    found: Mapping[str, Any],
-    own: Mapping[OwnSetting, Any],
+    by_name: Mapping[str, Any],
+    listener_values: Mapping[OwnSetting, Any],
     given: frozenset[str],
 ) -> dict[str, Any]:
     """Return the constructor arguments of `settings_type`, creating its nested settings too."""
     arguments: dict[str, Any] = {}
     for field, hint in typed_fields(settings_type):
         if is_settings_class(hint):
-            arguments[field.name] = hint(**_arguments(hint, found, own, given))
+            arguments[field.name] = hint(**_arguments(hint, by_name, listener_values, given))
         elif GIVEN_FIELD in field.metadata:
             arguments[field.name] = given
         elif TOPIC_DEFAULTS_FIELD in field.metadata:
-            arguments[field.name] = _topic_defaults(found)
+            arguments[field.name] = _topic_defaults(by_name)
         elif LISTENER_VALUES_FIELD in field.metadata:
-            arguments[field.name] = _by_listener(own)
-        elif field.metadata.get(VALUE_OF) in found:
-            arguments[field.name] = _fitting(found[field.metadata[VALUE_OF]], hint)
+            arguments[field.name] = _by_listener(listener_values)
+        elif field.metadata.get(VALUE_OF) in by_name:
+            arguments[field.name] = _fitting(by_name[field.metadata[VALUE_OF]], hint)
     return arguments
 
 
-def _by_listener(own: Mapping[OwnSetting, Any]) -> dict[str, dict[str, Any]]:
-    found: dict[str, dict[str, Any]] = {}
-    for one, value in own.items():
-        found.setdefault(one.listener, {})[one.spec.name] = value
-    return found
+def _by_listener(listener_values: Mapping[OwnSetting, Any]) -> dict[str, dict[str, Any]]:
+    by_listener: dict[str, dict[str, Any]] = {}
+    for setting, value in listener_values.items():
+        by_listener.setdefault(setting.listener, {})[setting.spec.name] = value
+    return by_listener
 
 
 def with_values(settings: Settings, found: Mapping[str, Any]) -> Settings:
@@ -350,27 +357,29 @@ def remarks(environment: Mapping[str, str], names: Iterable[str]) -> tuple[str, 
     `names` are the names of all settings.
     """
     known = {environment_name(name): name for name in names}
-    found = []
+    warnings = []
     lacking: dict[str, list[str]] = {}
     for variable in sorted(environment):
         if variable in known or not variable.startswith("OTTLA_"):
             continue
         if _OF_KUBERNETES.fullmatch(variable):
             continue
-        why = missing_effect(variable.removeprefix("OTTLA_").lower().replace("_", "."))
-        if why is not None:
-            lacking.setdefault(why, []).append(variable)
+        reason = missing_effect(variable.removeprefix("OTTLA_").lower().replace("_", "."))
+        if reason is not None:
+            lacking.setdefault(reason, []).append(variable)
         elif question := did_you_mean(variable, known, cutoff=_ALIKE_MIN):
-            found.append(f"{variable} is ignored; {question}")
-    found += [f"{', '.join(given)} without effect: {why}" for why, given in lacking.items()]
-    of_kafka: list[str] = []
+            warnings.append(f"{variable} is ignored; {question}")
+    warnings += [
+        f"{', '.join(given)} without effect: {reason}" for reason, given in lacking.items()
+    ]
+    kafka_variables: list[str] = []
     for variable in sorted(environment):
-        ours = re.sub(r"^KAFKA_(CFG_)?", "OTTLA_", variable)
-        if ours in known and variable != ours and ours not in environment:
-            of_kafka.append(variable)
-    if of_kafka:
-        found.append(
-            f"{', '.join(of_kafka)}: variables that begin with KAFKA_ are ignored; those of Ottla "
-            "begin with OTTLA_"
+        ottla_name = re.sub(r"^KAFKA_(CFG_)?", "OTTLA_", variable)
+        if ottla_name in known and variable != ottla_name and ottla_name not in environment:
+            kafka_variables.append(variable)
+    if kafka_variables:
+        warnings.append(
+            f"{', '.join(kafka_variables)}: variables that begin with KAFKA_ are ignored; those "
+            "of Ottla begin with OTTLA_"
         )
-    return tuple(found)
+    return tuple(warnings)

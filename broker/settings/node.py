@@ -280,7 +280,7 @@ class WebSettings:
     def proxy_networks(self) -> tuple[Network, ...]:
         """Return the networks of http.trusted.proxies. Raises ConfigError for an invalid entry."""
         try:
-            return tuple(ipaddress.ip_network(one) for one in self.trusted_proxies)
+            return tuple(ipaddress.ip_network(entry) for entry in self.trusted_proxies)
         except ValueError as error:
             raise ConfigError(
                 f"http.trusted.proxies: {error}; list IP addresses or networks, such as "
@@ -291,7 +291,7 @@ class WebSettings:
         """Return the base path, such as "" or "/kafka". Raises ConfigError if it is invalid."""
         path = self.base_path.strip("/")
         names = path.split("/")
-        if path and not all(re.fullmatch(r"[\w~-][\w.~-]*", one, re.ASCII) for one in names):
+        if path and not all(re.fullmatch(r"[\w~-][\w.~-]*", name, re.ASCII) for name in names):
             raise ConfigError(
                 f"http.base.path: '{self.base_path}' is no plain path; write it like /kafka or "
                 "/tools/kafka"

@@ -1,4 +1,4 @@
-"""The names, values and lines of a settings file in TOML.
+"""Parses and writes the TOML text of a settings file.
 
 A name like ``log.segment.bytes`` may be one dotted key, one quoted key, or a key of a table.
 """
@@ -30,7 +30,10 @@ def assignment(name: str, value: str | int, names: Iterable[str]) -> str:
     if isinstance(value, int):
         return f"{name} = {value}"
     escaped = value.replace("\\", "\\\\").replace('"', '\\"')
-    text = "".join(one if one.isprintable() else f"\\U{ord(one):08X}" for one in escaped)
+    text = "".join(
+        character if character.isprintable() else f"\\U{ord(character):08X}"
+        for character in escaped
+    )
     return f'{name} = "{text}"'
 
 
@@ -78,12 +81,12 @@ def _typed(text: str, error: ValueError) -> str:
 
     Word processors and web pages insert such characters.
     """
-    place = re.search(r"at line (\d+)", str(error))
+    line_match = re.search(r"at line (\d+)", str(error))
     lines = text.split("\n")
-    if place is None or int(place[1]) > len(lines):
+    if line_match is None or int(line_match[1]) > len(lines):
         return ""
-    found = _TYPOGRAPHIC.search(lines[int(place[1]) - 1])
-    if found is None:
+    character_match = _TYPOGRAPHIC.search(lines[int(line_match[1]) - 1])
+    if character_match is None:
         return ""
-    plain = "a plain blank" if found[0].isspace() else "a plain quotation mark"
-    return f"; the line holds U+{ord(found[0]):04X}: type {plain} in its place"
+    plain = "a plain blank" if character_match[0].isspace() else "a plain quotation mark"
+    return f"; the line holds U+{ord(character_match[0]):04X}: type {plain} in its place"

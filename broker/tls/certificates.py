@@ -1,4 +1,4 @@
-"""Certificates that can be replaced while the node runs."""
+"""Loads and checks certificates, and reloads them when their files change."""
 
 from __future__ import annotations
 
@@ -28,6 +28,7 @@ _NO_CHECK_TIME: Final = 0x200000
 
 T = TypeVar("T")
 Mark: TypeAlias = "tuple[int, ...] | None"
+"""The numbers from `stat` that change with a file, or None if the file is missing."""
 
 
 def read_pem(setting_name: str, path: str) -> bytes:
@@ -49,21 +50,21 @@ def read_pem(setting_name: str, path: str) -> bytes:
 def file_mark(path: str) -> Mark:
     """Return numbers that differ after each change of the file; None if there is no file."""
     try:
-        found = os.stat(path)
+        status = os.stat(path)
     except OSError:
         return None
-    return found.st_dev, found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
+    return status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
 
 
 class Renewed(Generic[T]):
     """A value that the node makes from its PEM files, for example a TLS context.
 
-    It checks the files every LOOK_SECONDS. If they changed, it makes a new value for new
+    It checks the files at short intervals. If they changed, it makes a new value for new
     connections. Tools replace files by renaming, by writing in place, or by changing a symbolic
     link in the path. Each of these changes what `stat` reports for the path.
 
     Tools write the certificate and the key one after the other. The files are therefore read only
-    if they did not change between two looks. If they cannot be used, the previous value stays in
+    if they did not change between two checks. If they cannot be used, the previous value stays in
     use until the files change again.
 
     The constructor reads the files and raises ConfigError if it cannot.
@@ -116,10 +117,13 @@ class Renewed(Generic[T]):
             )
 
     def look(self) -> bool:
-        """Read the files if they changed. Return whether the value is new. Blocks on the disk."""
-        found = self._marks()
-        settled, self._seen = found == self._seen, found
-        is_retry = found == self._read
+        """Check the files, and reload them if they have changed. Blocks on the disk.
+
+        Returns whether the value is new.
+        """
+        marks = self._marks()
+        settled, self._seen = marks == self._seen, marks
+        is_retry = marks == self._read
         if not settled or (is_retry and not self._is_retry_due()):
             return False
         self._refused_looks = None
@@ -131,11 +135,13 @@ class Renewed(Generic[T]):
             fault = str(error)
         else:
             if self.expires_at is None or time.time() < self.expires_at:
-                fault = next((one for one in faults if one not in self.faults), None)
+                fault = next(
+                    (found_fault for found_fault in faults if found_fault not in self.faults), None
+                )
                 self._refused_looks = None if fault is None else 0
-        if self._marks() != found:
-            return False  # a file changed while it was read: the next looks read it again
-        self._read, self._refusal = found, fault
+        if self._marks() != marks:
+            return False  # a file changed while it was read: the next checks read it again
+        self._read, self._refusal = marks, fault
         if fault is not None:
             if not is_retry:
                 logger.warning(
@@ -147,8 +153,8 @@ class Renewed(Generic[T]):
             return False
         self._in_use, self.expires_at = loaded
         self.faults = faults
-        for one in faults:
-            logger.warning("%s", one)
+        for warning in faults:
+            logger.warning("%s", warning)
         return True
 
     def _is_retry_due(self) -> bool:
@@ -158,7 +164,7 @@ class Renewed(Generic[T]):
         return self._refused_looks >= RETRY_LOOKS
 
     async def run(self, use: Callable[[T], Awaitable[None]] | None = None) -> None:
-        """Look at the files until cancelled. `use` receives each new value."""
+        """Watch the files until cancelled. `use` receives each new value."""
         if self._beside is None:
             await self._follow(use)
             return
@@ -175,7 +181,7 @@ class Renewed(Generic[T]):
                 if use is not None:
                     await use(self._in_use)
             except OSError as error:
-                self._read = None  # the next look reads the files again
+                self._read = None  # the next check reads the files again
                 logger.error(
                     "cannot use the new %s for %s yet: %s", self._what, self.purpose, error
                 )
@@ -240,14 +246,18 @@ def expiry_timestamp(
     dialing.check_hostname = False
     dialing.verify_flags |= _NO_CHECK_TIME
     try:
-        found = shake_hands(serving, dialing).getpeercert()
+        peer_certificate = shake_hands(serving, dialing).getpeercert()
     except ssl.SSLError:
         return None
-    if not found:
+    if not peer_certificate:
         return None
     pem = b"".join(read_pem("TLS", path) for path in (certificate, authority) if path)
-    above = (one.not_valid_after_utc.timestamp() for one in signers(certificates_in(pem)))
-    return min([float(ssl.cert_time_to_seconds(str(found["notAfter"]))), *above])
+    signer_expiries = (
+        signer.not_valid_after_utc.timestamp() for signer in signers(certificates_in(pem))
+    )
+    return min(
+        [float(ssl.cert_time_to_seconds(str(peer_certificate["notAfter"]))), *signer_expiries]
+    )
 
 
 def refusal(serving: ssl.SSLContext, authority: str, host: str | None) -> str | None:
@@ -273,6 +283,9 @@ def is_wrong_name(fault: str) -> bool:
 
 def root_beside_intermediate(authority: str) -> bool:
     """Return whether the file contains an authority together with the authority that signed it."""
-    found = trusting(authority).get_ca_certs()
-    subjects = [one["subject"] for one in found]
-    return any(one["issuer"] != one["subject"] and one["issuer"] in subjects for one in found)
+    certificates = trusting(authority).get_ca_certs()
+    subjects = [certificate["subject"] for certificate in certificates]
+    return any(
+        certificate["issuer"] != certificate["subject"] and certificate["issuer"] in subjects
+        for certificate in certificates
+    )

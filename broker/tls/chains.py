@@ -22,15 +22,15 @@ def certificates_in(pem: bytes) -> list[x509.Certificate]:
     """Return the certificates in PEM text, except those that only OpenSSL's laxer parser
     can read.
     """
-    found = []
+    certificates = []
     for block in _CERTIFICATE.findall(pem):
         with contextlib.suppress(ValueError, x509.InvalidVersion):
-            found.append(x509.load_pem_x509_certificate(block))
-    return found
+            certificates.append(x509.load_pem_x509_certificate(block))
+    return certificates
 
 
 def encoded(chain: Iterable[x509.Certificate]) -> list[bytes]:
-    return [one.public_bytes(Encoding.DER) for one in chain]
+    return [certificate.public_bytes(Encoding.DER) for certificate in chain]
 
 
 def has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
@@ -48,15 +48,19 @@ def signers(shown: Sequence[x509.Certificate]) -> list[x509.Certificate]:
     """
     path = list(shown[:1])
     while path and len(path) < CHAIN_LENGTH_MAX and path[-1].issuer != path[-1].subject:
-        found = [one for one in shown if one not in path and has_signed(one, path[-1])]
-        if not found:
+        issuers = [
+            candidate
+            for candidate in shown
+            if candidate not in path and has_signed(candidate, path[-1])
+        ]
+        if not issuers:
             break
-        path.append(max(found, key=lambda one: one.not_valid_after_utc))
+        path.append(max(issuers, key=lambda issuer: issuer.not_valid_after_utc))
     return path[1:]
 
 
 class Authorities:
-    """The authorities of nodes.
+    """The certificate authorities that a node trusts for other nodes.
 
     Companies hand out an intermediate authority in one file with its root. Such a root is trusted
     only for the authorities that the file lists, and for certificates that it has signed itself. It
@@ -66,9 +70,11 @@ class Authorities:
     def __init__(self, pem: bytes) -> None:
         self._pem = pem
         self._all = certificates_in(pem)
-        self._intermediates = [one for one in self._all if one.issuer != one.subject]
-        above = {one.issuer for one in self._intermediates}
-        self._parents = [one for one in self._all if one.subject in above]
+        self._intermediates = [
+            authority for authority in self._all if authority.issuer != authority.subject
+        ]
+        above = {authority.issuer for authority in self._intermediates}
+        self._parents = [authority for authority in self._all if authority.subject in above]
         self.is_narrowed = bool(self._parents)
 
     def for_grpc(self) -> bytes:
@@ -78,7 +84,7 @@ class Authorities:
         as trusted.
         """
         plain = encoded(self._intermediates)
-        marked = (ssl.DER_cert_to_PEM_cert(one + _TRUSTED_FOR_TLS) for one in plain)
+        marked = (ssl.DER_cert_to_PEM_cert(der + _TRUSTED_FOR_TLS) for der in plain)
         text = "".join(marked).replace(" CERTIFICATE-----", " TRUSTED CERTIFICATE-----")
         return text.encode() + self._pem  # if two certificates are equal, the first counts
 
@@ -89,7 +95,9 @@ class Authorities:
         path = list(shown[:1])
         candidates = [*self._all, *shown[1:CHAIN_LENGTH_MAX]]
         while path and path[-1] not in self._all and len(path) < CHAIN_LENGTH_MAX:
-            issuer = next((one for one in candidates if has_signed(one, path[-1])), None)
+            issuer = next(
+                (candidate for candidate in candidates if has_signed(candidate, path[-1])), None
+            )
             if issuer is None:
                 break
             path.append(issuer)
@@ -102,7 +110,7 @@ class Authorities:
         """
         if not self.is_narrowed:
             return None
-        path = self.path([x509.load_der_x509_certificate(one) for one in chain])
+        path = self.path([x509.load_der_x509_certificate(der) for der in chain])
         if path[-1] in self._all and (len(path) <= 2 or path[-1] not in self._parents):
             return None
         return (

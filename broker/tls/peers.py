@@ -46,12 +46,12 @@ class Revocations:
         from broker.tls import revocation
 
         def load() -> tuple[RevocationList, None]:
-            found = revocation.read_list(setting, path, authority)
+            revocation_list = revocation.read_list(setting, path, authority)
             if self._is_running:
-                found = found.after(self.list.current())
-                for warning in found.warnings:
+                revocation_list = revocation_list.after(self.list.current())
+                for warning in revocation_list.warnings:
                     logger.warning("%s", warning)
-            return found, None
+            return revocation_list, None
 
         self._is_running = False  # at a start, the check of the settings reports the warnings
         self.ids_of = revocation.ids_of
@@ -74,10 +74,10 @@ class Revocations:
 
     async def _end_revoked(self, revoked: RevocationList) -> None:
         faults = set()
-        for one in list(self.open):
-            if (fault := revoked.fault(one.ids)) is not None:
-                self.open.discard(one)
-                if one.end is not None and (end := one.end()) is not None:
+        for connection in list(self.open):
+            if (fault := revoked.fault(connection.ids)) is not None:
+                self.open.discard(connection)
+                if connection.end is not None and (end := connection.end()) is not None:
                     faults.add(fault)
                     end()
         for fault in sorted(faults):
@@ -170,8 +170,8 @@ class CheckedContext(ssl.SSLContext):
 
     def _verified_chain(self, tls: Any) -> _Chain:
         # `SSLObject.get_verified_chain` exists only from Python 3.13 on, and has no dates.
-        found = tls._sslobj.get_verified_chain()
-        encoded = [ssl.PEM_cert_to_DER_cert(one.public_bytes()) for one in found]
+        chain = tls._sslobj.get_verified_chain()
+        encoded = [ssl.PEM_cert_to_DER_cert(certificate.public_bytes()) for certificate in chain]
         try:
             fault = None if self.chain_fault is None else self.chain_fault(encoded)
             ids = () if self.revocations is None else self.revocations.ids_of(encoded)
@@ -179,5 +179,7 @@ class CheckedContext(ssl.SSLContext):
             fault = "its certificate is malformed"
         if fault is not None:
             raise PeerRefused(fault)
-        ends = (ssl.cert_time_to_seconds(one.get_info()["notAfter"]) for one in found)
+        ends = (
+            ssl.cert_time_to_seconds(certificate.get_info()["notAfter"]) for certificate in chain
+        )
         return _Chain(min(ends), ids)

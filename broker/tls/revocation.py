@@ -42,7 +42,11 @@ class RevocationList:
         """
         revoked, editions, warnings = set(self.revoked), dict(self.editions), list(self.warnings)
         for issuer, edition in previous.editions.items():
-            dropped = {one for one in previous.revoked - self.revoked if one[0] == issuer}
+            dropped = {
+                certificate_id
+                for certificate_id in previous.revoked - self.revoked
+                if certificate_id[0] == issuer
+            }
             if issuer not in editions:
                 if dropped:
                     warnings.append(
@@ -74,7 +78,7 @@ class RevocationList:
 def ids_of(chain: Iterable[bytes]) -> tuple[CertificateId, ...]:
     """Return the ids of certificates in DER. Raises ValueError if a certificate is malformed."""
     parsed = map(x509.load_der_x509_certificate, chain)
-    return tuple((_text(one.issuer), one.serial_number) for one in parsed)
+    return tuple((_text(certificate.issuer), certificate.serial_number) for certificate in parsed)
 
 
 def read_list(setting: str, path: str, authority: str) -> RevocationList:
@@ -89,23 +93,23 @@ def read_list(setting: str, path: str, authority: str) -> RevocationList:
     warnings = []
     is_any_verified = False
     try:
-        for one in _lists(read_pem(setting, path)):
-            issuer = _text(one.issuer)
-            where = f"{setting}: the list of {one.issuer.rfc4514_string()!r} in {path}"
+        for crl in _lists(read_pem(setting, path)):
+            issuer = _text(crl.issuer)
+            where = f"{setting}: the list of {crl.issuer.rfc4514_string()!r} in {path}"
             keys: list[Any] = [c.public_key() for c in authorities if _text(c.subject) == issuer]
-            if keys and not any(map(one.is_signature_valid, keys)):
+            if keys and not any(map(crl.is_signature_valid, keys)):
                 raise ConfigError(f"{where} is not signed by the authority in {authority}")
-            if _is_indirect(one):
+            if _is_indirect(crl):
                 raise ConfigError(f"{where} is an indirect list; use each authority's own list")
             is_any_verified |= bool(keys)
-            if one.next_update_utc is not None and one.next_update_utc < datetime.now(UTC):
+            if crl.next_update_utc is not None and crl.next_update_utc < datetime.now(UTC):
                 warnings.append(
-                    f"{where} was due for an update on {one.next_update_utc:%Y-%m-%d}; it still "
+                    f"{where} was due for an update on {crl.next_update_utc:%Y-%m-%d}; it still "
                     "applies, but may lack certificates that were revoked since"
                 )
-            edition = (one.last_update_utc, _number(one))
+            edition = (crl.last_update_utc, _number(crl))
             editions[issuer] = max(edition, editions.get(issuer, edition))
-            revoked.update((issuer, entry.serial_number) for entry in one)
+            revoked.update((issuer, entry.serial_number) for entry in crl)
     except (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion):
         raise ConfigError(
             f"{setting}: {path} is incomplete or no revocation list; expected PEM that begins "
@@ -128,14 +132,16 @@ def _lists(data: bytes) -> Iterator[x509.CertificateRevocationList]:
     yield from map(x509.load_pem_x509_crl, blocks)
 
 
-def _number(found: x509.CertificateRevocationList) -> int:
-    values = (one.value for one in found.extensions)
-    return next((one.crl_number for one in values if isinstance(one, x509.CRLNumber)), 0)
+def _number(crl: x509.CertificateRevocationList) -> int:
+    values = (extension.value for extension in crl.extensions)
+    return next((value.crl_number for value in values if isinstance(value, x509.CRLNumber)), 0)
 
 
-def _is_indirect(found: x509.CertificateRevocationList) -> bool:
-    points = (one.value for one in found.extensions)
-    return any(isinstance(p, x509.IssuingDistributionPoint) and p.indirect_crl for p in points)
+def _is_indirect(crl: x509.CertificateRevocationList) -> bool:
+    points = (extension.value for extension in crl.extensions)
+    return any(
+        isinstance(point, x509.IssuingDistributionPoint) and point.indirect_crl for point in points
+    )
 
 
 def _text(name: x509.Name) -> str:

@@ -1,1 +1,1 @@
-"""The archive coordinator, which writes the manifests and maintains their objects."""
+"""The archive coordinator, which writes the archive manifests and maintains their objects."""

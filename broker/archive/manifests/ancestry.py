@@ -1,4 +1,4 @@
-"""Proves up to which generation two manifests have the same ancestors. Pure.
+"""Proves up to which generation two archive manifests have the same ancestors. Pure.
 
 A *term* is a series of manifests that one process has committed in a row. It has a random id. A
 copy of a cluster's disks runs in other processes, so a term never forks. Two manifests that descend
@@ -51,7 +51,7 @@ class Ancestry:
         del manifest.terms[:]
         manifest.terms.extend(_thinned(terms, TERMS_MAX))
         in_key = _thinned(terms, KEY_TERMS_MAX)
-        return unique + "".join(f".{one.term_id:08x}{one.last_generation:x}" for one in in_key)
+        return unique + "".join(f".{term.term_id:08x}{term.last_generation:x}" for term in in_key)
 
 
 def shared_generation(own_key: str, own: Manifest, other_key: str, other: Manifest) -> int:
@@ -59,9 +59,15 @@ def shared_generation(own_key: str, own: Manifest, other_key: str, other: Manife
 
     Pass an empty manifest for one that is lost.
     """
-    ours = {one.term_id: one.last_generation for one in _terms(own_key, own)}
-    theirs = _terms(other_key, other)
-    return max((min(one.last_generation, ours.get(one.term_id, 0)) for one in theirs), default=0)
+    own_last_generations = {term.term_id: term.last_generation for term in _terms(own_key, own)}
+    other_terms = _terms(other_key, other)
+    return max(
+        (
+            min(term.last_generation, own_last_generations.get(term.term_id, 0))
+            for term in other_terms
+        ),
+        default=0,
+    )
 
 
 def _terms(key: str, manifest: Manifest) -> list[Term]:
@@ -69,7 +75,9 @@ def _terms(key: str, manifest: Manifest) -> list[Term]:
 
     A key that release 0.3.0 wrote lists no terms, and counts as one term.
     """
-    terms = {one.term_id: Term.FromString(one.SerializeToString()) for one in manifest.terms}
+    terms = {
+        stored.term_id: Term.FromString(stored.SerializeToString()) for stored in manifest.terms
+    }
     ends = [(int(i, 16), int(last, 16)) for i, last in _TERM.findall(key.rpartition("/")[2])]
     if key and not ends:
         ends = [(crc32c(key.encode()), layout.generation_of(key) or 0)]
@@ -77,7 +85,7 @@ def _terms(key: str, manifest: Manifest) -> list[Term]:
     for term_id, last in ends:
         term = terms.setdefault(term_id, Term(term_id=term_id, first_generation=first))
         term.last_generation, first = last, last + 1
-    return sorted(terms.values(), key=lambda one: one.last_generation)
+    return sorted(terms.values(), key=lambda term: term.last_generation)
 
 
 def _thinned(terms: Sequence[Term], count: int) -> list[Term]:
@@ -85,9 +93,9 @@ def _thinned(terms: Sequence[Term], count: int) -> list[Term]:
 
     A crash loop therefore does not displace the long terms, in which most copies of disks are made.
     """
-    end = max(one.last_generation for one in terms) + 1
+    end = max(term.last_generation for term in terms) + 1
 
-    def share(term: Term) -> float:
+    def length_for_age(term: Term) -> float:
         return (term.last_generation + 1 - term.first_generation) / (end - term.first_generation)
 
-    return sorted(sorted(terms, key=share)[-count:], key=lambda one: one.last_generation)
+    return sorted(sorted(terms, key=length_for_age)[-count:], key=lambda term: term.last_generation)

@@ -110,6 +110,7 @@ class Coordinator:
         self.sweeper = Sweeper(view.store, cluster.cluster_id)
         self.repacker = Repacker(view.store)
         self.writing = asyncio.Lock()
+        """The lock that is held while a manifest is made and committed."""
         self.maintenance_due = asyncio.Event()
         self._cluster = cluster
         self._view = view
@@ -136,6 +137,7 @@ class Coordinator:
 
     @property
     def has_role(self) -> bool:
+        """Whether this broker is the archive coordinator."""
         state = self._cluster.state()
         return (
             coordinator_id(state) == self._cluster.node_id
@@ -151,20 +153,19 @@ class Coordinator:
         self._aged_ms = self._clock.now_ms()
 
     def note_metadata(self) -> None:
-        """Begin the next manifest immediately if this broker's role or the restores
-        have changed.
-        """
+        """Begin the next manifest at once if this broker's role or the restores have changed."""
         restores = self._cluster.state().restores.values()
-        seen = _Triggers(
-            self.has_role, frozenset((one.topic_id, one.is_finished) for one in restores)
+        triggers = _Triggers(
+            self.has_role,
+            frozenset((restore.topic_id, restore.is_finished) for restore in restores),
         )
-        if seen != self._seen:
-            self._seen = seen
+        if triggers != self._seen:
+            self._seen = triggers
             self._uploads.hurry.set()
             self._woken.set()
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Commit manifests at intervals while this broker has the role, until cancelled."""
         backoff = Backoff(RETRY_MS_MIN, max_ms=60_000)
         while True:
             self._woken.clear()
@@ -207,17 +208,16 @@ class Coordinator:
 
         Brokers that stop together share one point.
         """
-        asked_ms = self._clock.now_ms()
+        requested_ms = self._clock.now_ms()
         async with self._flushing:
-            if self._flushed_ms < asked_ms:
+            if self._flushed_ms < requested_ms:
                 began_ms = self._clock.now_ms()
                 if not await self._try_advance(is_last=True):
                     raise invalid(str(self.error or self.obstacle))
                 self._flushed_ms = began_ms
 
     async def current(self) -> KeyedManifest:
-        """Check the role and the ownership, and return the committed manifest's key and the
-        manifest.
+        """Check the role and the ownership, and return the committed manifest with its key.
 
         Both are empty before the first commit.
         """
@@ -243,7 +243,7 @@ class Coordinator:
     def _is_routine(self) -> bool:
         """Whether the archive keeps up, and no restore waits for the next manifest."""
         restores = self._cluster.state().restores.values()
-        is_restoring = any(not one.is_finished for one in restores)
+        is_restoring = any(not restore.is_finished for restore in restores)
         return self.failing_since_ms is None and not self.lag and not is_restoring
 
     async def _try_advance(
@@ -317,12 +317,16 @@ class Coordinator:
             settings = await Work(partial(cluster_settings.snapshot, state))
             defaults = TopicDefaults(values=self._cluster.topic_defaults())
             draft.manifest.topic_defaults.CopyFrom(defaults)
-            wanted = await draft.begin(state, topics, cut, self._cluster.log_config)
-            await self._uploads.upload_all(draft, wanted, cut, is_routine=is_routine)
+            uploads = await draft.begin(state, topics, cut, self._cluster.log_config)
+            await self._uploads.upload_all(draft, uploads, cut, is_routine=is_routine)
             self.lag, lacking = await Work(partial(draft.finish, cut, self._clock))
             obstacle = cut.obstacle or lacking or _restoring(state)
             manifest, history_id = draft.manifest, committed.cluster_id or self._cluster.cluster_id
-            if obstacle is None and name and not any(one.is_backed_up for one in manifest.topics):
+            if (
+                obstacle is None
+                and name
+                and not any(topic.is_backed_up for topic in manifest.topics)
+            ):
                 raise invalid("no topic is backed up, so there is nothing to restore")
             key = self._new_manifest_key(history_id, manifest, previous_key)
             await Work(partial(_mark_topics, manifest, committed, cut))
@@ -405,18 +409,18 @@ class Coordinator:
         return self._view.manifest if is_own else None
 
     async def _committed(self, *, is_routine: bool) -> KeyedManifest:
-        head, own = self._cluster.state().archive_head, self._own_manifest()
-        is_published = await self.check_owner(is_routine=is_routine and own is not None)
+        head, manifest = self._cluster.state().archive_head, self._own_manifest()
+        is_published = await self.check_owner(is_routine=is_routine and manifest is not None)
         if self._cluster.state().archive_head != head:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, "another broker maintains the archive")
         if head is None:
             await membership.join(self._store, self._cluster.cluster_id, self.timestamp_ms())
             return KeyedManifest("", Manifest())
-        if own is None or not is_published:
-            own = await read_message(self._store, Manifest, head.manifest_key)
-            await self._publish(head.manifest_key, own, is_published=is_published)
+        if manifest is None or not is_published:
+            manifest = await read_message(self._store, Manifest, head.manifest_key)
+            await self._publish(head.manifest_key, manifest, is_published=is_published)
             self.maintenance_due.set()  # a sweep notices if this is an incomplete copy
-        return KeyedManifest(head.manifest_key, own)
+        return KeyedManifest(head.manifest_key, manifest)
 
     async def _store_pages(self, manifest: Manifest, settings: bytes) -> None:
         """Store the cluster's settings and the manifest's new pages, together in one object."""
@@ -505,20 +509,20 @@ def coordinator_id(state: ClusterState) -> int | None:
     return min((i for i, broker in state.brokers.items() if broker.active), default=None)
 
 
-def _mark_topics(manifest: Manifest, before: Manifest, cut: Cut) -> None:
+def _mark_topics(manifest: Manifest, previous: Manifest, cut: Cut) -> None:
     """Mark the topics that do not reach the cut as partial. If a topic has left the backup, mark
     the last point as preceding a deletion.
     """
-    left = {topic.topic_id for topic in paced(before.topics) if topic.is_backed_up}
+    removed_ids = {topic.topic_id for topic in paced(previous.topics) if topic.is_backed_up}
     for topic in manifest.topics:
         if topic.is_backed_up:
-            left.discard(topic.topic_id)
+            removed_ids.discard(topic.topic_id)
         topic.is_partial = not all(
             (position := cut.positions.get((topic.topic_id, index)))
             and planning.is_at(partition, position)
             for index, partition in enumerate(paced(topic.partitions))
         )
-    if left and manifest.points:
+    if removed_ids and manifest.points:
         manifest.points[-1].precedes_deletion = True
 
 

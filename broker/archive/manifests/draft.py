@@ -1,4 +1,4 @@
-"""The manifest that the coordinator prepares: its topics, and what their leaders upload."""
+"""The archive manifest that the coordinator prepares: its topics, and what leaders upload."""
 
 from __future__ import annotations
 
@@ -32,6 +32,8 @@ point. Finding the common prefix can take several cuts.
 
 
 class Wanted(NamedTuple):
+    """A range of offsets that a partition's leader has to upload."""
+
     name: str
     partition: Partition
     range: Range
@@ -81,15 +83,15 @@ class Draft:
         waiting = await self._adopt(state, topics)
 
         def list_topics() -> list[Wanted]:
-            wanted: list[Wanted] = []
+            uploads: list[Wanted] = []
             for topic in topics:
                 if topic.topic_id not in waiting:
-                    wanted += self._list(state, topic, log_config(topic), cut)
-            for before in paced(self._before.values()):
-                if before.is_tiered and _may_return(state, before.topic_id):
-                    self.manifest.topics.append(before)
+                    uploads += self._list(state, topic, log_config(topic), cut)
+            for previous in paced(self._before.values()):
+                if previous.is_tiered and _may_return(state, previous.topic_id):
+                    self.manifest.topics.append(previous)
                     self.manifest.topics[-1].is_backed_up = False
-            return wanted
+            return uploads
 
         return await Work(list_topics)
 
@@ -107,41 +109,47 @@ class Draft:
             try:
                 if restore.manifest_key not in sources:
                     source = await read_message(self._store, Manifest, restore.manifest_key)
-                    sources[restore.manifest_key] = {one.topic_id: one for one in source.topics}
-                found = sources[restore.manifest_key].get(restore.source_topic_id)
-                if found is None:
+                    sources[restore.manifest_key] = {
+                        archived.topic_id: archived for archived in source.topics
+                    }
+                source_topic = sources[restore.manifest_key].get(restore.source_topic_id)
+                if source_topic is None:
                     raise DamagedObject(restore.manifest_key, f"lacks the topic {topic.name}")
             except ArchiveError as error:
                 self.error = f"{topic.name} cannot be restored: {error}"
                 waiting.add(topic.topic_id)
             else:
-                self._before[topic.topic_id] = Topic(partitions=found.partitions, is_tiered=True)
+                self._before[topic.topic_id] = Topic(
+                    partitions=source_topic.partitions, is_tiered=True
+                )
         return waiting
 
     def _list(
         self, state: ClusterState, topic: TopicMetadata, config: LogConfig, cut: Cut
     ) -> list[Wanted]:
-        before = self._before.pop(topic.topic_id, Topic())
-        positions = [cut.positions.get((topic.topic_id, one.index)) for one in topic.partitions]
+        previous = self._before.pop(topic.topic_id, Topic())
+        positions = [
+            cut.positions.get((topic.topic_id, partition.index)) for partition in topic.partitions
+        ]
         entry = self.manifest.topics.add(
             topic_id=topic.topic_id,
             name=topic.name,
             settings=state.configs.get((TOPIC, topic.name), {}),
             replication_factor=topic.replication_factor,
             # The first tiered manifest needs the start offset of each leader.
-            is_tiered=config.is_tiered and (before.is_tiered or None not in positions),
+            is_tiered=config.is_tiered and (previous.is_tiered or None not in positions),
             is_backed_up=selection.is_backed_up(state, topic, config),
             is_compacted=config.compacts,
-            leader_epoch_max=max(one.leader_epoch for one in topic.partitions),
+            leader_epoch_max=max(partition.leader_epoch for partition in topic.partitions),
             is_mirrored=state.is_mirrored(topic.topic_id),
         )
         if entry.is_tiered and topic.topic_id not in state.restores:
             self._configs[topic.topic_id] = config
-        wanted = []
+        uploads = []
         for index, position in enumerate(paced(positions)):
             partition = entry.partitions.add()
-            if index < len(before.partitions):
-                partition.CopyFrom(before.partitions[index])
+            if index < len(previous.partitions):
+                partition.CopyFrom(previous.partitions[index])
             # The start offset from DeleteRecords may be newer than the cut.
             end_offset = partition.end_offset if position is None else position.high_watermark
             floor = min(state.archive_floors.get((topic.topic_id, index), 0), end_offset)
@@ -151,16 +159,16 @@ class Draft:
             if not partition.extents and position.high_watermark < partition.end_offset:
                 partition.Clear()  # an unclean election has lowered the end
                 partition.truncated_generation = self.manifest.generation
-            if not (before.is_tiered and config.is_tiered and partition.extents):
+            if not (previous.is_tiered and config.is_tiered and partition.extents):
                 self._follow_start(partition, position)
-            found = planning.next_range(
+            next_range = planning.next_range(
                 partition, position, compacts=config.compacts, timestamp_ms=cut.timestamp_ms
             )
-            if found is not None:
-                found.topic_id, found.index = topic.topic_id, index
-                size = position.size if found.is_whole else 0
-                wanted.append(Wanted(f"{topic.name}-{index}", partition, found, size))
-        return wanted
+            if next_range is not None:
+                next_range.topic_id, next_range.index = topic.topic_id, index
+                size = position.size if next_range.is_whole else 0
+                uploads.append(Wanted(f"{topic.name}-{index}", partition, next_range, size))
+        return uploads
 
     def _follow_start(self, partition: Partition, position: Position) -> None:
         """Drop the records that the leader has deleted, and keep those that it has only lost.
@@ -181,46 +189,50 @@ class Draft:
         diverged = []
 
         def add_all() -> None:
-            for one, result in paced(zip(wanted, results, strict=False)):
+            for upload, result in paced(zip(wanted, results, strict=False)):
                 if result.HasField("diverged_offset"):
-                    diverged.append((one, result))
+                    diverged.append((upload, result))
                 elif result.error:
-                    self.error = f"{one.name} cannot be uploaded: {result.error}"
+                    self.error = f"{upload.name} cannot be uploaded: {result.error}"
                 else:
                     uploaded = Partition.FromString(result.partition)
-                    planning.add_uploaded(one.partition, one.range, uploaded, self._timestamp_ms)
-                    self.has_progressed |= one.partition.end_offset > one.range.archived_offset
+                    planning.add_uploaded(
+                        upload.partition, upload.range, uploaded, self._timestamp_ms
+                    )
+                    self.has_progressed |= (
+                        upload.partition.end_offset > upload.range.archived_offset
+                    )
 
         await Work(add_all)
-        for one, result in diverged:
+        for upload, result in diverged:
             try:
-                await self._truncate(one, result)
+                await self._truncate(upload, result)
             except ArchiveError as error:
-                self.error = f"{one.name} cannot follow its new leader: {error}"
+                self.error = f"{upload.name} cannot follow its new leader: {error}"
 
-    async def _truncate(self, wanted: Wanted, result: RangeResult) -> None:
+    async def _truncate(self, upload: Wanted, result: RangeResult) -> None:
         """Truncate the archived partition to follow a leader whose history has diverged.
 
         A named restore point keeps the history that the archive had.
         """
-        partition = wanted.partition
-        if wanted.name == f"{TRANSACTION_TOPIC}-{wanted.range.index}":
+        partition = upload.partition
+        if upload.name == f"{TRANSACTION_TOPIC}-{upload.range.index}":
             # This topic is never refilled. A named point would keep all other topics for ever.
-            logger.warning("%s: its leader lacks archived records, and uploads anew", wanted.name)
+            logger.warning("%s: its leader lacks archived records, and uploads anew", upload.name)
             partition.Clear()
             self.has_progressed = True
             return
         lost_offset, is_kept = partition.end_offset, partition.compared_leader_epoch == CUT
         await cut_at(self._store, partition, result.diverged_offset)
-        known = {one.producer_id for one in partition.open_transactions}
+        open_producer_ids = {transaction.producer_id for transaction in partition.open_transactions}
         for opened in Partition.FromString(result.partition).open_transactions:
-            if opened.producer_id not in known:  # its COMMIT marker is cut off
+            if opened.producer_id not in open_producer_ids:  # its COMMIT marker is cut off
                 partition.open_transactions.append(opened)
         partition.compared_leader_epoch, self.has_progressed = CUT, True
         partition.truncated_generation = self.manifest.generation
         logger.warning(
             "%s: its leader lacks the archived offsets %d to %d, which %s keeps",
-            wanted.name,
+            upload.name,
             partition.end_offset,
             lost_offset - 1,
             "an earlier restore point" if is_kept else self._set_aside("unclean-election"),

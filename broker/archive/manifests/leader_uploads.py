@@ -1,4 +1,4 @@
-"""Asks the leaders to upload the records that the next manifest needs."""
+"""Asks the leaders to upload the records that the next archive manifest needs."""
 
 from __future__ import annotations
 
@@ -61,33 +61,37 @@ class LeaderUploads:
             await self._call(leader_id, pb.Request(hurry=True), CALL_MS_MAX)
 
     async def _upload(
-        self, draft: Draft, leader_id: int, wanted: list[Wanted], slow_ms: int
+        self, draft: Draft, leader_id: int, uploads: list[Wanted], slow_ms: int
     ) -> None:
         upload = pb.Upload(
             generation=draft.manifest.generation,
             duration_ms_max=max(self._settings.lag_ms_max // 2, UPLOAD_MS_MIN),
-            ranges=[one.range for one in wanted],
+            ranges=[pending.range for pending in uploads],
             slow_ms=slow_ms,
         )
-        whole_ms = sum(one.whole_bytes for one in wanted) // WHOLE_BYTES_PER_MS_MIN
+        whole_ms = sum(pending.whole_bytes for pending in uploads) // WHOLE_BYTES_PER_MS_MIN
         timeout_ms = upload.duration_ms_max + UPLOAD_SLACK_MS + whole_ms
         try:
             response = await self._call(leader_id, pb.Request(upload=upload), timeout_ms)
         except ProtocolError as error:
             draft.error = f"broker {leader_id} cannot upload: {error.message or error.code.name}"
         else:
-            await draft.add(wanted, pb.Uploaded.FromString(response).results)
+            await draft.add(uploads, pb.Uploaded.FromString(response).results)
 
 
-def _by_leader(wanted: list[Wanted], cut: Cut) -> list[tuple[int, list[Wanted]]]:
+def _by_leader(uploads: list[Wanted], cut: Cut) -> list[tuple[int, list[Wanted]]]:
     """Group the ranges by leader.
 
     Topics with little to upload come first, so that a large topic delays only itself.
     """
     lags: defaultdict[bytes, int] = defaultdict(int)
-    for one in wanted:
-        lags[one.range.topic_id] += one.range.to_offset - one.range.archived_offset
+    for pending in uploads:
+        lags[pending.range.topic_id] += pending.range.to_offset - pending.range.archived_offset
     by_leader: defaultdict[int, list[Wanted]] = defaultdict(list)
-    for one in sorted(wanted, key=lambda one: (lags[one.range.topic_id], one.range.topic_id)):
-        by_leader[cut.positions[one.range.topic_id, one.range.index].leader_id].append(one)
+    for pending in sorted(
+        uploads, key=lambda pending: (lags[pending.range.topic_id], pending.range.topic_id)
+    ):
+        by_leader[cut.positions[pending.range.topic_id, pending.range.index].leader_id].append(
+            pending
+        )
     return sorted(by_leader.items())

@@ -42,14 +42,14 @@ async def of_retirement(store: Store, own: Manifest, cluster_id: str) -> list[st
     sentences = [f"Cluster {cluster_id} last wrote to the archive at {time_text(latest)}."]
     if names := [f"'{point.name}'" for point in latest.points if point.name]:
         sentences.append(f"Its points with names: {in_full(names)}.")
-    ours = {topic.name: topic for topic in own.topics}
+    by_name = {topic.name: topic for topic in own.topics}
     by_id = {topic.topic_id: topic for topic in own.topics}
     absent, comparison = set(), _Comparison(store)
     for topic in await _last_states(store, latest):
-        if (mine := by_id.get(topic.topic_id) or ours.get(topic.name)) is None:
+        if (own_topic := by_id.get(topic.topic_id) or by_name.get(topic.name)) is None:
             absent.add(topic.name)
         else:
-            await comparison.add(topic, mine)
+            await comparison.add(topic, own_topic)
     if absent:
         sentences.append(f"This cluster's backup lacks its topics {in_full(sorted(absent))}.")
     if comparison.lacking:
@@ -100,33 +100,50 @@ class _Comparison:
         self._read_bytes = 0
 
     async def add(self, topic: Topic, own: Topic) -> None:
-        for index, theirs in enumerate(topic.partitions):
+        for index, other_partition in enumerate(topic.partitions):
             await asyncio.sleep(0)
-            if not theirs.extents:
+            if not other_partition.extents:
                 continue
-            mine = own.partitions[index] if index < len(own.partitions) else Partition()
-            name, last_offset, has_last = f"{topic.name}-{index}", theirs.end_offset - 1, None
+            own_part = own.partitions[index] if index < len(own.partitions) else Partition()
+            name, last_offset, has_last = (
+                f"{topic.name}-{index}",
+                other_partition.end_offset - 1,
+                None,
+            )
             with contextlib.suppress(DamagedObject, DecodeError):
-                has_last = await self._is_shared(theirs, mine, last_offset)
+                has_last = await self._is_shared(other_partition, own_part, last_offset)
             if has_last is None:
                 self.unknown.append(name)
             elif not has_last:
                 self.lacking.append(f"{name} (the last ones, up to offset {last_offset})")
-            if theirs.start_offset < (end_offset := min(mine.start_offset, theirs.end_offset)):
-                self.lacking.append(f"{name} (offsets {theirs.start_offset} to {end_offset - 1})")
+            if other_partition.start_offset < (
+                end_offset := min(own_part.start_offset, other_partition.end_offset)
+            ):
+                self.lacking.append(
+                    f"{name} (offsets {other_partition.start_offset} to {end_offset - 1})"
+                )
 
-    async def _is_shared(self, theirs: Partition, mine: Partition, offset: int) -> bool | None:
-        one, other = [await self._extent_at(each.extents, offset) for each in (theirs, mine)]
-        if one is None or other is None:
+    async def _is_shared(
+        self, other_partition: Partition, own_partition: Partition, offset: int
+    ) -> bool | None:
+        other_extent, own_extent = [
+            await self._extent_at(partition.extents, offset)
+            for partition in (other_partition, own_partition)
+        ]
+        if other_extent is None or own_extent is None:
             return False
-        if one.location == other.location:
+        if other_extent.location == own_extent.location:
             return True
         if self._read_bytes > COMPARED_BYTES_MAX:
             return None
-        return await self._batch_at(one, offset) == await self._batch_at(other, offset)
+        return await self._batch_at(other_extent, offset) == await self._batch_at(
+            own_extent, offset
+        )
 
     async def _extent_at(self, extents: Sequence[Extent], offset: int) -> Extent | None:
-        found = next((one for one in extents if one.base_offset <= offset < one.end_offset), None)
+        found = next(
+            (extent for extent in extents if extent.base_offset <= offset < extent.end_offset), None
+        )
         if found is not None and found.is_page:
             return await self._extent_at((await read_page(self._store, found)).extents, offset)
         return found

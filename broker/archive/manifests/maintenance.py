@@ -1,4 +1,4 @@
-"""The coordinator's work between manifests: sweeps, and the commands of operators."""
+"""The archive coordinator's work between manifests: sweeps, and the commands of operators."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ class Maintenance:
         self._sweep_errors: list[str] = []
         """The errors of the last two sweeps. A successful sweep clears the list."""
         self._swept = Pruned(0, 0)
-        """What all sweeps of this process have deleted."""
+        """The number and size of the objects that all sweeps of this process have deleted."""
         self._cluster = cluster
         self._coordinator = coordinator
         self._view = view
@@ -87,7 +87,7 @@ class Maintenance:
         return errors[-1] if len(errors) > 1 else self._coordinator.repacker.error
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Sweep the archive whenever a sweep is due, until cancelled."""
         coordinator = self._coordinator
         while True:
             await coordinator.maintenance_due.wait()
@@ -122,18 +122,20 @@ class Maintenance:
         """Begin to delete the restore points of a cluster that is gone (retiring.py)."""
         coordinator = self._coordinator
         async with self._lock:
-            own = (
+            own_manifest = (
                 (await coordinator.current()).manifest if is_trial else await coordinator.advance()
             )
             state = self._cluster.state()
-            planned = await retiring.plan(self._store, state, own, cluster_id, self._age_ms)
+            planned = await retiring.plan(
+                self._store, state, own_manifest, cluster_id, self._age_ms
+            )
             if planned is not None and not is_trial:
                 await coordinator.advance(change=lambda m: m.deletions.retirements.append(planned))
                 logger.warning("cluster %s is retired: its points will be deleted", cluster_id)
 
     async def retirement_losses(self, cluster_id: str) -> list[str]:
-        _, own = await self._coordinator.current()
-        return await losses.of_retirement(self._store, own, cluster_id)
+        _, own_manifest = await self._coordinator.current()
+        return await losses.of_retirement(self._store, own_manifest, cluster_id)
 
     def pin_wait_ms(self, cluster_id: str) -> int:
         """Return the time until `prune` can free the pins that it has kept for a
@@ -171,14 +173,16 @@ class Maintenance:
                     sentence = f"The restore points of cluster {subject} are kept."
                     return
             points = [*manifest.deletions.expired_points, *manifest.points]
-            found = [one for one in points if subject and one.forgotten_name == subject]
-            found = found or [p for p in points if not p.name and str(p.generation) == subject]
-            if not found:
+            matches = [point for point in points if subject and point.forgotten_name == subject]
+            matches = matches or [
+                point for point in points if not point.name and str(point.generation) == subject
+            ]
+            if not matches:
                 raise _not_found(
                     f"no restore point or cluster '{shown(subject)}' waits for its deletion; see "
                     "'ottla backup list --expired' and 'ottla backup status'"
                 )
-            generation, name = found[-1].generation, found[-1].forgotten_name
+            generation, name = matches[-1].generation, matches[-1].forgotten_name
             if not name or any(point.name == name for point in points):
                 name = f"undeleted-{generation}"
             check_name(manifest, name)
@@ -191,7 +195,7 @@ class Maintenance:
             await self._coordinator.advance(change=change)
         if subject in await cluster_ids(self._store):
             _, latest = await latest_manifest(self._store, subject) or ("", Manifest())
-            partitions = (one for topic in latest.topics for one in topic.partitions)
+            partitions = (partition for topic in latest.topics for partition in topic.partitions)
             if missing := await Inventory(self._store).missing(partitions):
                 sentence += f" But they lack {named('object', missing)}: 'prune' frees its pins."
         return sentence
@@ -248,12 +252,18 @@ class Maintenance:
                 await self._settle_retirements(is_hurried=False)
                 key, manifest = await self._coordinator.current()
                 restores = self._cluster.state().restores.values()
-                sources = [one.manifest_key for one in restores if not one.is_finished]
+                sources = [restore.manifest_key for restore in restores if not restore.is_finished]
                 if not key:
                     return
-                waiting = [one for one in silent if one in manifest.deletions.retirements]
-                gone = [one for retirement in waiting for one in retirement.cluster_ids]
-                pruned = await self._coordinator.sweeper.sweep(key, manifest, sources, gone)
+                waiting = [
+                    retirement
+                    for retirement in silent
+                    if retirement in manifest.deletions.retirements
+                ]
+                stopped_ids = [
+                    cluster_id for retirement in waiting for cluster_id in retirement.cluster_ids
+                ]
+                pruned = await self._coordinator.sweeper.sweep(key, manifest, sources, stopped_ids)
                 total = self._swept
                 self._swept = Pruned(total.objects + pruned.objects, total.size + pruned.size)
                 await self._release_pins(manifest, is_restoring=bool(sources))
@@ -265,7 +275,7 @@ class Maintenance:
             logger.info("removed %d objects with %d bytes from the archive", *pruned)
 
     async def _settle_retirements(self, *, is_hurried: bool) -> None:
-        """Complete the retirements that are due, and cancel those that meet an objection.
+        """Complete the retirements that are due, and cancel those of histories still in use.
 
         Retirements complete in order, because an earlier cluster may read the objects of a later
         one.
@@ -286,13 +296,16 @@ class Maintenance:
 
     async def _release_pins(self, manifest: Manifest, *, is_restoring: bool) -> None:
         """Delete this history's pins once it reads nothing through them."""
-        own, now_ms = (manifest.cluster_id, *manifest.retired_cluster_ids), self._clock.now_ms()
-        reads_others = bool(self._coordinator.sweeper.owner_ids.difference(own))
+        own_ids_manifest, now_ms = (
+            (manifest.cluster_id, *manifest.retired_cluster_ids),
+            self._clock.now_ms(),
+        )
+        reads_others = bool(self._coordinator.sweeper.owner_ids.difference(own_ids_manifest))
         pins = await membership.list_pins(self._store, await cluster_ids(self._store))
         self._unused_pins = {
             pin.key: self._unused_pins.get(pin.key, now_ms)
             for pin in pins
-            if pin.reader(own)
+            if pin.reader(own_ids_manifest)
             and not is_restoring
             and (pin.name.endswith(membership.SEEDING) or not reads_others)
         }
@@ -348,11 +361,11 @@ class Maintenance:
         coordinator, store = self._coordinator, self._store
         async with self._lock, coordinator.writing:
             await coordinator.check_role()
-            own, is_behind = Manifest(), False
+            own_manifest, is_behind = Manifest(), False
             try:
                 await coordinator.check_owner()
             except OlderArchive:
-                own = self._view.manifest or own
+                own_manifest = self._view.manifest or own_manifest
             except ForeignArchive as error:
                 is_behind = isinstance(error, membership.DivergedHistory)
             else:
@@ -361,11 +374,11 @@ class Maintenance:
             state, new_id = self._cluster.state(), coordinator.new_history_id()
             cut, sources = await coordinator.take_cut(), await find_sources(store, state)
             if (head := state.archive_head) is not None:
-                own = sources.get(head.manifest_key, own)
+                own_manifest = sources.get(head.manifest_key, own_manifest)
             if not is_trial:  # pin the sources before reading which objects they name
                 await self._pin_only([*sources], new_id)
             tiered = [t for t in state.topics.values() if self._cluster.log_config(t).is_tiered]
-            found = await inherit(store, state, tiered, cut, own, sources)
+            inheritance = await inherit(store, state, tiered, cut, own_manifest, sources)
             sentences = [
                 f"This cluster backs up as {'a new cluster' if is_trial else new_id}, and uploads "
                 "its brokers' records anew.",
@@ -374,9 +387,9 @@ class Maintenance:
             if is_behind and sources:
                 first_source = next(iter(sources.values()))
                 sentences.append(losses.of_take_over(first_source))
-            sentences.extend(found.sentences)
+            sentences.extend(inheritance.sentences)
             if not is_trial:
-                await self._begin_history(new_id, found.topics)
+                await self._begin_history(new_id, inheritance.topics)
                 logger.warning("%s", " ".join(sentences))
             return sentences
 
@@ -435,7 +448,7 @@ class Maintenance:
 
     async def _repaired(self, repair: Repair) -> _RepairedManifest:
         await self._coordinator.check_role()
-        state, before, sentences = self._cluster.state(), self._view.manifest, []
+        state, previous, sentences = self._cluster.state(), self._view.manifest, []
         try:
             await self._coordinator.check_owner()
         except DamagedObject as error:
@@ -444,17 +457,17 @@ class Maintenance:
         if (head := self._cluster.state().archive_head) is None:
             return _RepairedManifest(Manifest(), [])
         try:
-            before = await read_message(self._store, Manifest, head.manifest_key)
+            previous = await read_message(self._store, Manifest, head.manifest_key)
         except DamagedObject:
             sentences.append("The latest manifest is lost, and is written anew.")
-            if before is None:
+            if previous is None:
                 latest = await latest_manifest(self._store, membership.history_id(state))
-                _, before = latest or ("", Manifest())
-            if not before.generation:
+                _, previous = latest or ("", Manifest())
+            if not previous.generation:
                 sentences.append("Tiered topics lose all records that the brokers do not have.")
-        manifest = planning.successor(before)
+        manifest = planning.successor(previous)
         manifest.generation = head.generation + 1
-        manifest.topics.extend(before.topics)
+        manifest.topics.extend(previous.topics)
         changes = await repair.apply(manifest, await self._coordinator.take_cut())
         return _RepairedManifest(manifest, sentences + changes)
 

@@ -46,14 +46,17 @@ class Repacker:
         """
         parts: defaultdict[str, dict[int, int]] = defaultdict(dict)
         pages: dict[ExtentAddress, set[str]] = {}
-        for partition in (one for topic in manifest.topics for one in topic.partitions):
+        for partition in (partition for topic in manifest.topics for partition in topic.partitions):
             for entry in partition.extents:
                 extents = await self._extents(entry)
                 if entry.is_page:
                     pages[_place(entry)] = {extent.location.key for extent in extents}
                 for extent in extents:
-                    is_kept, at = extent.base_offset >= partition.start_offset, extent.location
-                    parts[at.key][at.position] = at.size if is_kept else 0
+                    is_kept, location = (
+                        extent.base_offset >= partition.start_offset,
+                        extent.location,
+                    )
+                    parts[location.key][location.position] = location.size if is_kept else 0
             await asyncio.sleep(0)
         objects = {
             key
@@ -63,11 +66,11 @@ class Repacker:
         }
         finished: set[ExtentAddress] = set()
 
-        def judge(place: ExtentAddress) -> None:
+        def check_page(place: ExtentAddress) -> None:
             if objects and place.key not in objects and objects.isdisjoint(pages[place]):
                 finished.add(place)
 
-        await for_each(pages, judge)
+        await for_each(pages, check_page)
         self._objects, self._finished_pages, self.error = objects, finished, None
 
     async def repacked(
@@ -113,8 +116,8 @@ class Repacker:
         """
         try:
             extents = await self._extents(entry)
-            is_moved = any(one.location.key in self._objects for one in (entry, *extents))
-            kept = [one for one in extents if one.end_offset > start_offset]
+            is_moved = any(extent.location.key in self._objects for extent in (entry, *extents))
+            kept = [extent for extent in extents if extent.end_offset > start_offset]
             for extent in kept:
                 if extent.location.key in self._objects:
                     data = await read_location(self._store, extent.location)

@@ -1,4 +1,4 @@
-"""Takes lost and damaged objects out of a manifest, and keeps all that is whole.
+"""Removes lost and damaged objects from an archive manifest, and keeps all that is intact.
 
     a damaged extent whose records     result
     the leader has                     the partition ends before it, and is uploaded anew from there
@@ -85,7 +85,10 @@ class Repair:
         """Return sentences that name each topic that only dropped points have, with the first such
         point.
         """
-        seen = {_backed_up(manifest), *(self._topics[one.manifest_key] for one in manifest.points)}
+        seen = {
+            _backed_up(manifest),
+            *(self._topics[point.manifest_key] for point in manifest.points),
+        }
         known = {topic_id for topics in seen for topic_id, _ in topics}
         lost: dict[bytes, str] = {}
         for point in dropped:
@@ -126,10 +129,12 @@ class Repair:
             if is_tiered and first < end:
                 changes.append(f"loses the offsets {first} to {end - 1}")
             if partition.extents and first < end:  # its aborted transactions may have records there
-                before = partition.extents[-1]
-                before.end_offset = first = end
-                before.aborted.extend(one for one in extent.aborted if one.last_offset < end)
-                note_first_aborted(before)
+                previous = partition.extents[-1]
+                previous.end_offset = first = end
+                previous.aborted.extend(
+                    aborted for aborted in extent.aborted if aborted.last_offset < end
+                )
+                note_first_aborted(previous)
             if extent.end_offset > local_start:
                 planning.truncate(partition, page.extents[number:], first, None)
                 return [*changes, f"is uploaded anew from offset {max(first, local_start)}"]
@@ -156,25 +161,27 @@ class Repair:
     async def _are_whole(self, entries: Sequence[Extent]) -> bool:
         await asyncio.sleep(0)
         for entry in entries:
-            place = ExtentAddress(entry.location.key, entry.location.position)
+            address = ExtentAddress(entry.location.key, entry.location.position)
             if not await self._is_whole(entry.location):
                 return False
-            if entry.is_page and place not in self._pages:
+            if entry.is_page and address not in self._pages:
                 page = await read_page(self._store, entry)
-                self._pages[place] = await self._are_whole(page.extents)
-            if not self._pages.get(place, True):
+                self._pages[address] = await self._are_whole(page.extents)
+            if not self._pages.get(address, True):
                 return False
         return True
 
     async def _is_whole(self, location: Location) -> bool:
-        place = ExtentAddress(location.key, location.position)
-        if place not in self._extents:
-            self._extents[place] = False
+        address = ExtentAddress(location.key, location.position)
+        if address not in self._extents:
+            self._extents[address] = False
             with contextlib.suppress(DamagedObject):
                 await read_location(self._store, location)
-                self._extents[place] = True
-        return self._extents[place]
+                self._extents[address] = True
+        return self._extents[address]
 
 
 def _backed_up(manifest: Manifest) -> _Topics:
-    return frozenset((one.topic_id, one.name) for one in manifest.topics if one.is_backed_up)
+    return frozenset(
+        (topic.topic_id, topic.name) for topic in manifest.topics if topic.is_backed_up
+    )

@@ -49,9 +49,13 @@ async def plan(
             f"cluster {cluster_id} has just written to the archive; stop it for good, and try "
             f"again after {time_text(silence_ms / 1000)}, twice its ottla.archive.lag.max.ms"
         )
-    known = (own.cluster_id, *retired_ids(own))
+    known_ids = (own.cluster_id, *retired_ids(own))
     retirement = Retirement(
-        cluster_ids=[one for one in (cluster_id, *latest.retired_cluster_ids) if one not in known],
+        cluster_ids=[
+            history_id
+            for history_id in (cluster_id, *latest.retired_cluster_ids)
+            if history_id not in known_ids
+        ],
         generation=generation,
         due_ms=own.expiry_timestamp_ms + max(policy.delete_delay_ms, silence_ms),
     )
@@ -70,9 +74,9 @@ async def objection(
     for restore in state.restores.values():
         if not restore.is_finished and layout.owner_of(restore.manifest_key) == cluster_id:
             return f"a restore from cluster {cluster_id} is not finished"
-    known = (own.cluster_id, *retired_ids(own), *retirement.cluster_ids)
+    known_ids = (own.cluster_id, *retired_ids(own), *retirement.cluster_ids)
     for pin in await list_pins(store, [cluster_id]):
-        if pin.reader(known) is None:
+        if pin.reader(known_ids) is None:
             return (
                 f"another cluster still reads from cluster {cluster_id}, by the pin {pin.key}; if "
                 "that cluster is gone too, retire it first"
@@ -87,7 +91,11 @@ def silence_ms_min(latest: Manifest) -> int:
 
 def retired_ids(own: Manifest) -> list[str]:
     """Return the ids of the retired histories, including those whose retirement still waits."""
-    waiting = (one for retirement in own.deletions.retirements for one in retirement.cluster_ids)
+    waiting = (
+        cluster_id
+        for retirement in own.deletions.retirements
+        for cluster_id in retirement.cluster_ids
+    )
     return [*own.retired_cluster_ids, *waiting]
 
 

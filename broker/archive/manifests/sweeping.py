@@ -1,4 +1,4 @@
-"""Deletes the objects that nothing names, of this cluster and of those that it has retired.
+"""Deletes the objects that no archive manifest lists, of this cluster and of retired ones.
 
 A sweep begins from a committed manifest, and deletes only objects of its generation or below. A
 later manifest can name such an object only if this manifest, one of its points or the source of a
@@ -62,7 +62,7 @@ class _NeededKeys(NamedTuple):
 
 
 class _Uses:
-    """The last generation that names each object."""
+    """Records, for each object, the last generation whose manifest refers to it."""
 
     def __init__(self) -> None:
         self.objects: dict[str, int] = {}
@@ -81,10 +81,10 @@ class _Uses:
             if self.objects.get(key := location.key, 0) < generation:
                 self.objects[key] = generation
             if extent.is_page:
-                place = ExtentAddress(location.key, location.position)
-                if (page := self.pages.get(place)) is None:
+                address = ExtentAddress(location.key, location.position)
+                if (page := self.pages.get(address)) is None:
                     # A copy, which does not keep the whole manifest in memory.
-                    page = self.pages[place] = _Page(Extent(location=location))
+                    page = self.pages[address] = _Page(Extent(location=location))
                 page.last_generation = max(page.last_generation, generation)
 
 
@@ -132,12 +132,14 @@ class Sweeper:
         Raises ArchiveError and deletes nothing if the sweep cannot determine all needed objects.
         """
         retired, settled = {*manifest.retired_cluster_ids}, manifest.deletions.settled_generation
-        listed = {one.key: one.size async for one in self._store.list(f"{self.history_id}/")}
+        listed = {
+            stored.key: stored.size async for stored in self._store.list(f"{self.history_id}/")
+        }
         recent = range(manifest.generation - GRACE_GENERATIONS, manifest.generation + 1)
         readers, unneeded, pinned = retired.union(gone), [], {key, *sources}
         # The highest generation of a pinned manifest that is lost. That manifest may have named any
         # object up to this generation.
-        unknown = -1
+        lost_generation = -1
         try:
             for pin in await list_pins(self._store, [self.history_id]):
                 if pin.reader(readers):
@@ -148,26 +150,28 @@ class Sweeper:
                         await self._note_unread({target})
                         pinned.add(target)
                     except DamagedObject:
-                        unknown = max(unknown, _generation(target))
-            promised, needed = await self._named(manifest, pinned, recent)
+                        lost_generation = max(lost_generation, _generation(target))
+            required, needed = await self._named(manifest, pinned, recent)
         except DamagedObject as error:
             self.missing = [error.key]
             raise
         self.owner_ids = {*map(owner_of, needed)}
         for owner_id in sorted((retired | self.owner_ids) - {self.history_id}):
-            listed |= {one.key: one.size async for one in self._store.list(f"{owner_id}/")}
-        absent = promised - listed.keys()
-        self.missing = sorted(one for one in absent if self._first_generation(one) < recent.stop)
+            listed |= {stored.key: stored.size async for stored in self._store.list(f"{owner_id}/")}
+        absent = required - listed.keys()
+        self.missing = sorted(
+            absent_key for absent_key in absent if self._first_generation(absent_key) < recent.stop
+        )
         young: list[str] = []
         # If a generation has two manifests, one may belong to a copy of the cluster, which needs it
         # for a take-over.
         prefix = f"{self.history_id}/manifests/"
-        rivals = Counter(_generation(name) for name in listed if name.startswith(prefix))
+        manifest_counts = Counter(_generation(name) for name in listed if name.startswith(prefix))
 
-        def judge(name: str) -> None:
+        def classify(name: str) -> None:
             generation, owner_id = layout.generation_of(name), owner_of(name)
             is_data = name.startswith(f"{owner_id}/data/")
-            if is_data and self._first_generation(name) <= unknown:
+            if is_data and self._first_generation(name) <= lost_generation:
                 return
             if owner_id in retired:
                 if generation is not None or name.startswith(layout.pins_prefix(owner_id)):
@@ -175,10 +179,10 @@ class Sweeper:
             elif owner_id == self.history_id and generation is not None:
                 if generation < min(settled, recent.start):
                     unneeded.append(name)
-                elif generation < recent.start and not is_data and rivals[generation] < 2:
+                elif generation < recent.start and not is_data and manifest_counts[generation] < 2:
                     young.append(name)
 
-        await for_each(sorted(listed.keys() - needed), judge)
+        await for_each(sorted(listed.keys() - needed), classify)
         archived_ids = await cluster_ids(self._store) if retired else ()
         if members := retired.intersection(archived_ids):
             # Delete the members first, so that no restore from them begins.
@@ -206,15 +210,17 @@ class Sweeper:
         """
         points = [*manifest.points, *manifest.deletions.expired_points]
         settled = manifest.deletions.settled_generation
-        whole = {one for one in pinned if owner_of(one) == self.history_id}
-        whole |= {p.manifest_key for p in points if p.keeps_tiered or p.generation >= settled}
-        kept = whole.union(point.manifest_key for point in points)
+        kept_with_tiered = {key for key in pinned if owner_of(key) == self.history_id}
+        kept_with_tiered |= {
+            p.manifest_key for p in points if p.keeps_tiered or p.generation >= settled
+        }
+        kept = kept_with_tiered.union(point.manifest_key for point in points)
         await self._note_unread(kept)
-        self._noted = {one for one in self._noted if one in kept or _generation(one) >= recent.stop}
+        self._noted = {key for key in self._noted if key in kept or _generation(key) >= recent.stop}
         listed = {manifest.generation, *(point.generation for point in points)}
         backed_up = await self._needed(self._backed_up, listed, {*recent, *map(_generation, kept)})
         tiered = await self._needed(
-            self._tiered, {manifest.generation}, {*recent, *map(_generation, whole)}
+            self._tiered, {manifest.generation}, {*recent, *map(_generation, kept_with_tiered)}
         )
         return _NeededKeys(backed_up.required | tiered.required, backed_up.kept | tiered.kept)
 
@@ -222,8 +228,8 @@ class Sweeper:
         for key in sorted(keys - self._noted):
             await self.note(key, await read_message(self._store, Manifest, key))
 
-    async def _needed(self, uses: _Uses, promised: set[int], kept: set[int]) -> _NeededKeys:
-        """Return the objects that the `promised` generations may name, and the objects that those
+    async def _needed(self, uses: _Uses, required: set[int], kept: set[int]) -> _NeededKeys:
+        """Return the objects that the `required` generations may name, and the objects that those
         or the `kept` generations may name. Forget all other objects.
 
         An object that only a pin names may be missing, because a repair cannot change a pinned
@@ -234,31 +240,33 @@ class Sweeper:
             at = bisect_left(generations, self._first_generation(key))
             return at == len(generations) or generations[at] <= last_generation
 
-        is_promised, is_kept = (partial(is_named, sorted(one)) for one in (promised, kept))
-        for place, page in [*uses.pages.items()]:
-            use = place.key, page.last_generation
-            if not (is_promised(*use) or is_kept(*use)):
-                del uses.pages[place]
+        is_required, is_kept = (
+            partial(is_named, sorted(generations)) for generations in (required, kept)
+        )
+        for address, page in [*uses.pages.items()]:
+            use = address.key, page.last_generation
+            if not (is_required(*use) or is_kept(*use)):
+                del uses.pages[address]
             elif page.keys is None:
                 try:
                     extents = (await read_page(self._store, page.extent)).extents
                     page.keys = frozenset(extent.location.key for extent in extents)
                 except DamagedObject:
-                    if is_promised(*use):
+                    if is_required(*use):
                         raise
         await for_each(uses.pages.values(), uses.note_page)
-        found = _NeededKeys(required=set(), kept=set())
+        needed = _NeededKeys(required=set(), kept=set())
 
-        def judge(key: str) -> None:
-            if is_promised(key, uses.objects[key]):
-                found.required.add(key)
+        def classify(key: str) -> None:
+            if is_required(key, uses.objects[key]):
+                needed.required.add(key)
             elif not is_kept(key, uses.objects[key]):
                 del uses.objects[key]
                 return
-            found.kept.add(key)
+            needed.kept.add(key)
 
-        await for_each(uses.objects, judge)
-        return found
+        await for_each(uses.objects, classify)
+        return needed
 
     def _first_generation(self, key: str) -> int:
         """Return the first generation that can name the object.

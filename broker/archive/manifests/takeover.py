@@ -67,19 +67,19 @@ async def find_sources(store: Store, state: ClusterState) -> dict[str, Manifest]
     the other history may have deleted records after the split.
     """
     latest, head = await latest_manifest(store, history_id(state)), state.archive_head
-    found = dict([latest] if latest else [])
+    sources = dict([latest] if latest else [])
     if latest is None or head is None:
-        return found
+        return sources
     latest_key, manifest = latest
     points = (*manifest.points, *manifest.deletions.expired_points)
     split = shared_generation(head.manifest_key, Manifest(), latest_key, manifest)
-    earlier = sorted(one.manifest_key for one in points if one.generation <= split)
-    later = sorted(one.manifest_key for one in points if one.generation > split)
+    earlier = sorted(point.manifest_key for point in points if point.generation <= split)
+    later = sorted(point.manifest_key for point in points if point.generation > split)
     for key in (head.manifest_key, *later[:1], *earlier[-1:]):
-        if head.manifest_key not in found:
+        if head.manifest_key not in sources:
             with contextlib.suppress(DamagedObject):
-                found[key] = await read_message(store, Manifest, key)
-    return found
+                sources[key] = await read_message(store, Manifest, key)
+    return sources
 
 
 async def inherit(
@@ -95,26 +95,31 @@ async def inherit(
     `own` is the committed manifest, or is empty if that is unknown. Raises INVALID_REQUEST if the
     cut lacks a leader that is needed.
     """
-    ours, sources = _tiered(own), [_source(state, own, *item) for item in manifests.items()]
+    own_topics, sources = _tiered(own), [_source(state, own, *item) for item in manifests.items()]
     result, inventory, unknown, unproven = Inheritance(), Inventory(store), [], []
     result.topics += [
-        topic for topic in ours.values() if topic.topic_id in state.deleted_partitions
+        topic for topic in own_topics.values() if topic.topic_id in state.deleted_partitions
     ]
-    for known in tiered:
-        topic_id, restore = known.topic_id, state.restores.get(known.topic_id)
-        if topic_id not in ours and restore is not None and not restore.is_finished:
+    for topic_metadata in tiered:
+        topic_id, restore = topic_metadata.topic_id, state.restores.get(topic_metadata.topic_id)
+        if topic_id not in own_topics and restore is not None and not restore.is_finished:
             continue  # the next manifest adopts the extents of its source
-        result.topics.append(topic := Topic(topic_id=topic_id, name=known.name, is_tiered=True))
-        for index in range(len(known.partitions)):
-            name, place = f"{known.name}-{index}", (topic_id, index)
-            mine, position = _partition(ours.get(topic_id), index), cut.positions.get(place)
-            local_start = position.start_offset if position else cut.refilling.get(place)
+        result.topics.append(
+            topic := Topic(topic_id=topic_id, name=topic_metadata.name, is_tiered=True)
+        )
+        for index in range(len(topic_metadata.partitions)):
+            name, partition_key = f"{topic_metadata.name}-{index}", (topic_id, index)
+            own_partition, position = (
+                _partition(own_topics.get(topic_id), index),
+                cut.positions.get(partition_key),
+            )
+            local_start = position.start_offset if position else cut.refilling.get(partition_key)
             if (position is None and own.generation) or (
                 position is not None
-                and mine.end_offset >= position.start_offset
-                and not await inventory.missing([mine])
+                and own_partition.end_offset >= position.start_offset
+                and not await inventory.missing([own_partition])
             ):
-                topic.partitions.append(mine)
+                topic.partitions.append(own_partition)
                 continue
             if local_start is None:
                 raise ProtocolError(
@@ -123,13 +128,13 @@ async def inherit(
                     "as 'ottla doctor' advises, delete the topic, or restore into an empty cluster",
                 )
             best, refused_end = await _best(
-                store, inventory, sources, place, local_start, is_refilling=position is None
+                store, inventory, sources, partition_key, local_start, is_refilling=position is None
             )
             topic.partitions.append(best)
             if refused_end > (best.end_offset if best.extents else 0):
                 unproven.append(name)
-            start = max(mine.start_offset, state.archive_floors.get(place, 0))
-            if topic_id not in ours and start < best.start_offset:
+            start = max(own_partition.start_offset, state.archive_floors.get(partition_key, 0))
+            if topic_id not in own_topics and start < best.start_offset:
                 start = best.start_offset
                 unknown.append(f"{name} at offset {start}")
             gaps = (start, best.start_offset), (max(start, best.end_offset), local_start)
@@ -142,8 +147,12 @@ async def inherit(
         )
     result.sentences += _left_behind(state, cut, result.topics, unproven)
     for latest in [*manifests.values()][:1]:
-        if left := [topic.name for topic in latest.topics if topic.topic_id not in state.topics]:
-            result.sentences.append(f"Only {latest.cluster_id} has the topics {listed(left)}.")
+        if absent_names := [
+            topic.name for topic in latest.topics if topic.topic_id not in state.topics
+        ]:
+            result.sentences.append(
+                f"Only {latest.cluster_id} has the topics {listed(absent_names)}."
+            )
     return result
 
 
@@ -157,7 +166,11 @@ def _left_behind(
             f"The archive has records of {listed(unproven)} that may be another cluster's. They "
             "are neither served nor deleted."
         )
-    waiting = [f"{state.topics[one].name}-{index}" for one, index in cut.refilling if one in others]
+    waiting = [
+        f"{state.topics[topic_id].name}-{index}"
+        for topic_id, index in cut.refilling
+        if topic_id in others
+    ]
     if waiting:
         sentences.append(
             "These stop waiting for archived records, and continue with those that their leaders "
@@ -193,7 +206,7 @@ async def _best(
     store: Store,
     inventory: Inventory,
     sources: Sequence[_Source],
-    place: PartitionKey,
+    partition_key: PartitionKey,
     local_start: int,
     *,
     is_refilling: bool,
@@ -203,31 +216,36 @@ async def _best(
     """
     best, best_rank = Partition(start_offset=local_start, end_offset=local_start), (False, 0)
     refused_end = 0
-    topic_id, index = place
+    topic_id, index = partition_key
     for source in sources:
-        offer = _partition(source.tiered.get(topic_id), index)
-        wanted_end = offer.end_offset if is_refilling else min(offer.end_offset, local_start)
+        candidate = _partition(source.tiered.get(topic_id), index)
+        wanted_end = (
+            candidate.end_offset if is_refilling else min(candidate.end_offset, local_start)
+        )
         with contextlib.suppress(DamagedObject):
-            end_offset = min(wanted_end, await _proven_end(store, source, offer, local_start))
-            if max(offer.start_offset, end_offset) < wanted_end:
+            end_offset = min(wanted_end, await _proven_end(store, source, candidate, local_start))
+            if max(candidate.start_offset, end_offset) < wanted_end:
                 refused_end = max(refused_end, wanted_end)
-            if offer.start_offset < end_offset:
-                await cut_at(store, offer, end_offset)
-                rank = (not await inventory.missing([offer]), offer.end_offset - offer.start_offset)
+            if candidate.start_offset < end_offset:
+                await cut_at(store, candidate, end_offset)
+                rank = (
+                    not await inventory.missing([candidate]),
+                    candidate.end_offset - candidate.start_offset,
+                )
                 if rank > best_rank:
-                    best, best_rank = offer, rank
+                    best, best_rank = candidate, rank
     best.compared_leader_epoch, best.truncated_generation = -1, 0
     return _Choice(best, refused_end)
 
 
-async def _proven_end(store: Store, source: _Source, offer: Partition, local_start: int) -> int:
-    """Return the offset below which the records of `offer` were archived before the split."""
+async def _proven_end(store: Store, source: _Source, candidate: Partition, local_start: int) -> int:
+    """Return the offset below which the records of `candidate` were archived before the split."""
     if not source.shared_generation:
         return 0
     if source.shared_generation == source.manifest.generation:
-        return offer.end_offset
-    end_offset = await _shared_end(store, source, offer.extents)
-    if source.continues_head and offer.truncated_generation <= source.shared_generation:
+        return candidate.end_offset
+    end_offset = await _shared_end(store, source, candidate.extents)
+    if source.continues_head and candidate.truncated_generation <= source.shared_generation:
         return max(end_offset, local_start)  # a log deletes only what its manifest has
     return end_offset
 

@@ -191,13 +191,13 @@ def check_access(
     """Raise INVALID_REQUEST if the `new` entries would lock the operator out, at any address."""
     before = [acl for acl in own if acl.resource is ResourceType.CLUSTER]
     after = before + [acl for acl in new if acl.resource is ResourceType.CLUSTER]
-    both = rules(before), rules(after)
+    rules_before_and_after = rules(before), rules(after)
     for host in paced({acl.host for acl in after}):
         may_before, may_after = (
-            one.client(principal, host, groups)
+            access_rules.client(principal, host, groups)
             .decide(Operation.ALTER, ResourceType.CLUSTER, CLUSTER_NAME)
             .is_allowed
-            for one in both
+            for access_rules in rules_before_and_after
         )
         if may_before and not may_after:
             raise ProtocolError(
@@ -211,9 +211,11 @@ async def apply(new: ClusterState, controller: ControllerClient) -> None:
     """Add the settings to the cluster. Raises the ProtocolError of the first refused setting."""
     # Rights first: no restored user may act before the entries that deny it something exist.
     acls = sorted(new.acls, key=lambda acl: acl.permission)  # denials first
-    _check((one.code, one.message) for one in await controller.acls.create(acls, TIMEOUT_MS))
+    _check(
+        (result.code, result.message) for result in await controller.acls.create(acls, TIMEOUT_MS)
+    )
     for accounts in _batches([*new.accounts.values()]):
-        await asyncio.gather(*(_add_account(one, controller) for one in accounts))
+        await asyncio.gather(*(_add_account(account, controller) for account in accounts))
     for (kind, name), values in new.configs.items():
         changes = [ConfigChange(key, ConfigOperation.SET, value) for key, value in values.items()]
         await controller.configs.alter(kind, name, changes, timeout_ms=TIMEOUT_MS)

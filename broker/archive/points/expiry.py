@@ -1,4 +1,4 @@
-"""Decides which restore points a manifest keeps, and when deletions become final. Pure.
+"""Decides which restore points an archive manifest keeps, and when deletions are final. Pure.
 
     kept ──retention──▶ expired ──delay──▶ deleted
       ▲                    │
@@ -87,7 +87,7 @@ def advance(
     for point in expired:
         point.due_ms = now_ms + delay_ms
     expired = sorted([*deletions.expired_points, *expired], key=lambda point: point.generation)
-    waiting = [] if is_hurried else [one for one in expired if one.due_ms > now_ms]
+    waiting = [] if is_hurried else [point for point in expired if point.due_ms > now_ms]
     _set_points(manifest, kept, _thinned(waiting, now_ms))
     if not deletions.marked_generation or now_ms - deletions.marked_ms >= delay_ms:
         deletions.settled_generation = deletions.marked_generation
@@ -97,24 +97,25 @@ def advance(
 def undelete(manifest: Manifest, generation: int, name: str) -> None:
     """Keep a point under a name, whether it has expired or not."""
     expired = manifest.deletions.expired_points
-    kept = [*manifest.points, *(one for one in expired if one.generation == generation)]
+    kept = [*manifest.points, *(point for point in expired if point.generation == generation)]
     for point in kept:
         if point.generation == generation:
             point.name, point.forgotten_name, point.due_ms = name, "", 0
     kept.sort(key=lambda point: point.generation)
-    _set_points(manifest, kept, [one for one in expired if one.generation != generation])
+    _set_points(manifest, kept, [point for point in expired if point.generation != generation])
 
 
-def _follow(deletions: Deletions, wanted: Policy, now_ms: int, *, is_hurried: bool) -> None:
+def _follow(deletions: Deletions, configured: Policy, now_ms: int, *, is_hurried: bool) -> None:
+    """Apply the configured policy. Higher limits apply at once, and lower ones after the delay."""
     policy = deletions.policy
-    policy.lag_ms_max = wanted.lag_ms_max
-    policy.retention_ms = max(policy.retention_ms, wanted.retention_ms)
-    policy.delete_delay_ms = max(policy.delete_delay_ms, wanted.delete_delay_ms)
-    if deletions.lower_policy != wanted:
-        deletions.lower_policy.CopyFrom(wanted)
+    policy.lag_ms_max = configured.lag_ms_max
+    policy.retention_ms = max(policy.retention_ms, configured.retention_ms)
+    policy.delete_delay_ms = max(policy.delete_delay_ms, configured.delete_delay_ms)
+    if deletions.lower_policy != configured:
+        deletions.lower_policy.CopyFrom(configured)
         deletions.lower_policy_due_ms = now_ms + policy.delete_delay_ms
-    if policy == wanted or is_hurried or now_ms >= deletions.lower_policy_due_ms:
-        policy.CopyFrom(wanted)
+    if policy == configured or is_hurried or now_ms >= deletions.lower_policy_due_ms:
+        policy.CopyFrom(configured)
         deletions.ClearField("lower_policy")
         deletions.lower_policy_due_ms = 0
 

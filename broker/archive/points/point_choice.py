@@ -66,7 +66,7 @@ async def points_of(
         manifests.append(published)
     if view.is_owned and view.manifest is not None and view.manifest.cluster_id == cluster_id:
         manifests.append(view.manifest)  # its head may not be written yet
-    return max(manifests, key=lambda one: one.generation).points if manifests else ()
+    return max(manifests, key=lambda manifest: manifest.generation).points if manifests else ()
 
 
 async def choose(view: ArchiveView, own_id: str, request: RestoreRequest) -> Source:
@@ -84,30 +84,30 @@ async def choose(view: ArchiveView, own_id: str, request: RestoreRequest) -> Sou
         members = [request.cluster_id]
     elif request.topic is None:
         members = [member for member in members if member != own_id]
-    fitting: dict[str, list[RestorePoint]] = {}
+    matching: dict[str, list[RestorePoint]] = {}
     kept: dict[str, Sequence[RestorePoint]] = {}
     faults: list[DamagedObject] = []
     for member in sorted(members, key=lambda member: member != own_id):
         kept[member] = await points_of(view, member, faults)
         if points := _fitting(kept[member], request):
-            fitting[member] = points
+            matching[member] = points
             if member == own_id:
                 break
-    if faults and not fitting:
+    if faults and not matching:
         raise faults[0]
     if not any(kept.values()):
         await check_complete(store, request.cluster_id)
-    if not fitting:
+    if not matching:
         whose = " of another cluster" if request.topic is request.cluster_id is None else ""
         raise _not_found(f"the archive {store.url} has no restore point{whose}{_wanted(request)}")
-    if len(fitting) > 1:
-        found = (f"{i} (would restore {time_text(points[-1])})" for i, points in fitting.items())
+    if len(matching) > 1:
+        found = (f"{i} (would restore {time_text(points[-1])})" for i, points in matching.items())
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,
             f"the archive has restore points of several clusters: {', '.join(found)}; choose one "
             "with --cluster-id",
         )
-    ((member, points),) = fitting.items()
+    ((member, points),) = matching.items()
     clock_notes: list[str] = []
     if request.point_name is None and request.timestamp_ms is not None:
         points, clock_notes = _surely_before(kept[member], points[-1], request.timestamp_ms)
@@ -148,20 +148,22 @@ def _surely_before(
     times for a year.
     """
     highest = [*accumulate((point.timestamp_ms for point in points), max)]
-    sure = [
+    certain = [
         point
         for point, highest_ms in zip(points, highest, strict=True)
         if highest_ms <= min(timestamp_ms, point.timestamp_ms + TOLERANCE_MS)
     ]
-    if sure and sure[-1] == claimed:
-        return _Candidates(sure, [])
+    if certain and certain[-1] == claimed:
+        return _Candidates(certain, [])
     doubt = (
         f"clock was wrong: --point {claimed.generation} has the time {time_text(claimed)}, but "
         "follows a point with a later time, and may have later records"
     )
-    if sure and highest[-1] <= points[-1].timestamp_ms + TOLERANCE_MS:
-        return _Candidates(sure, [f"A {doubt}. This point is an earlier one."])
-    other = f"--point {sure[-1].generation} of {time_text(sure[-1])}" if sure else "another"
+    if certain and highest[-1] <= points[-1].timestamp_ms + TOLERANCE_MS:
+        return _Candidates(certain, [f"A {doubt}. This point is an earlier one."])
+    other = (
+        f"--point {certain[-1].generation} of {time_text(certain[-1])}" if certain else "another"
+    )
     raise ProtocolError(
         ErrorCode.INVALID_REQUEST,
         f"a {doubt}. In place of --time, choose that point or {other}; 'ottla backup list --all' "
@@ -184,7 +186,7 @@ async def _without_partial(
         newest = source.point
         if not (source.topic(request.topic) or Topic()).is_partial:
             return _Candidates(
-                [*(one for one in complete if one.generation < newest.generation), newest], []
+                [*(point for point in complete if point.generation < newest.generation), newest], []
             )
     if not newest.lacks:
         return _Candidates(complete, [])
@@ -245,8 +247,8 @@ async def _newest(store: Store, points: list[RestorePoint], request: RestoreRequ
 async def _last_with(store: Store, points: list[RestorePoint], name: str) -> Source | None:
     """Return the last point that has a topic which the newest point lacks, or None.
 
-    Beyond the last SEARCHED_POINTS points, the search reads few manifests, and so may miss a topic
-    that existed only briefly.
+    Beyond the last `SEARCHED_POINTS` points, the search reads few manifests, and so may miss a
+    topic that existed only briefly.
     """
     low, high, step = 0, len(points) - 1, 1
     found = None

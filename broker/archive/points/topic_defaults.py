@@ -24,9 +24,13 @@ _POLICY: Final = "cleanup.policy"
 _MIN_ISR: Final = "min.insync.replicas"
 _RETENTION: Final = ("retention.ms", "retention.bytes")
 _KEPT: Final = frozenset(
-    name for name, one in TOPIC_SETTINGS.items() if one.restore is OnRestore.KEEP_OLD_DEFAULT
+    name
+    for name, setting in TOPIC_SETTINGS.items()
+    if setting.restore is OnRestore.KEEP_OLD_DEFAULT
 )
-BUILT_IN: Final = {name: one.default for name, one in TOPIC_CONFIGS.items() if one.broker_setting}
+BUILT_IN: Final = {
+    name: setting.default for name, setting in TOPIC_CONFIGS.items() if setting.broker_setting
+}
 
 
 def kept_settings(

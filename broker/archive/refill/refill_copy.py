@@ -43,7 +43,7 @@ WRITE_POLL_MS: Final = 2
 
 
 def epochs_of(archived: ArchivedPartition) -> LeaderEpochCache:
-    return LeaderEpochCache((one.leader_epoch, one.start_offset) for one in archived.epochs)
+    return LeaderEpochCache((entry.leader_epoch, entry.start_offset) for entry in archived.epochs)
 
 
 def tail_offset(archived: ArchivedPartition, is_own: Callable[[Extent], bool]) -> int:
@@ -56,7 +56,7 @@ def tail_offset(archived: ArchivedPartition, is_own: Callable[[Extent], bool]) -
         if size >= TAIL_BYTES or not is_own(entry):
             break
         offset, size = entry.base_offset, size + entry.records_bytes
-    return min([offset, *(one.first_offset for one in archived.open_transactions)])
+    return min([offset, *(transaction.first_offset for transaction in archived.open_transactions)])
 
 
 class _DownloadedExtent(NamedTuple):
@@ -154,8 +154,8 @@ class RefillCopy:
                 if entry.is_page:
                     waiting += reversed((await read_page(self._store, entry)).extents)
                     continue
-                place = entry.location
-                data = await read_location(self._store, place) if place.size else b""
+                location = entry.location
+                data = await read_location(self._store, location) if location.size else b""
             except DamagedObject as error:
                 await self._on_lost(error)
                 data = None

@@ -66,12 +66,12 @@ async def list_unfinished(
     This runs on the coordinator's broker. Raises ProtocolError while the coordinator loads.
     """
     response, producer_ids = pb.Unfinished(), set(question.producer_ids)
-    for listed in await coordinator.list_transactions() if coordinator else ():
-        if coordinator and listed.producer_id in producer_ids:
-            stored = await coordinator.describe(listed.transactional_id)
-            is_here = (question.topic, question.index) in stored.partitions
-            if is_here and stored.start_timestamp_ms <= question.timestamp_ms:
-                response.producer_ids.append(listed.producer_id)
+    for listing in await coordinator.list_transactions() if coordinator else ():
+        if coordinator and listing.producer_id in producer_ids:
+            stored = await coordinator.describe(listing.transactional_id)
+            has_partition = (question.topic, question.index) in stored.partitions
+            if has_partition and stored.start_timestamp_ms <= question.timestamp_ms:
+                response.producer_ids.append(listing.producer_id)
     return response.SerializeToString()
 
 
@@ -135,13 +135,13 @@ def _uploaded_ms(manifest: Manifest, archived: ArchivedPartition) -> int:
 async def _ask_all(
     question: pb.UnfinishedQuestion, state: Callable[[], ClusterState], call: Call
 ) -> set[int]:
-    found: set[int] = set()
+    unfinished_ids: set[int] = set()
 
-    async def ask(broker_id: int | None) -> bool:
+    async def query_broker(broker_id: int | None) -> bool:
         with contextlib.suppress(ProtocolError):
             if broker_id is not None:
                 response = await call(broker_id, pb.Request(unfinished=question), CALL_MS_MAX)
-                found.update(pb.Unfinished.FromString(response).producer_ids)
+                unfinished_ids.update(pb.Unfinished.FromString(response).producer_ids)
                 return True
         return False
 
@@ -149,7 +149,7 @@ async def _ask_all(
         async with asyncio.timeout(ASK_MS_MAX / 1000):
             while topic := state().topic_named(TRANSACTION_TOPIC):
                 await asyncio.sleep(RETRY_MS / 1000)  # the coordinators may be newly elected too
-                leaders = dict.fromkeys(one.leader_id for one in topic.partitions)
-                if all(await asyncio.gather(*map(ask, leaders))):
+                leaders = dict.fromkeys(partition.leader_id for partition in topic.partitions)
+                if all(await asyncio.gather(*map(query_broker, leaders))):
                     break
-    return found
+    return unfinished_ids

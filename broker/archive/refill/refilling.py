@@ -1,11 +1,11 @@
-"""The archive is a replica: a leader whose log is shorter *refills* it before it serves.
+"""Makes a leader whose log is shorter than the archive *refill* that log before it serves.
 
-An elected replica compares its log with the manifest that its broker has in memory. If that one is
-out of date, the replica's past decides how long it waits for the committed one:
+An elected replica compares its log with the archive manifest that its broker has in memory. If that
+copy is out of date, the replica's past decides how long it waits for the committed manifest:
 
     in sync or eligible                      not at all
     the same, but its process has crashed    for the first attempt, at most CRASH_WAIT_MS
-    its machine has lost power               POWER_WAIT_MS
+    its machine has lost power               `POWER_WAIT_MS`
     stale, on a new disk, or half refilled   until the store responds
 
 If that manifest is lost, a take-over or a repair ends the wait with a new one. Neither may wait for
@@ -82,7 +82,7 @@ class _Refill:
 
 
 class Refills:
-    """Runs a task for each leader that waits. `resume` lets a replica lead."""
+    """Runs a refill task for each leader that waits for the archive. `resume` lets it lead."""
 
     def __init__(
         self,
@@ -104,7 +104,7 @@ class Refills:
         self._has_new = asyncio.Event()
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Start a task for each new refill, until cancelled."""
         async with asyncio.TaskGroup() as group:
             while True:
                 await self._has_new.wait()
@@ -162,7 +162,9 @@ class Refills:
 
     def problems(self) -> Iterator[Problem]:
         stalled = {
-            f"{r.topic}-{r.index}": one.error for r, one in self._refills.items() if one.error
+            f"{replica.topic}-{replica.index}": refill.error
+            for replica, refill in self._refills.items()
+            if refill.error
         }
         if stalled:
             text = (
@@ -173,13 +175,13 @@ class Refills:
             if isinstance(refusal := self._view.refusal, MembershipError):
                 steps = [*refusal.steps]  # a repair is refused
             text = "restart this broker without ottla.archive.url"
-            without = manual_step(Action.CHANGE_SETTINGS, text, loses_records=True)
+            restart_step = manual_step(Action.CHANGE_SETTINGS, text, loses_records=True)
             yield Problem.with_steps(
                 ProblemKind.RESTORE_STALLED,
                 f"{named('partition', [*stalled])} out of service, because the leader cannot "
                 f"continue from the archive: {next(iter(stalled.values()))}",
                 *steps,
-                without.only_if("to continue without the archived records"),
+                restart_step.only_if("to continue without the archived records"),
             )
 
     # ---- deciding
@@ -198,18 +200,18 @@ class Refills:
         return log.config.is_tiered or wants_backup(state, log.topic, log.config)
 
     def _wait_ms(self, replica: Partition, log: Log, info: PartitionMetadata) -> int:
-        before, node_id = replica.metadata, replica.machine.node_id
+        previous, node_id = replica.metadata, replica.machine.node_id
         if len(info.isr) > 1 or not info.leader_epoch:
             return 0
-        if before is None:  # the log was opened for this election
+        if previous is None:  # the log was opened for this election
             return 0 if log.log_end_offset else NEVER
-        if set(info.unmatched_replicas) - set(before.unmatched_replicas):
+        if set(info.unmatched_replicas) - set(previous.unmatched_replicas):
             return NEVER  # also if this broker has missed the change that made it stale
-        if node_id in (*before.isr, *before.elr):
+        if node_id in (*previous.isr, *previous.elr):
             has_crashed = log.directory.stop_state is StopState.PROCESS_CRASH
             return CRASH_WAIT_MS if has_crashed and self._view.manifest is None else 0
         # The longest log wins this election, even if its broker is no last-known member.
-        has_its_disk = bool(before.last_known_elr) and not replica.is_unmatched
+        has_its_disk = bool(previous.last_known_elr) and not replica.is_unmatched
         return POWER_WAIT_MS if has_its_disk else NEVER
 
     def _awaits_manifest(self, refill: _Refill) -> bool:
@@ -302,12 +304,16 @@ class Refills:
             if log.config.is_tiered and self._tier.is_tiered(log):
                 # The producer ids of restored batches may belong to other producers here.
                 is_restored = log.topic_id in self._metadata.state.restores
-                own = () if is_restored else f"{manifest.cluster_id}/"
-                tail = tail_offset(archived, lambda extent: extent.location.key.startswith(own))
+                own_prefix = () if is_restored else f"{manifest.cluster_id}/"
+                tail = tail_offset(
+                    archived, lambda extent: extent.location.key.startswith(own_prefix)
+                )
                 first_offset = max(first_offset, tail)
             async with self._slots[replica.internal]:
-                differs = await first_difference(store, self._reader, log, archived.extents)
-                if differs is not None and differs < offset:
+                differing_offset = await first_difference(
+                    store, self._reader, log, archived.extents
+                )
+                if differing_offset is not None and differing_offset < offset:
                     return
                 copy = RefillCopy(store, replica, archived, partial(self._on_lost, refill))
                 await copy.run(offset, first_offset)

@@ -79,7 +79,7 @@ class Outcomes:
                     await self.coordinators.create_transaction_topic()
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Add missing outcomes after each change of the metadata, until cancelled."""
         while True:
             self._changed.clear()
             self._backoff.reset()
@@ -94,8 +94,12 @@ class Outcomes:
 
     def _lacking_key(self) -> str | None:
         state = self._metadata.state
-        whole = (one for one in state.restores.values() if one.topic_id == one.source_topic_id)
-        key = max((one.manifest_key for one in whole), default=None)
+        cluster_restores = (
+            restore
+            for restore in state.restores.values()
+            if restore.topic_id == restore.source_topic_id
+        )
+        key = max((restore.manifest_key for restore in cluster_restores), default=None)
         if (
             key is None
             or rules_of(state) < Level.ARCHIVE_FORMAT_2

@@ -1,4 +1,4 @@
-"""What a restore would do in a cluster that is not started yet."""
+"""Shows what a restore would do in a cluster that is not started yet."""
 
 from __future__ import annotations
 

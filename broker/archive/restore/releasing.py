@@ -1,4 +1,4 @@
-"""What retention deletes in a restored topic as soon as it is released."""
+"""Computes what retention would delete in a restored topic as soon as it is released."""
 
 from __future__ import annotations
 
@@ -32,19 +32,21 @@ def expired_of(
             start_offset = tier.start_offset
             ages = [
                 SegmentAge(
-                    one.records_bytes,
-                    one.end_offset,
-                    node_timestamp_ms(clock, one.retention_timestamp_ms),
+                    extent.records_bytes,
+                    extent.end_offset,
+                    node_timestamp_ms(clock, extent.retention_timestamp_ms),
                 )
-                for one in tier.extents
+                for extent in tier.extents
             ]
         elif config.is_tiered and not view.is_current:
             continue
         else:
             start_offset = log.log_start_offset
             ages = [
-                SegmentAge(one.size, one.next_offset, time_of(log, one, one.max_timestamp))
-                for one in log.segments
+                SegmentAge(
+                    segment.size, segment.next_offset, time_of(log, segment, segment.max_timestamp)
+                )
+                for segment in log.segments
             ]
         count = decide_deletable(
             ages,
@@ -57,7 +59,7 @@ def expired_of(
         total_offsets += log.log_end_offset - start_offset
         if count:
             expired_offsets += max(ages[count - 1].next_offset - start_offset, 0)
-            expired_bytes += sum(one.size for one in ages[:count])
+            expired_bytes += sum(age.size for age in ages[:count])
     limits = {
         "retention.ms": config.retention_ms if config.deletes else None,
         "retention.bytes": config.retention_bytes if config.deletes else None,

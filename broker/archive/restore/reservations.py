@@ -112,7 +112,7 @@ class Reservations:
         next_producer_id = 0
         for cluster_id in await cluster_ids(self._store):
             _, manifest = await latest_manifest(self._store, cluster_id) or ("", Manifest())
-            names |= {one.topic_id: one.name for one in manifest.topics if one.is_backed_up}
+            names |= {topic.topic_id: topic.name for topic in manifest.topics if topic.is_backed_up}
             next_producer_id = max(next_producer_id, manifest.next_producer_id)
         if not names:
             return
@@ -138,7 +138,7 @@ class Reservations:
         if self._joined_ms is None and state.archive_head is not None:
             self._joined_ms = self._clock.now_ms()
         is_restored = not self._topic_ids.isdisjoint(state.topics)
-        if is_restored and all(one.is_finished for one in state.restores.values()):
+        if is_restored and all(restore.is_finished for restore in state.restores.values()):
             self._names.clear()
 
     def _reserved(self) -> set[str]:

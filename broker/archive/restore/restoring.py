@@ -151,13 +151,17 @@ class Restorer:
         for topic_id, restore in paced([*state.restores.items()]):
             if (topic := state.topics.get(topic_id)) is not None:
                 replicas = self._seeder.progress.get(topic_id, {}).values()
-                errors = (f"{one.name}: {one.error}" for one in replicas if one.error is not None)
+                errors = (
+                    f"{replica.name}: {replica.error}"
+                    for replica in replicas
+                    if replica.error is not None
+                )
                 found.append(
                     TopicProgress(
                         name=topic.name,
                         is_finished=restore.is_finished,
-                        downloaded_bytes=sum(one.downloaded_bytes for one in replicas),
-                        total_bytes=sum(one.total_bytes for one in replicas),
+                        downloaded_bytes=sum(replica.downloaded_bytes for replica in replicas),
+                        total_bytes=sum(replica.total_bytes for replica in replicas),
                         error=next(errors, None),
                         expired=expired_of(topic, self._node_id, self._replicas, self._view)
                         if restore.is_finished
@@ -192,7 +196,7 @@ class Restorer:
                     await self._maintenance.join()
                 return await Work(partial(_plan_of, state, source, sources, [], notes))
             settings = ClusterState()
-            empty = [one for one in map(state.topic_named, new) if one and not one.internal]
+            empty = [topic for topic in map(state.topic_named, new) if topic and not topic.internal]
             if request.topic is None:
                 await self._check_empty(empty)
                 await self._check_no_groups(sources)
@@ -231,7 +235,11 @@ class Restorer:
         """
         state = self._metadata.state
         if request.topic is None:
-            begun = (one for one in state.restores.values() if one.topic_id == one.source_topic_id)
+            begun = (
+                restore
+                for restore in state.restores.values()
+                if restore.topic_id == restore.source_topic_id
+            )
             restore = next(begun, None)
         else:
             restore = _restore_of(state, request.new_name or request.topic)
@@ -272,19 +280,21 @@ class Restorer:
                 )
             else:
                 selected[topic.name] = topic
-        in_the_way = []
-        for own in paced(state.topics.values()):
-            if _is_from(state, own.name, source) or own.name == self._host.audit_topic:
+        conflicts = []
+        for existing in paced(state.topics.values()):
+            if _is_from(state, existing.name, source) or existing.name == self._host.audit_topic:
                 continue
-            if own.topic_id in state.restores:
-                in_the_way.append(own.name)
-            elif not own.internal and own.name in selected:
-                state.check_writable(own.topic_id)
-                notes.add("These empty topics are replaced: {}.", own.name)
-            elif not own.internal:
-                notes.add("These topics are not in the point, and stay as they are: {}.", own.name)
-        if in_the_way:
-            raise _not_empty("topics", in_the_way)
+            if existing.topic_id in state.restores:
+                conflicts.append(existing.name)
+            elif not existing.internal and existing.name in selected:
+                state.check_writable(existing.topic_id)
+                notes.add("These empty topics are replaced: {}.", existing.name)
+            elif not existing.internal:
+                notes.add(
+                    "These topics are not in the point, and stay as they are: {}.", existing.name
+                )
+        if conflicts:
+            raise _not_empty("topics", conflicts)
         return selected
 
     async def _check_empty(self, topics: Sequence[TopicMetadata]) -> None:
@@ -304,9 +314,12 @@ class Restorer:
 
     async def _check_no_groups(self, restored_topics: Iterable[str]) -> None:
         state = self._metadata.state
-        if all(one.internal or one.name == self._host.audit_topic for one in state.topics.values()):
+        if all(
+            topic.internal or topic.name == self._host.audit_topic
+            for topic in state.topics.values()
+        ):
             return  # no topic exists in which a group could have an offset
-        broker_ids = [one.broker_id for one in state.brokers.values() if not one.fenced]
+        broker_ids = [broker.broker_id for broker in state.brokers.values() if not broker.fenced]
         question = RestoringQuestion(asks_groups=True, restored_topics=[*restored_topics])
         responses = [await self._ask(broker_id, question) for broker_id in broker_ids]
         if group_ids := [shown(name) for response in responses for name in response.group_ids]:
@@ -344,9 +357,9 @@ class Restorer:
         notes: Notes,
     ) -> list[RestoredTopic]:
         state, rng = self._metadata.state, random.SystemRandom()
-        of_all = (one.configs.get((BROKER, ALL_BROKERS), {}) for one in (state, settings))
+        cluster_wide = (layer.configs.get((BROKER, ALL_BROKERS), {}) for layer in (state, settings))
         defaults = dict(self._host.topic_defaults)
-        for values in of_all:
+        for values in cluster_wide:
             defaults.update(topic_defaults(values))
         broker_count = _broker_count(state)
         return [
@@ -416,7 +429,7 @@ class Restorer:
             return partition.leader_id is not None and (log is None or not log.log_end_offset)
 
         topics = filter(None, map(self._metadata.state.topics.get, self._with_logs(topic_ids)))
-        return [one.topic_id for one in topics if all(map(is_empty, paced(one.partitions)))]
+        return [topic.topic_id for topic in topics if all(map(is_empty, paced(topic.partitions)))]
 
     def _with_logs(self, topic_ids: Iterable[Uuid]) -> list[Uuid]:
         """Return the topics among `topic_ids` whose electable replicas on this broker all have
@@ -427,8 +440,9 @@ class Restorer:
             topic.topic_id
             for topic in filter(None, map(topics.get, topic_ids))
             if all(
-                self._node_id not in _electable_of(one) or logs.get_log(one.topic_id, one.index)
-                for one in paced(topic.partitions)
+                self._node_id not in _electable_of(partition)
+                or logs.get_log(partition.topic_id, partition.index)
+                for partition in paced(topic.partitions)
             )
         ]
 
@@ -447,7 +461,7 @@ class Restorer:
     # ---- steps 5 and 6
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Build restored replicas and finish the restores, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._seeder.run())
             if self._outcomes is not None:
@@ -469,11 +483,15 @@ class Restorer:
 
     def _to_finish(self) -> list[Restore]:
         state = self._metadata.state
-        unfenced = (one.broker_id for one in state.brokers.values() if not one.fenced)
+        unfenced = (broker.broker_id for broker in state.brokers.values() if not broker.fenced)
         if min(unfenced, default=None) != self._node_id:
             return []
         restores = state.restores.values()
-        return [one for one in restores if not one.is_finished and one.topic_id in state.topics]
+        return [
+            restore
+            for restore in restores
+            if not restore.is_finished and restore.topic_id in state.topics
+        ]
 
     async def _finish(self, restores: list[Restore]) -> None:
         """Finish the restores whose electable replicas are all built.
@@ -481,14 +499,18 @@ class Restorer:
         Other replicas are not awaited, because they must copy a leader before they can be elected.
         """
         state = self._metadata.state
-        adopted = [one for one in restores if one.is_download or self._view.topic(one.topic_id)]
+        adopted = [
+            restore
+            for restore in restores
+            if restore.is_download or self._view.topic(restore.topic_id)
+        ]
         awaited = await Work(partial(_electable, state, adopted))
         ready = {topic_id for topic_ids in awaited.values() for topic_id in topic_ids}
         transactions = state.topic_named(TRANSACTION_TOPIC)
-        whole = ready.intersection(one.source_topic_id for one in restores)
-        for one in transactions.partitions if transactions and whole else ():
-            if one.leader_id is not None:  # this leader adds transactional ids
-                awaited.setdefault(one.leader_id, set()).update(whole)
+        cluster_restore_ids = ready.intersection(restore.source_topic_id for restore in restores)
+        for partition in transactions.partitions if transactions and cluster_restore_ids else ():
+            if partition.leader_id is not None:  # this leader adds transactional ids
+                awaited.setdefault(partition.leader_id, set()).update(cluster_restore_ids)
         for broker_id, topic_ids in awaited.items():
             built: Sequence[Uuid] = ()
             with contextlib.suppress(ProtocolError):
@@ -499,11 +521,11 @@ class Restorer:
         if not ready:
             return
         await self._controller.archive.finish_restores(sorted(ready))
-        keys = {one.manifest_key for one in restores if one.topic_id in ready}
+        keys = {restore.manifest_key for restore in restores if restore.topic_id in ready}
         keys -= {
-            one.manifest_key
-            for one in self._metadata.state.restores.values()
-            if not one.is_finished
+            restore.manifest_key
+            for restore in self._metadata.state.restores.values()
+            if not restore.is_finished
         }
         if keys and await self._maintenance.is_member():
             await self._unpin(keys)
@@ -521,9 +543,11 @@ def _electable(state: ClusterState, restores: list[Restore]) -> dict[int, set[Uu
     awaited: dict[int, set[Uuid]] = {}
     for restore in restores:
         topic = state.topics.get(restore.topic_id)
-        if topic is not None and all(one.leader_id is not None for one in topic.partitions):
-            for one in paced(topic.partitions):
-                for broker_id in _electable_of(one):
+        if topic is not None and all(
+            partition.leader_id is not None for partition in topic.partitions
+        ):
+            for partition in paced(topic.partitions):
+                for broker_id in _electable_of(partition):
                     awaited.setdefault(broker_id, set()).add(topic.topic_id)
     return awaited
 

@@ -77,7 +77,7 @@ class _SourceTopic(NamedTuple):
 
 
 class Seeder:
-    """Runs a task for each replica in `ReplicaLogs.unseeded`."""
+    """Builds the log of each restored replica in `ReplicaLogs.unseeded`, in a task of its own."""
 
     def __init__(
         self,
@@ -104,7 +104,7 @@ class Seeder:
         replica_logs.on_unseeded = lambda _: None  # until `run`
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Start a task for each replica that needs its log, until cancelled."""
         async with asyncio.TaskGroup() as group:
             self._replica_logs.on_unseeded = partial(self._on_unseeded, group)
             try:
@@ -115,12 +115,12 @@ class Seeder:
                 self._replica_logs.on_unseeded = lambda _: None
 
     def problems(self) -> Iterator[Problem]:
-        replicas = (one for of_topic in self.progress.values() for one in of_topic.values())
-        if stalled := [one for one in replicas if one.error is not None]:
+        replicas = (replica for by_index in self.progress.values() for replica in by_index.values())
+        if stalled := [replica for replica in replicas if replica.error is not None]:
             yield Problem.with_steps(
                 ProblemKind.RESTORE_STALLED,
-                f"{named('restored partition', [one.name for one in stalled])} without a log on "
-                f"this broker, because {stalled[0].error}",
+                f"{named('restored partition', [replica.name for replica in stalled])} without a "
+                f"log on this broker, because {stalled[0].error}",
                 manual_step(
                     Action.REPAIR_ARCHIVE,
                     "repair the archive or the disk, and the restore continues",
@@ -178,7 +178,11 @@ class Seeder:
         progress.downloaded_bytes = 0
         progress.total_bytes = records_bytes(partition) if is_download else 0
         start_offset = partition.start_offset if is_download else partition.end_offset
-        archived = [] if is_download else [one.producer_id for one in partition.open_transactions]
+        archived = (
+            []
+            if is_download
+            else [transaction.producer_id for transaction in partition.open_transactions]
+        )
         config = self._log_config(topic)
 
         def finish(seed: Seed) -> None:
@@ -235,7 +239,7 @@ class Seeder:
     async def _retried(self, request: Callable[[], Awaitable[T]], progress: ReplicaProgress) -> T:
         """Repeat a request while the store is down."""
         backoff = Backoff(*STORE_PAUSE_MS)
-        before = progress.error
+        previous_error = progress.error
         while True:
             try:
                 result = await request()
@@ -243,7 +247,7 @@ class Seeder:
                 self._note_error(progress, error)
                 await asyncio.sleep(backoff.next_seconds())
             else:
-                progress.error = before
+                progress.error = previous_error
                 return result
 
     def _note_error(self, progress: ReplicaProgress, error: Exception) -> None:

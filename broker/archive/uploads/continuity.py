@@ -64,13 +64,18 @@ async def first_difference(
         return None
 
     def compare() -> int | None:
-        ours = [header for _, header in paced(iter_headers(local)) if _is_original(header)]
+        local_headers = [header for _, header in paced(iter_headers(local)) if _is_original(header)]
         for _, header in paced(iter_headers(archived)):
-            at = bisect_right(ours, header.base_offset, key=lambda one: one.next_offset)
-            if at < len(ours) and ours[at].base_offset < header.next_offset:
-                is_same = (ours[at].base_offset, ours[at].crc) == (header.base_offset, header.crc)
+            index = bisect_right(
+                local_headers, header.base_offset, key=lambda batch: batch.next_offset
+            )
+            if index < len(local_headers) and local_headers[index].base_offset < header.next_offset:
+                is_same = (local_headers[index].base_offset, local_headers[index].crc) == (
+                    header.base_offset,
+                    header.crc,
+                )
                 if _is_original(header) and not is_same:
-                    return min(header.base_offset, ours[at].base_offset)
+                    return min(header.base_offset, local_headers[index].base_offset)
         return None
 
     return await Work(compare)
@@ -83,7 +88,9 @@ def _is_original(header: BatchHeader) -> bool:
 
 def _last_reached(entries: Iterable[Extent], log: Log) -> Extent | None:
     start, end = log.log_start_offset, log.log_end_offset
-    shared = [one for one in entries if max(one.base_offset, start) < min(one.end_offset, end)]
+    shared = [
+        extent for extent in entries if max(extent.base_offset, start) < min(extent.end_offset, end)
+    ]
     return shared[-1] if shared else None
 
 
@@ -100,10 +107,10 @@ async def _read(reader: SliceReader, log: Log, extent: Extent) -> _LocalBatches:
     while offset < extent.end_offset and size < EXTENT_BYTES_MAX:
         within = partial(log.read, offset, EXTENT_BYTES_MAX, end_offset=extent.end_offset)
         across = partial(log.read, offset, 1, end_offset=log.log_end_offset)
-        if (found := await when_cached(within, 0) or await when_cached(across, 0)) is None:
+        if (log_slice := await when_cached(within, 0) or await when_cached(across, 0)) is None:
             break
-        slices.append(found)
-        offset, size = found.end_offset, size + found.size
+        slices.append(log_slice)
+        offset, size = log_slice.end_offset, size + log_slice.size
     batches = memoryview(bytearray(size))
     copy = ExtentCopy(slices, batches, reader, Pauses(log.clock, 0), check_unchanged)
     return _LocalBatches(batches, await Work(copy.run))
@@ -137,7 +144,7 @@ class Comparisons:
         return False
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Compare the waiting logs with the archive, until cancelled."""
         while True:
             await self._has_work.wait()
             self._has_work.clear()

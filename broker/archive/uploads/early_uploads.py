@@ -46,6 +46,8 @@ SLOW_SHARE: Final = 3
 
 
 class _Uploaded(NamedTuple):
+    """The part of a partition that is uploaded before the coordinator's request."""
+
     first: pb.Range
     partition: ArchivedPartition
     """The extents from `first.archived_offset` on."""
@@ -106,7 +108,7 @@ class EarlyUploads:
         view.subscribe(self._note_manifest)
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Upload early whenever enough new bytes have arrived, until cancelled."""
         checked_bytes = 0
         while True:
             await asyncio.sleep(CHECK_MS / 1000)
@@ -145,7 +147,9 @@ class EarlyUploads:
         if not (is_predicted and await self._are_stored(uploaded.values())):
             return await self._uploader.serve(request)
         upload.slow_ms = min(upload.slow_ms, self._slow_ms)
-        starts = await Work(lambda: [_skip(one, uploaded) for one in paced(upload.ranges)])
+        starts = await Work(
+            lambda: [_skip(upload_range, uploaded) for upload_range in paced(upload.ranges)]
+        )
         response = await self._uploader.upload(upload)
 
         def join_all() -> None:
@@ -166,17 +170,21 @@ class EarlyUploads:
         sizes: dict[str, int] = {}
 
         def note_sizes() -> None:
-            for one in uploaded:
-                for extent in paced(one.partition.extents):
-                    place = extent.location
-                    sizes[place.key] = max(place.position + place.size, sizes.get(place.key, 0))
+            for part in uploaded:
+                for extent in paced(part.partition.extents):
+                    location = extent.location
+                    sizes[location.key] = max(
+                        location.position + location.size, sizes.get(location.key, 0)
+                    )
 
         await Work(note_sizes)
         reads = (self._view.store.get(key, size - 1, 1) for key, size in sizes.items())
-        while some := [*islice(reads, READS_AT_ONCE)]:
-            for last in await asyncio.gather(*some, return_exceptions=True):
-                if not last or isinstance(last, BaseException):
-                    logger.warning("uploading records again: %s", last or "an object is cut short")
+        while concurrent_reads := [*islice(reads, READS_AT_ONCE)]:
+            for last_byte in await asyncio.gather(*concurrent_reads, return_exceptions=True):
+                if not last_byte or isinstance(last_byte, BaseException):
+                    logger.warning(
+                        "uploading records again: %s", last_byte or "an object is cut short"
+                    )
                     return False
         return True
 
@@ -206,15 +214,15 @@ class EarlyUploads:
         starts, total = [], 0
         for partition in paced(self._replicas.partitions):
             with contextlib.suppress(ProtocolError):
-                if (wanted := self._predict(partition)) is None:
+                if (upload_range := self._predict(partition)) is None:
                     continue
-                offset = wanted.archived_offset
-                start = _skip(wanted, uploaded) or _Uploaded(
-                    wanted, ArchivedPartition(start_offset=offset, end_offset=offset)
+                offset = upload_range.archived_offset
+                start = _skip(upload_range, uploaded) or _Uploaded(
+                    upload_range, ArchivedPartition(start_offset=offset, end_offset=offset)
                 )
-                size = uploader.estimate_bytes(partition.usable_log, wanted)
+                size = uploader.estimate_bytes(partition.usable_log, upload_range)
                 if size >= uploader.SMALL_EXTENT_BYTES:
-                    upload.ranges.append(wanted)
+                    upload.ranges.append(upload_range)
                     starts.append(start)
                     total += size
         return _EarlyPlan(starts, total)
@@ -243,35 +251,42 @@ class EarlyUploads:
             high_watermark=partition.high_watermark,
             size=0,
         )
-        wanted = planning.next_range(archived, position, compacts=False, timestamp_ms=0)
-        assert wanted is not None
-        wanted.topic_id, wanted.index = partition.topic_id, partition.index
-        wanted.from_offset = wanted.archived_offset  # an early upload merges no extents
-        return wanted
+        upload_range = planning.next_range(archived, position, compacts=False, timestamp_ms=0)
+        assert upload_range is not None
+        upload_range.topic_id, upload_range.index = partition.topic_id, partition.index
+        upload_range.from_offset = upload_range.archived_offset  # an early upload merges no extents
+        return upload_range
 
 
-def _skip(wanted: pb.Range, uploaded: dict[PartitionKey, _Uploaded]) -> _Uploaded | None:
-    """If the start of `wanted` is uploaded, return that part, and change `wanted` to the rest."""
-    start = uploaded.get((wanted.topic_id, wanted.index))
-    if start is None or _premises(start.first) != _premises(wanted):
+def _skip(upload_range: pb.Range, uploaded: dict[PartitionKey, _Uploaded]) -> _Uploaded | None:
+    """Return the uploaded start of `upload_range`, and shorten the range to the rest.
+
+    Returns None if its start is not uploaded.
+    """
+    start = uploaded.get((upload_range.topic_id, upload_range.index))
+    if start is None or _premises(start.first) != _premises(upload_range):
         return None
-    if not start.partition.extents or start.partition.end_offset > wanted.to_offset:
+    if not start.partition.extents or start.partition.end_offset > upload_range.to_offset:
         return None
-    wanted.from_offset = wanted.archived_offset = start.partition.end_offset
-    wanted.ClearField("archived_leader_epoch")  # the first part has compared the log
+    upload_range.from_offset = upload_range.archived_offset = start.partition.end_offset
+    upload_range.ClearField("archived_leader_epoch")  # the first part has compared the log
     known = ArchivedPartition(open_transactions=start.partition.open_transactions)
-    wanted.open_transactions = known.SerializeToString()
+    upload_range.open_transactions = known.SerializeToString()
     return start
 
 
-def _premises(wanted: pb.Range) -> _RangeInputs:
-    compared = wanted.archived_leader_epoch if wanted.HasField("archived_leader_epoch") else None
+def _premises(upload_range: pb.Range) -> _RangeInputs:
+    compared = (
+        upload_range.archived_leader_epoch
+        if upload_range.HasField("archived_leader_epoch")
+        else None
+    )
     return _RangeInputs(
-        wanted.leader_epoch,
-        wanted.archived_offset,
-        wanted.is_whole,
+        upload_range.leader_epoch,
+        upload_range.archived_offset,
+        upload_range.is_whole,
         compared,
-        wanted.open_transactions,
+        upload_range.open_transactions,
     )
 
 

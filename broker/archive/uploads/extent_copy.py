@@ -92,18 +92,18 @@ class ExtentCopy:
         Raises DamagedBatch and OSError.
         """
         position = crc = 0
-        for found in self._slices:
-            self.offset = found.base_offset
-            crc = self._copy(found, self._target[position : position + found.size], crc)
-            position += found.size
+        for log_slice in self._slices:
+            self.offset = log_slice.base_offset
+            crc = self._copy(log_slice, self._target[position : position + log_slice.size], crc)
+            position += log_slice.size
         return crc
 
-    def _copy(self, found: LogSlice, target: memoryview, crc: int) -> int:
-        check, read_end, end = SliceCheck(found), 0, 0
+    def _copy(self, log_slice: LogSlice, target: memoryview, crc: int) -> int:
+        check, read_end, end = SliceCheck(log_slice), 0, 0
         while (start := end) < len(target):
             end = start + STEP_BYTES * (1 if self._pauses.are_on else STEPS_AT_ONCE)
             if start == read_end:
-                read_end += self._read(found, target[start:], start, end - start)
+                read_end += self._read(log_slice, target[start:], start, end - start)
                 self._check_leader()
             end = min(end, read_end)
             crc = crc32c(target[start:end], crc, gil_release_mode=0)
@@ -116,23 +116,25 @@ class ExtentCopy:
                 pause(FREE_STEPS)
         return crc
 
-    def _read(self, found: LogSlice, rest: memoryview, start: int, size: int) -> int:
+    def _read(self, log_slice: LogSlice, rest: memoryview, start: int, size: int) -> int:
         """Read up to `size` bytes from the page cache, or else all of `rest` in a thread.
 
         Returns the number of bytes that were read.
         """
         with contextlib.suppress(OSError):
-            if count := read_cached_into(found.file, rest[:size], found.position + start):
+            if count := read_cached_into(log_slice.file, rest[:size], log_slice.position + start):
                 return count
         try:
-            wait(self._read_in_thread(TargetedSlice(found, rest, start)))
+            wait(self._read_in_thread(TargetedSlice(log_slice, rest, start)))
         except OSError:
-            wait(self._read_in_thread(found))  # reports a short file or a bad sector as damage
+            wait(self._read_in_thread(log_slice))  # reports a short file or a bad sector as damage
             raise
         return len(rest)
 
-    async def _read_in_thread(self, found: LogSlice) -> None:
+    async def _read_in_thread(self, log_slice: LogSlice) -> None:
         read: asyncio.Future[object] = asyncio.get_running_loop().create_future()
-        self._reader.read(found, lambda outcome: None if read.done() else read.set_result(outcome))
+        self._reader.read(
+            log_slice, lambda outcome: None if read.done() else read.set_result(outcome)
+        )
         if isinstance(outcome := await read, OSError):
             raise outcome

@@ -1,4 +1,4 @@
-"""Decides how a partition's extents change between manifests. Pure.
+"""Decides how a partition's extents change between archive manifests. Pure.
 
 The functions change the messages that they are given, which belong to a manifest that is not
 committed yet.
@@ -72,8 +72,10 @@ def apply_retention(
     extents = partition.extents if config.retention_bytes is not None else partition.extents[:64]
     count = decide_deletable(
         [
-            SegmentAge(one.records_bytes, one.end_offset, node_time(one.retention_timestamp_ms))
-            for one in extents
+            SegmentAge(
+                extent.records_bytes, extent.end_offset, node_time(extent.retention_timestamp_ms)
+            )
+            for extent in extents
         ],
         replace(config, is_tiered=False),  # the total retention, not the local one
         timestamp_ms=timestamp_ms,
@@ -100,7 +102,7 @@ def next_range(
     is_whole = compacts and _is_rewrite_due(partition, position, timestamp_ms)
     if is_at(partition, position) and not is_whole:
         return None
-    wanted = Range(
+    upload_range = Range(
         leader_epoch=position.leader_epoch,
         from_offset=partition.start_offset if is_whole else _merged_from(partition),
         to_offset=position.high_watermark,
@@ -108,13 +110,13 @@ def next_range(
         is_whole=is_whole,
     )
     if partition.epochs:
-        wanted.archived_leader_epoch = partition.epochs[-1].leader_epoch
+        upload_range.archived_leader_epoch = partition.epochs[-1].leader_epoch
     if partition.extents and partition.compared_leader_epoch != position.leader_epoch:
-        wanted.last_extent = partition.extents[-1].SerializeToString()
+        upload_range.last_extent = partition.extents[-1].SerializeToString()
     if partition.open_transactions and not is_whole:
         known = Partition(open_transactions=partition.open_transactions)
-        wanted.open_transactions = known.SerializeToString()
-    return wanted
+        upload_range.open_transactions = known.SerializeToString()
+    return upload_range
 
 
 def _is_rewrite_due(partition: Partition, position: Position, timestamp_ms: int) -> bool:
@@ -203,12 +205,14 @@ def truncate(
     `tail` has the extents of all entries that end above `offset`, with pages resolved. `rest` is
     the part below `offset` of the extent that `offset` lies in.
     """
-    opened = {one.producer_id: one for one in partition.open_transactions}
-    starts = {one.producer_id: one.first_offset for one in opened.values()}
-    for aborted in (one for extent in tail for one in extent.aborted):
+    opened = {transaction.producer_id: transaction for transaction in partition.open_transactions}
+    starts = {transaction.producer_id: transaction.first_offset for transaction in opened.values()}
+    for aborted in (transaction for extent in tail for transaction in extent.aborted):
         if aborted.first_offset < offset <= aborted.last_offset:
             starts[aborted.producer_id] = aborted.first_offset
-    epochs = {producer_id: one.producer_epoch for producer_id, one in opened.items()}
+    epochs = {
+        producer_id: transaction.producer_epoch for producer_id, transaction in opened.items()
+    }
     del partition.open_transactions[:]
     for producer_id, first_offset in starts.items():
         if first_offset < offset:

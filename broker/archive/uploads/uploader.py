@@ -1,7 +1,7 @@
-"""What a leader does for the archive coordinator: report its offsets, and upload its batches.
+"""Serves the archive coordinator on a leader: reports the offsets, and uploads the batches.
 
-The leader decides nothing. An upload counts only once a manifest names it. Every batch is checked,
-and an upload ends before a damaged batch.
+The leader decides nothing. An upload counts only once an archive manifest lists it. Every batch is
+checked, and an upload ends before a damaged batch.
 """
 
 from __future__ import annotations
@@ -121,7 +121,7 @@ class Uploader:
         return partition
 
     def _read_offsets(self, request: pb.ReadOffsets) -> pb.Offsets:
-        found = pb.Offsets()
+        offsets = pb.Offsets()
         for topic in request.topics:
             for index, leader_epoch in paced(zip(topic.indexes, topic.leader_epochs, strict=True)):
                 high_watermark, start_offset, size = -1, 0, 0
@@ -136,11 +136,11 @@ class Uploader:
                         start_offset = min(log.deleted_below, high_watermark)
                         size = log.size_bytes if log.config.compacts else 0
                         if (local := min(log.log_start_offset, high_watermark)) > start_offset:
-                            found.local_start_offsets[len(found.sizes)] = local
-                found.high_watermarks.append(high_watermark)
-                found.log_start_offsets.append(start_offset)
-                found.sizes.append(size)
-        return found
+                            offsets.local_start_offsets[len(offsets.sizes)] = local
+                offsets.high_watermarks.append(high_watermark)
+                offsets.log_start_offsets.append(start_offset)
+                offsets.sizes.append(size)
+        return offsets
 
     def hurry(self) -> None:
         """End the pauses of the upload that is under way."""
@@ -260,7 +260,7 @@ class Uploader:
         while slices := await self._find_extent(
             log, wanted, max(scanner.partition.end_offset, start_offset)
         ):
-            size = sum(found.size for found in slices)
+            size = sum(log_slice.size for log_slice in slices)
             packer = packers.large if size >= SMALL_EXTENT_BYTES else packers.small
             batches = await packer.reserve(size)
             copy = ExtentCopy(slices, batches, self._reader, self._pauses, check_leader)
@@ -296,15 +296,15 @@ class Uploader:
         while size < EXTENT_BYTES_MAX // 2:
             find = partial(self._find, log, wanted, offset, size)
             try:
-                found = await when_cached(find, REPAIR_WAIT_MS)
+                log_slice = await when_cached(find, REPAIR_WAIT_MS)
             except NotRepaired:
                 if wanted.is_whole or offset <= max(wanted.archived_offset, log.log_start_offset):
                     raise
                 break  # the next upload begins here, and reports the damage
-            if found is None:
+            if log_slice is None:
                 break
-            slices.append(found)
-            offset, size = found.end_offset, size + found.size
+            slices.append(log_slice)
+            offset, size = log_slice.end_offset, size + log_slice.size
         return slices
 
     def _find(self, log: Log, wanted: pb.Range, offset: int, size: int) -> LogSlice | None:
@@ -361,9 +361,9 @@ def _may_repeat(log: Log, wanted: pb.Range) -> bool:
         if damage.base_offset < wanted.archived_offset and damage.end_offset > wanted.from_offset:
             return False
     if log.config.compacts or max(log.rewrites.compacted) > wanted.from_offset:
-        own_offset = max((start for _, start in log.epochs.entries[-1:]), default=0)
+        epoch_start_offset = max((start for _, start in log.epochs.entries[-1:]), default=0)
         if wanted.from_offset < max(
-            log.active_segment.base_offset, own_offset, *log.rewrites.compacted
+            log.active_segment.base_offset, epoch_start_offset, *log.rewrites.compacted
         ):
             return False
     return wanted.from_offset >= log.log_start_offset
@@ -373,16 +373,18 @@ def _uncommitted_at(log: Log, offset: int) -> ArchivedPartition:
     """Return the transactions that begin below `offset`, and are still open or are aborted at or
     after `offset`.
     """
-    found = ArchivedPartition()
-    for one in log.aborted_transactions(offset, offset + 1):
-        if one.first_offset < offset:
-            found.open_transactions.add(producer_id=one.producer_id, first_offset=one.first_offset)
+    partition = ArchivedPartition()
+    for aborted in log.aborted_transactions(offset, offset + 1):
+        if aborted.first_offset < offset:
+            partition.open_transactions.add(
+                producer_id=aborted.producer_id, first_offset=aborted.first_offset
+            )
     for producer_id, producer in log.producers.items():
         if (first := producer.transaction_first_offset) is not None and first < offset:
-            found.open_transactions.add(
+            partition.open_transactions.add(
                 producer_id=producer_id, producer_epoch=producer.producer_epoch, first_offset=first
             )
-    return found
+    return partition
 
 
 def _diverged_offset(log: Log, wanted: pb.Range) -> int | None:

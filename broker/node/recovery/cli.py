@@ -199,13 +199,17 @@ def export(config: ConfigOption = None, data: DataOption = None) -> None:
 
     nodes, _ = _nodes(config, data)
     with _disk_errors(), recovery.stopped(nodes.folders):
-        found = [one for node in nodes.folders if (one := recovery.inventory_of(node))]
-    if not found:
+        inventories = [
+            inventory for node in nodes.folders if (inventory := recovery.inventory_of(node))
+        ]
+    if not inventories:
         raise ConfigError("there is no log directory of a broker here; check log.dirs")
-    for one in found:
-        say(export_line(one))
-        copies = "a copy" if one.copies else "no copy"
-        note(f"broker {one.node_id}: {len(one.logs)} logs, and {copies} of the metadata")
+    for inventory in inventories:
+        say(export_line(inventory))
+        copies = "a copy" if inventory.copies else "no copy"
+        note(
+            f"broker {inventory.node_id}: {len(inventory.logs)} logs, and {copies} of the metadata"
+        )
 
 
 def _nodes(config: Sequence[str] | None, data: Path | None) -> tuple[Nodes, bool]:
@@ -228,14 +232,14 @@ def _read_inventories(files: Sequence[str]) -> list[Inventory]:
     from ottla.core.text.terminal_input import read_standard_input
     from ottla.core.text.text_files import decode_text, read_text_file
 
-    found = []
+    inventories = []
     for file in files:
         if file == "-":
             name = "standard input"
-            found += parse_lines(decode_text(read_standard_input(), name), name)
+            inventories += parse_lines(decode_text(read_standard_input(), name), name)
         else:
-            found += parse_lines(read_text_file(file), file)
-    return found
+            inventories += parse_lines(read_text_file(file), file)
+    return inventories
 
 
 def _next_steps(nodes: Nodes, *, is_local: bool) -> Iterator[str]:

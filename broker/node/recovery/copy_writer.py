@@ -70,10 +70,10 @@ class CopyWriter:
             try:
                 self._quorum_marks[path] = read_quorum_mark(self._vfs, path)
                 self._follow_from(self._quorum_marks[path])
-                if (found := read_copy(self._vfs, path)) is not None:
-                    self._inherited[path] = found
-                    self._follow_from(found.controller_epoch)
-                    position = (found.controller_epoch, found.offset)
+                if (stored_copy := read_copy(self._vfs, path)) is not None:
+                    self._inherited[path] = stored_copy
+                    self._follow_from(stored_copy.controller_epoch)
+                    position = (stored_copy.controller_epoch, stored_copy.offset)
                     self._cache.inherited_position = max(self._cache.inherited_position, position)
             except (OSError, DecodeError, ConfigError) as error:
                 logger.warning("the copy of the metadata in %s is not used: %s", path, error)

@@ -1,4 +1,4 @@
-"""What the log directories of one stopped broker contain, as far as a recovery needs it.
+"""Reads what the log directories of one stopped broker contain, as far as a recovery needs it.
 
 An exported inventory is one line: `ottla-inventory-1`, a blank, and JSON, compressed with zlib, in
 Base64. So the files of several brokers can be joined, and a line survives a terminal. It contains
@@ -41,7 +41,10 @@ _JSON_BYTES_MAX: Final = 1 << 30
 
 @dataclass(frozen=True, slots=True)
 class FoundLog:
-    """One log. The last three fields are the highest values at its end, or -1 if it is empty."""
+    """A log that was found in a log directory.
+
+    The last three fields are the highest values at its end, or -1 if the log is empty.
+    """
 
     topic_id: Uuid
     topic: str
@@ -154,11 +157,11 @@ def _highest(batches: Batches, position: int) -> tuple[int, int, int] | None:
     """
     last: BatchHeader | None = None
     producer_id = -1
-    for _, found in batches.walk(position, resolves=True):
-        if isinstance(found, BatchHeader):
-            last = found
-            if found.producer_id < MIRRORED_ID_MIN:  # no controller allocates a higher id
-                producer_id = max(producer_id, found.producer_id)
+    for _, header in batches.walk(position, resolves=True):
+        if isinstance(header, BatchHeader):
+            last = header
+            if header.producer_id < MIRRORED_ID_MIN:  # no controller allocates a higher id
+                producer_id = max(producer_id, header.producer_id)
         elif position and last is None:
             break  # the index may be wrong
     return None if last is None else (last.leader_epoch, producer_id, last.max_timestamp)
@@ -168,7 +171,7 @@ def export_line(inventory: Inventory) -> str:
     fields = {
         "cluster_id": inventory.cluster_id,
         "node_id": inventory.node_id,
-        "directory_ids": [uuid_text(one) for one in inventory.directory_ids],
+        "directory_ids": [uuid_text(directory_id) for directory_id in inventory.directory_ids],
         "logs": [(uuid_text(log.topic_id), *astuple(log)[1:]) for log in inventory.logs],
         "copies": [base64.b64encode(copy.encode()).decode() for copy in inventory.copies],
         "broker_epoch": inventory.broker_epoch,
@@ -184,15 +187,15 @@ def parse_lines(text: str, source: str) -> list[Inventory]:
     Raises ConfigError if the text has no inventory, or contains anything else.
     """
     try:
-        found = [_parse(line, source) for line in text.splitlines() if line.strip()]
-        if not found:
+        inventories = [_parse(line, source) for line in text.splitlines() if line.strip()]
+        if not inventories:
             raise ValueError("it is empty")
     except (ValueError, KeyError, TypeError, RecursionError, zlib.error, DecodeError) as error:
         raise ConfigError(
             f"{source} is no whole inventory of this release ({error}); write it again with "
             "'ottla recover export'"
         ) from None
-    return found
+    return inventories
 
 
 def _parse(line: str, source: str) -> Inventory:
@@ -207,9 +210,11 @@ def _parse(line: str, source: str) -> Inventory:
     return Inventory(
         fields["cluster_id"],
         fields["node_id"],
-        tuple(uuid_from_text(one) for one in fields["directory_ids"]),
+        tuple(uuid_from_text(id_text) for id_text in fields["directory_ids"]),
         tuple(FoundLog(uuid_from_text(topic_id), *rest) for topic_id, *rest in fields["logs"]),
-        tuple(MetadataCopy.decode(base64.b64decode(one), source) for one in fields["copies"]),
+        tuple(
+            MetadataCopy.decode(base64.b64decode(encoded), source) for encoded in fields["copies"]
+        ),
         fields["broker_epoch"],
         fields["controller_epoch"],
         tuple(fields["faults"]),

@@ -30,10 +30,10 @@ class LogFolder(NamedTuple):
 
 def log_folders(vfs: Vfs, directory: str) -> list[LogFolder]:
     """Return the folders of the logs in use and of the stray logs, judged by their names alone."""
-    found = []
+    folders = []
     for name in vfs.listdir(directory):
         stray = _ASIDE.fullmatch(name)
         original_name = stray[1] if stray else name
         if (parsed := names.parse_folder(original_name)) is not None:
-            found.append(LogFolder(os.path.join(directory, name), *parsed, stray is not None))
-    return found
+            folders.append(LogFolder(os.path.join(directory, name), *parsed, stray is not None))
+    return folders

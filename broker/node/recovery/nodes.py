@@ -61,10 +61,10 @@ def local_nodes(data: Path) -> Nodes:
     for node in cluster.plan.nodes:
         folder = cluster.folder(node.node_id).resolve()
         text = to_toml(cluster.plan.node_settings(node, folder))
-        found = _folders_of(load(NodeSettings, text=text, file_name=str(data)).settings)
+        node_folders = _folders_of(load(NodeSettings, text=text, file_name=str(data)).settings)
         log_dirs = [str(path) for path in cluster.log_directories(node.node_id)]
         # Like the first voters, these store no addresses: `ottla up --port` may change them.
-        folders.append(replace(found, log_dirs=log_dirs, raft=None, internal=None))
+        folders.append(replace(node_folders, log_dirs=log_dirs, raft=None, internal=None))
     users = credentials(ADMINISTRATOR, str(data / PASSWORD_FILE)) if cluster.plan.secure else ()
     return Nodes(cluster.plan.cluster_id, folders, users)
 
@@ -85,9 +85,9 @@ def check_user(nodes: Nodes) -> None:
 def credentials(user: str, password_file: str) -> list[ScramCredentialChanged]:
     return [
         ScramCredentialChanged(
-            user, ScramMechanism(one.mechanism), scram_credential_from_message(one)
+            user, ScramMechanism(record.mechanism), scram_credential_from_message(record)
         )
-        for one in new_user(user, read_secret(password_file, note))
+        for record in new_user(user, read_secret(password_file, note))
     ]
 
 

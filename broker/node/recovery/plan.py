@@ -63,7 +63,7 @@ class Source:
 
 @dataclass(frozen=True, slots=True)
 class Choices:
-    """What the operator has decided."""
+    """The operator's decisions for a recovery, from the command line."""
 
     lost_brokers: frozenset[int] = frozenset()
     """The brokers whose disks are lost. A partition waits for them only if it has no other replica.
@@ -107,7 +107,7 @@ def plan_recovery(
     inputs contradict each other.
     """
     _check_inputs(cluster_id, inventories, voters)
-    sources = [Source(name, one.state, one.offset) for name, one in voters if from_voters]
+    sources = [Source(name, voter.state, voter.offset) for name, voter in voters if from_voters]
     sources = _newest_first([*sources, *_copies(cluster_id, inventories)], inventories)
     states = [source.state for source in sources] or [_without_metadata(cluster_id)]
     brokers = _brokers(states[0], inventories, broker_ids, choices.lost_brokers)
@@ -138,7 +138,11 @@ def plan_recovery(
         *_topics(states[0], topics, timestamp_ms),
         *_mirrors(states[0], topics),
         _producer_ids(states, inventories, index),
-        *(one for one in choices.users if (one.user, one.mechanism) not in state.scram_credentials),
+        *(
+            user
+            for user in choices.users
+            if (user.user, user.mechanism) not in state.scram_credentials
+        ),
     ):
         state.replay(record)
     return Plan(state, term, index, sources[0] if sources else None, topics, brokers, inventories)
@@ -149,7 +153,7 @@ def _check_inputs(
     inventories: Sequence[Inventory],
     voters: Sequence[tuple[str, StoredVoter]],
 ) -> None:
-    owners = [(f"broker {one.node_id}", one.cluster_id) for one in inventories]
+    owners = [(f"broker {inventory.node_id}", inventory.cluster_id) for inventory in inventories]
     owners += [(name, voter.state.cluster_id) for name, voter in voters]
     for name, owner in owners:
         if owner != cluster_id:
@@ -178,7 +182,9 @@ def _newest_first(sources: list[Source], inventories: Sequence[Inventory]) -> li
     does not know the brokers' data, therefore comes last, even if an empty broker has joined it.
     """
     with_logs = [inventory for inventory in inventories if inventory.logs] or inventories
-    directory_ids = {one for inventory in with_logs for one in inventory.directory_ids}
+    directory_ids = {
+        directory_id for inventory in with_logs for directory_id in inventory.directory_ids
+    }
     topic_ids = {log.topic_id for inventory in inventories for log in inventory.logs}
 
     def rank(source: Source) -> tuple[bool, int, int]:
@@ -204,12 +210,12 @@ def _brokers(
     broker_ids: Collection[int],
     lost: frozenset[int],
 ) -> Brokers:
-    read = frozenset(one.node_id for one in inventories if _is_whole(one, newest))
+    read = frozenset(inventory.node_id for inventory in inventories if _is_whole(inventory, newest))
     expected = {*broker_ids, *newest.brokers}
     for topic in newest.topics.values():
         expected.update(*(partition.replicas for partition in topic.partitions))
-    if whole := lost & read:
-        raise ConfigError(f"--without-broker: broker {min(whole)} has its logs; leave it out")
+    if not_lost := lost & read:
+        raise ConfigError(f"--without-broker: broker {min(not_lost)} has its logs; leave it out")
     if unknown := lost - expected:
         raise ConfigError(f"--without-broker: the cluster has no broker {min(unknown)}")
     return Brokers(read, frozenset(expected) - read - lost, lost)
@@ -291,6 +297,6 @@ def _producer_ids(
     highest = max(
         index * PRODUCER_ID_BLOCK,
         *(state.next_producer_id for state in states),
-        *(one for one in in_logs if one < MIRRORED_ID_MIN),
+        *(producer_id for producer_id in in_logs if producer_id < MIRRORED_ID_MIN),
     )
     return ProducerIdsAllocated(highest + INDEX_STEP * PRODUCER_ID_BLOCK)

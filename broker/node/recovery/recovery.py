@@ -1,4 +1,4 @@
-"""One recovery: locks the folders of stopped nodes, reads them, and writes the plan to them."""
+"""Runs a recovery: locks the folders of stopped nodes, reads them, and writes the plan to them."""
 
 from __future__ import annotations
 
@@ -100,8 +100,8 @@ def read_plan(
     recover from.
     """
     inventories = [found for node in nodes if (found := inventory_of(node)) is not None]
-    here = {inventory.node_id for inventory in inventories}
-    inventories += [one for one in exported if one.node_id not in here]
+    local_ids = {inventory.node_id for inventory in inventories}
+    inventories += [inventory for inventory in exported if inventory.node_id not in local_ids]
     voters, faults = _read_voters(cluster_id, nodes)
     if from_voters and not any(voter.state.brokers for _, voter in voters):
         raise ConfigError(

@@ -113,16 +113,21 @@ def _topic_risks(plan: Plan, topic: RecoveredTopic) -> Iterator[str]:
             f"{topic.name}: the group offsets or transactions in it are not used. To use them "
             f"instead of those in {topic.earlier_name}: --prefer={uuid_text(topic.topic_id)}"
         )
-    found = {log.partition for _, log in topic.logs}
+    indexes_with_logs = {log.partition for _, log in topic.logs}
     missing = [
-        one
-        for one in topic.partitions
-        if one.index not in found and plan.brokers.unread.isdisjoint(one.replicas)
+        partition
+        for partition in topic.partitions
+        if partition.index not in indexes_with_logs
+        and plan.brokers.unread.isdisjoint(partition.replicas)
     ]
-    waiting = [one.index for one in missing if plan.brokers.lost.intersection(one.replicas)]
+    waiting = [
+        partition.index
+        for partition in missing
+        if plan.brokers.lost.intersection(partition.replicas)
+    ]
     if waiting:
         yield f"{_partitions(topic.name, waiting)}: no log is left, so there is no leader."
-    if empty := [one.index for one in missing if one.index not in waiting]:
+    if empty := [partition.index for partition in missing if partition.index not in waiting]:
         yield f"{_partitions(topic.name, empty)}: no broker has a log, so there are no records."
     if plan.state.unclean_election_allowed(topic.name):
         yield (
@@ -134,7 +139,9 @@ def _topic_risks(plan: Plan, topic: RecoveredTopic) -> Iterator[str]:
 def _replicas_on(plan: Plan, broker_id: int) -> str:
     names: list[str] = []
     for topic in plan.topics:
-        indexes = [one.index for one in topic.partitions if broker_id in one.replicas]
+        indexes = [
+            partition.index for partition in topic.partitions if broker_id in partition.replicas
+        ]
         if indexes:
             names.append(_partitions(topic.name, indexes))
     return ", ".join(names) or "none"

@@ -56,26 +56,32 @@ def return_logs(
     }
     if not wanted:
         return
-    by_path = {os.path.normpath(one.path): one for one in directories if not one.offline}
-    at = ""
+    by_path = {
+        os.path.normpath(directory.path): directory
+        for directory in directories
+        if not directory.offline
+    }
+    current_path = ""
     try:
         folders = []
-        for at in by_path:
-            folders += log_folders(vfs, at)
-        topics = {*wanted.values(), *(one.topic for one in folders)}
-        if not any(one.is_stray for one in folders) and not any(RECOVERED in t for t in topics):
+        for current_path in by_path:
+            folders += log_folders(vfs, current_path)
+        topics = {*wanted.values(), *(folder.topic for folder in folders)}
+        if not any(folder.is_stray for folder in folders) and not any(
+            RECOVERED in t for t in topics
+        ):
             return
         found: dict[_Partition, list[LogFolder]] = {}
         for folder in folders:
-            at = os.path.dirname(folder.path)
+            current_path = os.path.dirname(folder.path)
             topic_id = marks.read_partition_metadata(vfs, folder.path)
             if topic_id is not None and (topic_id, folder.partition) in wanted:
                 found.setdefault((topic_id, folder.partition), []).append(folder)
         for folder, topic in _renames(vfs, found, wanted):
-            at = os.path.dirname(folder.path)
+            current_path = os.path.dirname(folder.path)
             _rename(vfs, folder, topic)
     except OSError as error:
-        by_path[at].fail(error)
+        by_path[current_path].fail(error)
 
 
 def _renames(
@@ -87,10 +93,12 @@ def _renames(
     """
     renames = []
     for key, folders in found.items():
-        if any(one.path.endswith(names.KEPT_ENDING) for one in folders):
+        if any(folder.path.endswith(names.KEPT_ENDING) for folder in folders):
             continue  # storage finds such a folder by its topic id
-        if not any(one.topic == wanted[key] and not one.is_stray for one in folders):
-            best = max(folders, key=lambda one: (not one.is_stray, _bytes_in(vfs, one.path)))
+        if not any(folder.topic == wanted[key] and not folder.is_stray for folder in folders):
+            best = max(
+                folders, key=lambda folder: (not folder.is_stray, _bytes_in(vfs, folder.path))
+            )
             renames.append((best, wanted[key]))
     return sorted(renames, key=lambda rename: RECOVERED not in rename[1])
 

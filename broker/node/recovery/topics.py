@@ -96,7 +96,11 @@ def recover_topics(
                 topic.internal = True
                 topic.settings = settings_of(topic.name, len(_replicas(topic)))
         by_name.setdefault(topic.name, []).append(topic)
-    topics = [one for same in by_name.values() for one in _share_name(same, brokers, preferred)]
+    topics = [
+        topic
+        for namesakes in by_name.values()
+        for topic in _share_name(namesakes, brokers, preferred)
+    ]
     for topic in topics:
         topic.partitions = _partitions(topic, brokers, rules_of(states[0]))
         if topic.earlier_name is not None:
@@ -119,9 +123,11 @@ def _collect(
             logs.setdefault(log.topic_id, []).append((inventory.node_id, log))
     topics: dict[Uuid, RecoveredTopic] = {}
     for deleted in states[0].deleted_topics.values():
-        found = logs.get(deleted.topic_id, [])
-        users = {broker_id for broker_id, log in found if not log.is_stray}
-        is_in_use = users and users >= brokers.read.intersection(deleted.broker_ids)
+        topic_logs = logs.get(deleted.topic_id, [])
+        active_broker_ids = {broker_id for broker_id, log in topic_logs if not log.is_stray}
+        is_in_use = active_broker_ids and active_broker_ids >= brokers.read.intersection(
+            deleted.broker_ids
+        )
         if is_in_use and deleted.undeletion is not None:  # it may have been undeleted since
             partitions = states[0].deleted_partitions[deleted.topic_id]
             topics[deleted.topic_id] = RecoveredTopic(
@@ -147,9 +153,9 @@ def _collect(
                     is_newest,
                     undeleted_partition_count=known.undeleted_partition_count,
                 )
-    for topic_id, found in logs.items():
-        _, named = max(found, key=lambda one: (not one[1].is_stray, len(one[1].topic)))
-        topics.setdefault(topic_id, RecoveredTopic(topic_id, named.topic)).logs = found
+    for topic_id, topic_logs in logs.items():
+        _, named = max(topic_logs, key=lambda entry: (not entry[1].is_stray, len(entry[1].topic)))
+        topics.setdefault(topic_id, RecoveredTopic(topic_id, named.topic)).logs = topic_logs
     return list(topics.values())
 
 
@@ -167,7 +173,7 @@ def _share_name(
     if len(topics) == 1:
         return topics
 
-    def users(topic: RecoveredTopic) -> int:
+    def broker_count(topic: RecoveredTopic) -> int:
         return len(topic.brokers(stray=False) | (_replicas(topic) - brokers.read))
 
     def newest_record(topic: RecoveredTopic) -> int:
@@ -176,22 +182,30 @@ def _share_name(
     def may_have_records(topic: RecoveredTopic) -> bool:
         return topic.has_records or not _replicas(topic) <= brokers.read
 
-    first = max(
-        topics, key=lambda one: (users(one), one.is_newest, newest_record(one), one.topic_id)
+    winner = max(
+        topics,
+        key=lambda candidate: (
+            broker_count(candidate),
+            candidate.is_newest,
+            newest_record(candidate),
+            candidate.topic_id,
+        ),
     )
-    if not may_have_records(first):
+    if not may_have_records(winner):
         set_aside = [
-            one
-            for one in topics
-            if one.has_records and len(one.brokers(stray=True)) >= users(first)
+            candidate
+            for candidate in topics
+            if candidate.has_records and len(candidate.brokers(stray=True)) >= broker_count(winner)
         ]
-        first = max(set_aside, key=newest_record, default=first)
-    first = next((one for one in topics if one.topic_id in preferred), first)
-    others = [one for one in topics if one is not first and may_have_records(one)]
+        winner = max(set_aside, key=newest_record, default=winner)
+    winner = next((candidate for candidate in topics if candidate.topic_id in preferred), winner)
+    others = [
+        candidate for candidate in topics if candidate is not winner and may_have_records(candidate)
+    ]
     for topic in others:
         topic.earlier_name = topic.name
         topic.name = topic.name[:_NAME_PART_MAX] + _suffix(topic)
-    return [first, *others]
+    return [winner, *others]
 
 
 def _suffix(topic: RecoveredTopic) -> str:
@@ -210,31 +224,39 @@ def _partitions(
         logs.setdefault(log.partition, []).append((broker_id, log))
     partitions = []
     for index in range(max(len(topic.known), max(logs, default=-1) + 1)):
-        found = logs.get(index, [])
+        partition_logs = logs.get(index, [])
         if index < len(topic.known):
             known = topic.known[index]
-            holders = _holders(found, known.replicas)
+            brokers_with_logs = _holders(partition_logs, known.replicas)
         else:
             # An unread broker may have the longest log of a partition that no metadata has.
-            holders = _holders(found, ())
-            replicas = sorted(holders | brokers.unread) or sorted({one for one, _ in topic.logs})
+            brokers_with_logs = _holders(partition_logs, ())
+            replicas = sorted(brokers_with_logs | brokers.unread) or sorted(
+                {broker_id for broker_id, _ in topic.logs}
+            )
             first = index % len(replicas)  # the first replica is the preferred leader
             rotated = (*replicas[first:], *replicas[:first])
             known = PartitionMetadata(topic.topic_id, index, rotated, (), None, 0, 0)
-        replicas = [*known.replicas, *sorted(holders.difference(known.replicas))]
-        awaited = tuple(one for one in replicas if one in holders or one in brokers.unread)
+        replicas = [*known.replicas, *sorted(brokers_with_logs.difference(known.replicas))]
+        awaited = tuple(
+            replica
+            for replica in replicas
+            if replica in brokers_with_logs or replica in brokers.unread
+        )
         unmatched = (
             brokers.lost.union(known.unmatched_replicas)
             if level >= Level.UNMATCHED_REPLICAS
             else frozenset()
         )
-        epochs = [log.leader_epoch for _, log in found if log.leader_epoch < LEADER_EPOCH_MAX]
+        epochs = [
+            log.leader_epoch for _, log in partition_logs if log.leader_epoch < LEADER_EPOCH_MAX
+        ]
         latest = replace(
             known,
             replicas=tuple(replicas),
             original_order=known.original_order if len(replicas) == len(known.replicas) else (),
             leader_epoch=max([known.leader_epoch, *epochs]),
-            unmatched_replicas=tuple(one for one in replicas if one in unmatched),
+            unmatched_replicas=tuple(replica for replica in replicas if replica in unmatched),
         )
         partitions.append(without_leader(latest, awaited))
     return tuple(partitions)
@@ -271,7 +293,7 @@ def without_leader(partition: PartitionMetadata, awaited: Sequence[int] = ()) ->
         log_ends=(),
         offline_replicas=(),
         full_replicas=(),
-        held_in=tuple(replace(one, was_eligible=False) for one in partition.held_in),
+        held_in=tuple(replace(directory, was_eligible=False) for directory in partition.held_in),
         leader_epoch=partition.leader_epoch + LEADER_EPOCH_STEP,
         partition_epoch=partition.partition_epoch + LEADER_EPOCH_STEP,
     )

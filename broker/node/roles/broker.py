@@ -1,4 +1,4 @@
-"""The broker role."""
+"""Starts, serves and stops the broker of a node."""
 
 from __future__ import annotations
 
@@ -337,14 +337,14 @@ class BrokerRole:
             self._parts.start(group, keys.run())
             self._parts.readiness.add(keys.reasons)
             self._parts.readiness.add_serving(keys.reasons)
-        proxies, own = self._parts.settings.network.proxies, self._parts.settings.of_listeners
+        proxies, overrides = self._parts.settings.network.proxies, self._parts.settings.of_listeners
         return [
             replace(
-                one,
-                proxies=proxies.networks(own.get(one.name, {})),
-                is_pooled=proxies.is_pooled(own.get(one.name, {})),
+                listener,
+                proxies=proxies.networks(overrides.get(listener.name, {})),
+                is_pooled=proxies.is_pooled(overrides.get(listener.name, {})),
             )
-            for one in opened.listeners
+            for listener in opened.listeners
         ]
 
 

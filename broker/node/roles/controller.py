@@ -1,4 +1,4 @@
-"""The controller role."""
+"""Prepares the metadata folder of a node's controller, and runs its voter and its service."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Watches the headroom of a controller's metadata folder.
+"""Watches the free space on the disk of a controller's metadata folder.
 
 Clients reach only brokers, and through them the active controller. The active controller therefore
 also reports the disks of the other controllers that have no broker.
@@ -22,7 +22,9 @@ CHECK_SECONDS: Final = 5.0
 
 
 class MetadataDisk:
-    """The disk of `folder`. If one of the node's `log_dirs` is on it, the broker reports it."""
+    """Measures the disk of `folder`. If one of the node's `log_dirs` is on it, the broker reports
+    the disk instead.
+    """
 
     def __init__(self, node_id: int, folder: str, log_dirs: Sequence[str], vfs: Vfs) -> None:
         self._node_id = node_id
@@ -37,8 +39,10 @@ class MetadataDisk:
         """Measure the disk, and collect the reports of the other controllers, until cancelled."""
         while True:
             await asyncio.to_thread(self.measure)
-            own = encode_problems([*self._own_problems()])
-            reports = await asyncio.to_thread(quorum.exchange_disk_problems, own, broker_ids())
+            own_report = encode_problems([*self._own_problems()])
+            reports = await asyncio.to_thread(
+                quorum.exchange_disk_problems, own_report, broker_ids()
+            )
             self._of_others = [problem for report in reports for problem in _decode(report)]
             await asyncio.sleep(CHECK_SECONDS)
 

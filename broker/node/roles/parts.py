@@ -1,4 +1,4 @@
-"""State that all roles share."""
+"""The state that the broker and the controller of one node share."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from storage.manager.manager import LogManager
 
 STOPS: Final = "the node is stopping"
-"""The stage of a node that is not ready because it stops."""
+"""The readiness stage of a node that is stopping."""
 
 
 class RunningBroker(NamedTuple):
@@ -42,7 +42,7 @@ class RunningBroker(NamedTuple):
 
 
 class NodeParts:
-    """What the roles of a node share."""
+    """The settings, clock, health checks and tasks that the roles of a node share."""
 
     def __init__(self, settings: NodeSettings) -> None:
         self.settings = settings

@@ -30,6 +30,8 @@ _FIELDS: Final = struct.Struct(">q?qq")
 
 
 class TimeFile:
+    """Loads and saves the cluster's time in a controller's metadata folder."""
+
     def __init__(self, vfs: Vfs, folder: str) -> None:
         self._vfs = vfs
         self._path = f"{folder}/{NAME}"
@@ -59,7 +61,7 @@ class TimeFile:
             logger.info("%s is written later: %s", self._path, error)
 
     async def run(self, keeper: Timekeeper) -> None:
-        """Save the time whenever it has moved by SAVE_MS. Runs until cancelled."""
+        """Save the time whenever it has moved by `SAVE_MS`. Runs until cancelled."""
         saved = keeper.time
         while True:
             time = keeper.time

@@ -31,6 +31,8 @@ POLL_MS: Final = 50
 
 
 class VoterScrub:
+    """Checks a controller's files for damage at intervals, and reports what it has found."""
+
     def __init__(self, files: VoterFiles, folder: str, vfs: Vfs, clock: Clock) -> None:
         self._files = files
         self._folder = folder

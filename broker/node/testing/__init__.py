@@ -1,4 +1,4 @@
-"""What `ottla.testing.Cluster` can order a node to do. README.md describes this package.
+"""The commands that `ottla.testing.Cluster` sends to a node. README.md describes them.
 
 Only a node with the flag `--test-control` uses this package.
 """

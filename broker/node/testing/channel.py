@@ -71,7 +71,7 @@ def identify(node: ControlledNode) -> int:
 
 @contextlib.asynccontextmanager
 async def controlled(parts: NodeParts, folder: Path) -> AsyncIterator[None]:
-    """Apply the kept commands, and serve the test until the block ends.
+    """Apply the test's persistent commands, and serve its other commands until the block ends.
 
     Raises ConfigError if `folder` is missing, or if other users have access to it.
     """
@@ -93,8 +93,8 @@ async def controlled(parts: NodeParts, folder: Path) -> AsyncIterator[None]:
 
 
 def _check_private(folder: Path) -> None:
-    found = folder.stat()
-    if found.st_uid != os.geteuid() or found.st_mode & 0o077:
+    status = folder.stat()
+    if status.st_uid != os.geteuid() or status.st_mode & 0o077:
         raise ConfigError(f"--test-control: {folder} must belong to this user and have mode 0700")
 
 
@@ -105,7 +105,7 @@ class _Channel:
         self._applying = asyncio.Lock()
 
     async def apply_kept(self) -> None:
-        """Run each kept command whose arguments have changed."""
+        """Run each persistent command in KEPT_FILE whose arguments have changed."""
         async with self._applying:
             kept = json.loads((self._node.folder / KEPT_FILE).read_bytes())
             for name, arguments in kept.items():

@@ -43,7 +43,7 @@ def read_users(node: ControlledNode) -> list[str]:
 
 
 def hold_clients(node: ControlledNode, on: bool) -> None:
-    """Start or stop delaying the requests of clients (holding.py). This is a kept command."""
+    """Start or stop delaying the requests of clients (holding.py). It persists across restarts."""
     node.hold.turn(on=on)
 
 
@@ -61,19 +61,21 @@ async def renew_topics(node: ControlledNode, names: Sequence[str]) -> list[str]:
     wanted = {
         topic.name: NewTopic(
             topic.name,
-            assignments={index: one.replicas for index, one in enumerate(topic.partitions)},
+            assignments={
+                index: partition.replicas for index, partition in enumerate(topic.partitions)
+            },
             configs=dict(state.configs.get((TOPIC, topic.name), {})),
         )
         for topic in state.topics.values()
         if topic.name in names and topic.name != node.parts.settings.audit.topic
-        if all(len(one.isr) == len(one.replicas) for one in topic.partitions)
+        if all(len(partition.isr) == len(partition.replicas) for partition in topic.partitions)
     }
     old_ids = {state.topic_ids[name] for name in wanted}
     async with bounded("replace the topics"):
         results = await client.delete_topics([*wanted], WAIT_MS_MAX)
-        new = [wanted[one.name] for one in results if one.code is ErrorCode.NONE]
+        new = [wanted[result.name] for result in results if result.code is ErrorCode.NONE]
         created = await client.create_topics(new, timeout_ms=WAIT_MS_MAX)
-        _check((one.code, one.message) for one in created)
+        _check((result.code, result.message) for result in created)
         await _purge(broker, lambda topic_id: topic_id in old_ids)
     return [topic.name for topic in new]
 
@@ -115,7 +117,7 @@ async def _delete_topics(broker: Broker, kept: set[str]) -> None:
                 TOPIC, topic.name, [], replace_all=True, timeout_ms=WAIT_MS_MAX
             )
     results = await client.delete_topics([topic.topic_id for topic in topics], WAIT_MS_MAX)
-    _check((one.code, one.message) for one in results)
+    _check((result.code, result.message) for result in results)
     await _purge(broker, lambda _: True)
 
 
@@ -124,7 +126,7 @@ async def _purge(broker: Broker, is_wanted: Callable[[Uuid], bool]) -> None:
     deleted = [topic for topic, _ in broker.services.metadata.state.undeletable_topics()]
     if names := [deleted_name(t.name, t.topic_id) for t in deleted if is_wanted(t.topic_id)]:
         results = await broker.client.delete_topics(names, WAIT_MS_MAX)
-        _check((one.code, one.message) for one in results)
+        _check((result.code, result.message) for result in results)
 
 
 async def _delete_mirrors(broker: Broker) -> None:
@@ -134,7 +136,7 @@ async def _delete_mirrors(broker: Broker) -> None:
         context = (await broker.mirror.load()).context
         topics = context.state.topics_of_link(link.name)
         try:
-            promoted = [replace(one, state=MirrorState.PROMOTED) for one in topics]
+            promoted = [replace(topic, state=MirrorState.PROMOTED) for topic in topics]
             await context.admin.change_topics(promoted, link=link)
             await context.admin.delete_link(link.name)
         except ProtocolError as error:  # the link has just changed or created a topic
@@ -164,14 +166,22 @@ async def _delete_quotas(broker: Broker) -> None:
 
 async def _delete_acls(broker: Broker) -> None:
     filters = [AclFilter(*astuple(acl)) for acl in broker.services.metadata.state.acls]
-    _check((one.code, one.message) for one in await broker.client.acls.delete(filters, WAIT_MS_MAX))
+    _check(
+        (result.code, result.message)
+        for result in await broker.client.acls.delete(filters, WAIT_MS_MAX)
+    )
 
 
 async def _restore_users(broker: Broker, users: Sequence[str]) -> None:
     messages = [pb.ScramCredentialRecord.FromString(bytes.fromhex(text)) for text in users]
-    wanted = {(one.user, one.mechanism): scram_credential_from_message(one) for one in messages}
+    wanted = {
+        (message.user, message.mechanism): scram_credential_from_message(message)
+        for message in messages
+    }
     credentials = broker.services.metadata.state.scram_credentials
-    known = {(user, int(mechanism)): one for (user, mechanism), one in credentials.items()}
+    known = {
+        (user, int(mechanism)): credential for (user, mechanism), credential in credentials.items()
+    }
     changed = [key for key in {**known, **wanted} if known.get(key) != wanted.get(key)]
     # One command may not both set and remove credentials of the same user.
     for mechanism in {key[1] for key in changed}:
@@ -180,10 +190,10 @@ async def _restore_users(broker: Broker, users: Sequence[str]) -> None:
 
 
 async def _clear_accounts(broker: Broker) -> None:
-    for one in [*broker.services.metadata.state.accounts.values()]:
-        if one.groups or one.is_blocked:
+    for account in [*broker.services.metadata.state.accounts.values()]:
+        if account.groups or account.is_blocked:
             change = pb.AlterAccount(
-                principal=one.principal, leave_groups=one.groups, is_blocked=False
+                principal=account.principal, leave_groups=account.groups, is_blocked=False
             )
             await broker.client.users.alter_account(change, WAIT_MS_MAX)
 

@@ -38,10 +38,10 @@ def fingerprint(node: ControlledNode) -> list[int]:
     if node.running is None:
         return []
     broker = node.running.broker
-    replicas = [one for one in broker.replicas.partitions if one.log is not None]
+    replicas = [replica for replica in broker.replicas.partitions if replica.log is not None]
     return [
         broker.services.metadata.offset,
-        sum(one.log_end_offset + one.high_watermark for one in replicas),
+        sum(replica.log_end_offset + replica.high_watermark for replica in replicas),
         len(node.members),
         sum(1 for _ in node.members.with_sessions(node.running.server.sessions())),
     ]
@@ -57,11 +57,11 @@ def recent_fetches(node: ControlledNode, age_ms_max: int) -> list[tuple[str, str
     broker = node.running.broker
     since_ms = broker.services.clock.now_ms() - age_ms_max
     return [
-        (session.fetcher[0], topic, one.index)
-        for session, topic, one in _fetched(broker)
+        (session.fetcher[0], topic, partition.index)
+        for session, topic, partition in _fetched(broker)
         if session.used_ms >= since_ms
-        and (replica := broker.replicas.maybe_partition(topic, one.index)) is not None
-        and one.fetch_offset <= replica.log_end_offset
+        and (replica := broker.replicas.maybe_partition(topic, partition.index)) is not None
+        and partition.fetch_offset <= replica.log_end_offset
     ]
 
 
@@ -74,7 +74,8 @@ def connected_members(node: ControlledNode) -> dict[str, int]:
     """Return, for each group, how many connections its members use."""
     sessions = [] if node.running is None else node.running.server.sessions()
     used = {
-        (group_id, one.connection_id) for group_id, _, one in node.members.with_sessions(sessions)
+        (group_id, session.connection_id)
+        for group_id, _, session in node.members.with_sessions(sessions)
     }
     return Counter(group_id for group_id, _ in used)
 
@@ -106,8 +107,8 @@ def _fetched(broker: Broker) -> Iterator[tuple[FetchSession, str, FetchedPartiti
     names = {topic_id: name for name, topic_id in broker.services.metadata.state.topic_ids.items()}
     for sessions in broker.services.fetch_sessions.by_fetcher().values():
         for session in sessions:
-            for (topic, _), one in session.partitions.items():
-                yield session, topic if isinstance(topic, str) else names.get(topic, ""), one
+            for (topic, _), partition in session.partitions.items():
+                yield session, topic if isinstance(topic, str) else names.get(topic, ""), partition
 
 
 async def complete_transactions(node: ControlledNode) -> None:
@@ -121,8 +122,8 @@ async def wait_replicated(node: ControlledNode) -> None:
     """Wait briefly until consumers can read all records. A send with acks=1 returns earlier."""
     if node.running is None:
         return
-    led = [one for one in node.running.broker.replicas.partitions if one.is_leader]
-    ends = [(one, one.log_end_offset) for one in led if one.log is not None]
+    led = [replica for replica in node.running.broker.replicas.partitions if replica.is_leader]
+    ends = [(replica, replica.log_end_offset) for replica in led if replica.log is not None]
     with contextlib.suppress(TimeoutError):  # the test may have stopped the followers
         async with asyncio.timeout(_REPLICATION_SECONDS_MAX):
-            await until(lambda: all(one.high_watermark >= end for one, end in ends))
+            await until(lambda: all(replica.high_watermark >= end for replica, end in ends))

@@ -50,7 +50,7 @@ T = TypeVar("T")
 
 
 class Members:
-    """The connection of each member's latest request.
+    """Tracks the connection on which each group member sent its latest request.
 
     A connected member would send heartbeats while time passes.
     """
@@ -69,10 +69,10 @@ class Members:
 
     def connected(self, sessions: Iterable[Session]) -> dict[str, set[str]]:
         """Return the ids of the members that use one of `sessions`, by group id."""
-        found: dict[str, set[str]] = {}
+        members_by_group: dict[str, set[str]] = {}
         for group_id, member_id, _ in self.with_sessions(sessions):
-            found.setdefault(group_id, set()).add(member_id)
-        return found
+            members_by_group.setdefault(group_id, set()).add(member_id)
+        return members_by_group
 
     def with_sessions(self, sessions: Iterable[Session]) -> Iterator[tuple[str, str, Session]]:
         """Yield (group id, member id, session) for each member that uses one of `sessions`."""
@@ -119,7 +119,9 @@ class _Watched(RareHandler):
             if key in _OF_MEMBERS:
                 node.members.note(request.group_id, request.member_id, context.session)
             elif key in _LOOK_UPS:
-                node.named_topics.note(context.session, (one.name for one in request.topics or ()))
+                node.named_topics.note(
+                    context.session, (topic.name for topic in request.topics or ())
+                )
             if node.hold.is_on and key in HELD_APIS and context.client_id != EXEMPT_CLIENT_ID:
                 return node.hold.serve_afterwards(partial(spec.handle, services, context, request))
             return spec.handle(services, context, request)
@@ -182,7 +184,10 @@ class ControlledNode:
 
     def _watch(self, handlers: Sequence[Handler]) -> Sequence[Handler]:
         watched = _OF_MEMBERS | _LOOK_UPS | HELD_APIS
-        return [_Watched(one, self) if one.api_key in watched else one for one in handlers]
+        return [
+            _Watched(handler, self) if handler.api_key in watched else handler
+            for handler in handlers
+        ]
 
     def _note_broker(self, running: RunningBroker) -> None:
         self.running = running

@@ -1,4 +1,4 @@
-"""Disk faults."""
+"""Makes the disks of a node slow or full, on a test's command."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def full_disks(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) -> Non
 
 
 class Disk(OsVfs):
-    """Slow and full disks: the file system of a test node, whose log directories obey the test.
+    """The file system of a test node. It applies slow and full disks to the log directories.
 
     It must exist before the node starts. Any thread may use it."""
 
@@ -76,8 +76,8 @@ class Disk(OsVfs):
     def _has(self, path: str) -> bool:
         """Whether the innermost of the node's folders around `path` is a log directory."""
         inner = _as_prefix(path)
-        around = [one for one in (*self._logs, self._metadata) if inner.startswith(one)]
-        return max(around, key=len, default="") in self._logs
+        enclosing = [folder for folder in (*self._logs, self._metadata) if inner.startswith(folder)]
+        return max(enclosing, key=len, default="") in self._logs
 
 
 def _as_prefix(path: str) -> str:

@@ -118,7 +118,9 @@ def failure(
     response: Any = request.error_response(code, MESSAGE)
     if key is ApiKey.DESCRIBE_LOG_DIRS and request.version < 3:
         folders = request.services.replicas.log_manager.directories
-        response.results = [DescribeLogDirsResult(int(code), one.path) for one in folders]
+        response.results = [
+            DescribeLogDirsResult(int(code), directory.path) for directory in folders
+        ]
     received = type(response).decode(response.encode(request.version), request.version)
     return (lambda: response) if _has_error(received) else None
 

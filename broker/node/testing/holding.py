@@ -1,4 +1,4 @@
-"""Holds clients back while a test replaces topics, so that they see the change as one step.
+"""Delays clients' requests while a test replaces topics, so that they see one atomic change.
 
 A running service would otherwise find its topic missing. It would create the topic with default
 settings, or join its group and receive no partitions. Produce and Fetch are not held: they create

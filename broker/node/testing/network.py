@@ -91,14 +91,14 @@ class _CutPeer(Peer):
         if not self._has_lost_message:
             super().send(message)
 
-    def _connect(self, stub: Any, where: Address) -> None:
+    def _connect(self, stub: Any, address: Address) -> None:
         if self.is_cut():
             return
         self._has_lost_message = False
         ended = threading.Event()
         threading.Thread(target=self._end_when_silent, args=(ended,), daemon=True).start()
         try:
-            super()._connect(stub, where)
+            super()._connect(stub, address)
         finally:
             ended.set()
 
@@ -111,8 +111,8 @@ class _CutPeer(Peer):
                     self._hang_up()
             time.sleep(_POLL_SECONDS)
 
-    def _is_gone(self, where: Address) -> bool:
-        return not self.is_cut() and super()._is_gone(where) and not self.is_cut()
+    def _is_gone(self, address: Address) -> bool:
+        return not self.is_cut() and super()._is_gone(address) and not self.is_cut()
 
 
 def _user_agent(node_id: int) -> str:
@@ -120,7 +120,7 @@ def _user_agent(node_id: int) -> str:
 
 
 class Callers:
-    """Knows the nodes that are cut off, and which node uses each accepted connection."""
+    """Tracks the nodes that are cut off, and which node uses each accepted connection."""
 
     def __init__(self, node: ControlledNode) -> None:
         self._open: weakref.WeakKeyDictionary[Http2Connection, str] = weakref.WeakKeyDictionary()

@@ -80,8 +80,10 @@ def _release(late: asyncio.Future[Any], ready: asyncio.Future[Any]) -> None:
 def request_faults(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) -> None:
     """Apply exactly these faults. Each has an `id`, an `api`, an `error` or `seconds`, and
     optionally a `node`, a `topic` and `times`."""
-    own = [one for one in faults if one.get("node") in (None, node.parts.settings.node_id)]
-    node.with_broker(lambda broker: node.state(_create).apply(own, broker.server.dispatcher))
+    own_faults = [
+        fault for fault in faults if fault.get("node") in (None, node.parts.settings.node_id)
+    ]
+    node.with_broker(lambda broker: node.state(_create).apply(own_faults, broker.server.dispatcher))
 
 
 def _create(node: ControlledNode) -> RequestFaults:
@@ -105,7 +107,7 @@ class RequestFaults:
 
     def apply(self, faults: Sequence[Mapping[str, Any]], dispatcher: Dispatcher) -> None:
         ended = self._rules
-        self._rules = {one["id"]: ended.pop(one["id"], self._rule(one)) for one in faults}
+        self._rules = {fault["id"]: ended.pop(fault["id"], self._rule(fault)) for fault in faults}
         for rule in ended.values():
             if isinstance(rule.effect, Delay):
                 rule.effect.end()

@@ -20,26 +20,31 @@ _POLL_SECONDS: Final = 0.001
 
 def status(node: ControlledNode) -> dict[str, Any]:
     """Return the fields of `Status` in ottla/testing/node_commands.py."""
-    found: dict[str, Any] = {"timestamp_ms": client_timestamp_ms(node.parts.clock)}
+    fields: dict[str, Any] = {"timestamp_ms": client_timestamp_ms(node.parts.clock)}
     if node.running is None or node.parts.readiness.stage is not None:
-        return found
+        return fields
     broker = node.running.broker
     cache = broker.services.metadata
     state = cache.state
-    internal = [p for topic in state.topics.values() if topic.internal for p in topic.partitions]
+    internal = [
+        partition
+        for topic in state.topics.values()
+        if topic.internal
+        for partition in topic.partitions
+    ]
     runtimes = (
         broker.groups.runtime,
         broker.transactions.runtime,
         broker.share_coordinator.runtime,
     )
-    led = sum(one.leader_id == broker.services.node_id for one in internal)
-    return found | {
+    led = sum(partition.leader_id == broker.services.node_id for partition in internal)
+    return fields | {
         "metadata_offset": cache.offset,
         "active": [broker_id for broker_id in state.brokers if state.is_active(broker_id)],
-        "coordinators": list({one.leader_id for one in internal} - {None}),
-        "election_count": sum(one.leader_epoch for one in internal),
+        "coordinators": list({partition.leader_id for partition in internal} - {None}),
+        "election_count": sum(partition.leader_epoch for partition in internal),
         "is_loaded": led == sum(len(runtime.machines()) for runtime in runtimes),
-        "is_in_sync": all(len(one.isr) == len(one.replicas) for one in internal),
+        "is_in_sync": all(len(partition.isr) == len(partition.replicas) for partition in internal),
     }
 
 
@@ -77,8 +82,12 @@ async def until_settled(runtime: CoordinatorRuntime[Any], broker: Broker) -> Non
 
     await until(is_settled)
     partitions = [broker.replicas.partition(runtime.topic, index) for index in runtime.indexes]
-    ends = [(one, one.log_end_offset) for one in partitions]
-    await until(lambda: all(one.high_watermark >= end or not one.is_leader for one, end in ends))
+    ends = [(partition, partition.log_end_offset) for partition in partitions]
+    await until(
+        lambda: all(
+            partition.high_watermark >= end or not partition.is_leader for partition, end in ends
+        )
+    )
 
 
 async def until_completed(broker: Broker) -> None:

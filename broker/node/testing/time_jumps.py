@@ -24,7 +24,7 @@ from ottla.core.clock import Jump, expiry_timestamp_ms
 
 
 def set_clock(node: ControlledNode, jumps: Sequence[Sequence[int]]) -> None:
-    """Move the node's clock (see `MovedClock.set_jumps`). This is a kept command."""
+    """Move the node's clock (see `MovedClock.set_jumps`). The command persists across restarts."""
     before_ms = node.clock.ahead_ms
     node.clock.set_jumps([Jump(*jump) for jump in jumps])
     skipped_ms = max(node.clock.ahead_ms - before_ms, 0)
@@ -61,14 +61,20 @@ async def _expire_locks(broker: Broker) -> None:
         return
     by_group = broker.shares.opened.partitions.by_group
     rounds = {}
-    for partition in [one for group in by_group.values() for one in group.values()]:
+    for partition in [
+        share_partition for group in by_group.values() for share_partition in group.values()
+    ]:
         partition.expire_locks()
         if not partition.stored.is_settled:
             rounds[partition] = partition.stored.request_round()
     await until(
         lambda: all(
-            one.error is not None or (one.stored.confirmed_round >= number and not one.is_archiving)
-            for one, number in rounds.items()
+            share_partition.error is not None
+            or (
+                share_partition.stored.confirmed_round >= number
+                and not share_partition.is_archiving
+            )
+            for share_partition, number in rounds.items()
         )
     )
 

@@ -123,13 +123,13 @@ class NodeSettings:
         As in Kafka, a SASL listener asks for client certificates only if its own ssl.client.auth is
         set to do so.
         """
-        found = []
-        hosts = {one.name: one.address.host for one in self.addresses.advertised()}
+        listeners = []
+        hosts = {listener.name: listener.address.host for listener in self.addresses.advertised()}
         for bound in self.addresses.client_listeners():
-            own = self.of_listeners.get(bound.name, {})
+            overrides = self.of_listeners.get(bound.name, {})
             tls = self.client_tls
             if bound.uses_sasl:
                 tls = replace(tls, client_auth="none")
-            sasl, host = with_values(self.sasl, own), hosts.get(bound.name, "")
-            found.append(ClientListener(bound, with_values(tls, own), sasl, host))
-        return found
+            sasl, host = with_values(self.sasl, overrides), hosts.get(bound.name, "")
+            listeners.append(ClientListener(bound, with_values(tls, overrides), sasl, host))
+        return listeners

@@ -13,18 +13,18 @@ from ottla.core.errors import ConfigError
 
 def check_addresses(settings: NodeSettings) -> list[str]:
     """Return warnings of likely mistakes. Raises ConfigError if the addresses conflict."""
-    for (first, one), (second, other) in combinations(bound_addresses(settings), 2):
-        if one.port == other.port and hosts_overlap(one.host, other.host):
+    for (first, address), (second, other_address) in combinations(bound_addresses(settings), 2):
+        if address.port == other_address.port and hosts_overlap(address.host, other_address.host):
             raise ConfigError(
-                f"{second} ({other}) uses port {other.port}, which {first} ({one}) uses already; "
-                "give each a port of its own"
+                f"{second} ({other_address}) uses port {other_address.port}, which {first} "
+                f"({address}) uses already; give each a port of its own"
             )
     voters = settings.addresses.voters()
-    for (first_id, one), (second_id, other) in combinations(voters.items(), 2):
-        if one == other:
+    for (first_id, address), (second_id, other_address) in combinations(voters.items(), 2):
+        if address == other_address:
             raise ConfigError(
-                f"controller.quorum.voters: nodes {first_id} and {second_id} are both at {one}; "
-                "name the raft.listener of each"
+                f"controller.quorum.voters: nodes {first_id} and {second_id} are both at "
+                f"{address}; name the raft.listener of each"
             )
     return [*_undialable(settings), *_own_voter(settings), *_bootstrap(settings)]
 
@@ -57,25 +57,25 @@ def names_on_loopback(settings: NodeSettings) -> list[str]:
             addresses = [address for *_, address in socket.getaddrinfo(host, None)]
         except (OSError, UnicodeError):
             continue  # binding reports it
-        found = sorted({str(ip) for ip, *_ in addresses})
-        if all(map(is_loopback, found)):
+        ips = sorted({str(ip) for ip, *_ in addresses})
+        if all(map(is_loopback, ips)):
             warnings.append(
                 f"{', '.join(dict.fromkeys(names))}: {host} leads to the loopback address "
-                f"{found[0]} here, so no other machine can reach this node; correct /etc/hosts, or "
+                f"{ips[0]} here, so no other machine can reach this node; correct /etc/hosts, or "
                 "listen on 0.0.0.0 and put the name into advertised.listeners and "
                 "advertised.internal.listener"
             )
     return warnings
 
 
-def hosts_overlap(one: str, other: str) -> bool:
+def hosts_overlap(host: str, other: str) -> bool:
     """Whether two hosts share a network interface, as far as that can be known.
 
     ``0.0.0.0`` is every IPv4 interface, ``::`` every IPv6 interface, and an empty host is both.
     """
-    if not one or not other or one == other:
+    if not host or not other or host == other:
         return True
-    first, second = ip_address(one), ip_address(other)
+    first, second = ip_address(host), ip_address(other)
     if first is None or second is None:  # a host name most likely means an IPv4 interface
         address = first or second
         return address is not None and address.is_unspecified and address.version == 4
@@ -107,17 +107,17 @@ def _own_voter(settings: NodeSettings) -> Iterator[str]:
 
     The port may be forwarded, but that is rarely intended.
     """
-    own = settings.addresses.voters().get(settings.node_id)
-    if not settings.identity.is_controller or own is None:
+    voter_address = settings.addresses.voters().get(settings.node_id)
+    if not settings.identity.is_controller or voter_address is None:
         return
     bound = settings.addresses.raft()
-    own_ip, bound_ip = ip_address(own.host), ip_address(bound.host)
+    own_ip, bound_ip = ip_address(voter_address.host), ip_address(bound.host)
     are_ips = own_ip is not None and bound_ip is not None
     differs = are_ips and own_ip != bound_ip and not is_wildcard(bound.host)
-    if own.port != bound.port or differs:
+    if voter_address.port != bound.port or differs:
         yield (
-            f"controller.quorum.voters says that this node is at {own}, but raft.listener is "
-            f"{bound}; other controllers reach it only if something forwards them"
+            f"controller.quorum.voters says that this node is at {voter_address}, but "
+            f"raft.listener is {bound}; other controllers reach it only if something forwards them"
         )
 
 
@@ -128,17 +128,17 @@ def _bootstrap(settings: NodeSettings) -> Iterator[str]:
     from any broker.
     """
     internal = settings.addresses.internal(), settings.addresses.advertised_internal()
-    asked = {address.port for address in settings.addresses.controllers()}
-    if not asked or not asked.isdisjoint(one.port for one in internal):
+    bootstrap_ports = {address.port for address in settings.addresses.controllers()}
+    if not bootstrap_ports or not bootstrap_ports.isdisjoint(address.port for address in internal):
         return
-    others = {
+    other_ports = {
         settings.addresses.raft().port,
-        *(one.port for one in settings.addresses.voters().values()),
+        *(address.port for address in settings.addresses.voters().values()),
     }
     if settings.identity.is_broker:
-        others |= {one.address.port for one in settings.addresses.client_listeners()}
+        other_ports |= {listener.address.port for listener in settings.addresses.client_listeners()}
     is_alone = settings.identity.is_controller and len(settings.addresses.voters()) == 1
-    if is_alone or asked <= others:
+    if is_alone or bootstrap_ports <= other_ports:
         yield (
             "controller.quorum.bootstrap.servers needs the internal.listener of the controllers, "
             f"not {', '.join(settings.addresses.controller_quorum_bootstrap_servers)}: here it is "

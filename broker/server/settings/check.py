@@ -212,24 +212,26 @@ def _require_values(settings: NodeSettings) -> None:
 
 
 def _by_name(setting: str, listeners: list[ListenerAddress]) -> dict[str, ListenerAddress]:
-    found: dict[str, ListenerAddress] = {}
-    for one in listeners:
-        if one.name in found:
+    by_name: dict[str, ListenerAddress] = {}
+    for listener in listeners:
+        if listener.name in by_name:
             raise ConfigError(
-                f"{setting}: {found[one.name].address} and {one.address} are both called "
-                f"{one.name}; give one another name, and its protocol in "
+                f"{setting}: {by_name[listener.name].address} and {listener.address} are both "
+                f"called {listener.name}; give one another name, and its protocol in "
                 "listener.security.protocol.map"
             )
-        found[one.name] = one
-    return found
+        by_name[listener.name] = listener
+    return by_name
 
 
 def _validate_proxies(settings: NodeSettings) -> list[str]:
     return [
-        f"{TRUSTED_PROXIES}: listener {one.name} trusts {network}, so every client can claim any "
-        "address; name only the load balancers"
-        for one in settings.addresses.client_listeners()
-        for network in settings.network.proxies.networks(settings.of_listeners.get(one.name, {}))
+        f"{TRUSTED_PROXIES}: listener {listener.name} trusts {network}, so every client can claim "
+        "any address; name only the load balancers"
+        for listener in settings.addresses.client_listeners()
+        for network in settings.network.proxies.networks(
+            settings.of_listeners.get(listener.name, {})
+        )
         if not network.prefixlen
     ]
 
@@ -253,11 +255,11 @@ def _validate_client_listeners(settings: NodeSettings) -> list[str]:
                 f"advertised.listeners: clients cannot connect to '{listener.address}'; set a host "
                 "name or address of this machine that they can reach"
             )
-    places = [listener.address for listener in advertised.values()]
-    for place in places:
-        if places.count(place) > 1:
+    addresses = [listener.address for listener in advertised.values()]
+    for address in addresses:
+        if addresses.count(address) > 1:
             raise ConfigError(
-                f"advertised.listeners: {place} stands for {places.count(place)} listeners; "
+                f"advertised.listeners: {address} stands for {addresses.count(address)} listeners; "
                 "clients of both would reach the same one, so give each a port of its own"
             )
     settings.client_tls.principal_rules()

@@ -36,19 +36,19 @@ def without_effect(settings: NodeSettings) -> list[str]:
     """
     identity = settings.identity
     specs = declared(NodeSettings)
-    found = values(settings)
+    by_name = values(settings)
     listeners = settings.client_listeners() if identity.is_broker else []
-    present = {**found, **_kinds_of(listeners)}
+    present = {**by_name, **_kinds_of(listeners)}
     causes: dict[str, list[str]] = defaultdict(list)
     for name in sorted(settings.given):
         spec = specs[name]
         if spec.role and spec.role not in identity.process_roles:
             is_expected = identity.shares_settings or (name in _FOLDERS <= settings.given)
-            if not is_expected and found[name] not in (None, "", ()):
+            if not is_expected and by_name[name] not in (None, "", ()):
                 causes[f"only nodes with the role {spec.role} read this; set it there"].append(name)
-        elif _is_void(spec, found[name], present):
+        elif _is_void(spec, by_name[name], present):
             causes[_lacks(spec, present)].append(name)
-    for name, cause in _void_for_listeners(settings, listeners, found):
+    for name, cause in _void_for_listeners(settings, listeners, by_name):
         causes[cause].append(name)
     warnings = [f"{', '.join(names)}: no effect, since {cause}" for cause, names in causes.items()]
     partial = [name for name in _OF_NEW_TOPICS if name in settings.given]
@@ -61,11 +61,11 @@ def without_effect(settings: NodeSettings) -> list[str]:
 
 
 def _kinds_of(listeners: Sequence[ClientListener]) -> dict[str, bool]:
-    with_sasl = [one for one in listeners if one.bound.uses_sasl]
+    with_sasl = [listener for listener in listeners if listener.bound.uses_sasl]
     return {
-        TLS_LISTENER: any(one.bound.uses_tls for one in listeners),
+        TLS_LISTENER: any(listener.bound.uses_tls for listener in listeners),
         SASL_LISTENER: bool(with_sasl),
-        OAUTH_LISTENER: any("OAUTHBEARER" in one.sasl.mechanisms for one in with_sasl),
+        OAUTH_LISTENER: any("OAUTHBEARER" in listener.sasl.mechanisms for listener in with_sasl),
     }
 
 
@@ -86,12 +86,12 @@ def _lacks(spec: SettingSpec, present: Mapping[str, Any]) -> str:
 
 
 def _void_for_listeners(
-    settings: NodeSettings, listeners: Sequence[ClientListener], found: Mapping[str, Any]
+    settings: NodeSettings, listeners: Sequence[ClientListener], by_name: Mapping[str, Any]
 ) -> Iterator[tuple[str, str]]:
     """Yield (name, cause) for each per-listener value that its listener cannot use."""
     specs = declared(NodeSettings)
     for listener in listeners:
-        present = {**found, **_kinds_of([listener])}
+        present = {**by_name, **_kinds_of([listener])}
         for name, value in settings.of_listeners.get(listener.bound.name, {}).items():
             if _is_void(specs[name], value, present):
                 own_name = f"{LISTENER_PREFIX}{listener.bound.name.lower()}.{name}"

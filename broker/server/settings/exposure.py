@@ -1,4 +1,4 @@
-"""Access to the HTTP listener."""
+"""Decides who may reach the console and the HTTP API on the HTTP listener."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def exposure_of(settings: NodeSettings) -> Exposure:
 
 
 class RegistryAddress:
-    """Where clients find this broker's schema registry."""
+    """Builds the URLs at which clients find this broker's schema registry."""
 
     def __init__(self, settings: NodeSettings) -> None:
         self._settings = settings
@@ -149,7 +149,7 @@ def _check_sign_on(settings: NodeSettings) -> Iterator[str]:
         raise ConfigError("single sign-on needs both http.oidc.issuer and http.oidc.client.id")
     if not sign_on.issuer:
         return
-    if not is_protected(sign_on.issuer) or any(one in sign_on.issuer for one in "?#@"):
+    if not is_protected(sign_on.issuer) or any(character in sign_on.issuer for character in "?#@"):
         raise ConfigError(
             "http.oidc.issuer has to be an https:// address without a user or a query; http:// is "
             "accepted only on loopback"
@@ -205,16 +205,16 @@ def _chosen(listeners: list[ClientListener], name: str | None) -> ClientListener
     if not name:
         return max(
             listeners,
-            key=lambda one: (
-                one.bound.uses_sasl or _requires_certificate(one),
-                one.bound.uses_tls,
-                _authenticates(one),
+            key=lambda listener: (
+                listener.bound.uses_sasl or _requires_certificate(listener),
+                listener.bound.uses_tls,
+                _authenticates(listener),
             ),
         )
-    for one in listeners:
-        if one.bound.name == name.upper():
-            return one
-    known = ", ".join(one.bound.name for one in listeners)
+    for listener in listeners:
+        if listener.bound.name == name.upper():
+            return listener
+    known = ", ".join(listener.bound.name for listener in listeners)
     raise ConfigError(f"http.client.listener.name: there is no listener '{name}'; choose {known}")
 
 

@@ -39,8 +39,8 @@ def check_folders(settings: IdentitySettings) -> list[str]:
     if not settings.is_broker:
         return []
     real = [(name, folder, os.path.realpath(folder)) for name, folder in named]
-    for (name, folder, one), (other_name, other, two) in combinations(real, 2):
-        if one == two and name == other_name:
+    for (name, folder, real_path), (other_name, other, other_real_path) in combinations(real, 2):
+        if real_path == other_real_path and name == other_name:
             raise ConfigError(
                 f"log.dirs names a directory twice: {folder}, {other}; name each disk once"
             )
@@ -97,11 +97,13 @@ def check_archive(settings: NodeSettings) -> list[str]:
     if fault is not None and not os.path.lexists(folder):
         raise ConfigError(f"ottla.archive.url: the folder {fault}")
     archive = os.path.realpath(folder)
-    for own in (*settings.identity.log_dirs, settings.identity.metadata_log_dir):
-        if os.path.commonpath((archive, os.path.realpath(own))) == os.path.realpath(own):
+    for data_folder in (*settings.identity.log_dirs, settings.identity.metadata_log_dir):
+        if os.path.commonpath((archive, os.path.realpath(data_folder))) == os.path.realpath(
+            data_folder
+        ):
             raise ConfigError(
-                f"ottla.archive.url: '{folder}' lies in '{own}', and would be lost together with "
-                "the node's data; choose a folder on another disk"
+                f"ottla.archive.url: '{folder}' lies in '{data_folder}', and would be lost "
+                "together with the node's data; choose a folder on another disk"
             )
     if os.path.isdir(folder):
         return []

@@ -1,4 +1,4 @@
-"""Settings that change at run time."""
+"""Applies the settings that were changed at run time on top of the node's settings file."""
 
 from __future__ import annotations
 
@@ -49,10 +49,10 @@ class LiveSettings:
     def _on_delta(self, delta: MetadataDelta) -> None:
         if not delta.snapshot and delta.configs.isdisjoint(self._resources):
             return
-        found = self._cache.state.dynamic_broker_configs(self.base.node_id)
+        dynamic = self._cache.state.dynamic_broker_configs(self.base.node_id)
         values = {
             name: value
-            for name, value in found.items()
+            for name, value in dynamic.items()
             if name in DYNAMIC_BROKER_CONFIGS and name not in TOPIC_DEFAULTS
         }
         if values == self._set:

@@ -1,4 +1,4 @@
-"""Read a node's settings, and explain what is wrong with them."""
+"""Reads a node's settings, and explains what is wrong with them."""
 
 from __future__ import annotations
 
@@ -37,23 +37,28 @@ def load_node_settings(path: str, environment: dict[str, str]) -> Loaded[NodeSet
             from broker.server.settings.kafka.report import report
 
             raise ConfigError(report(text, path, socket.gethostname())) from None
-        named = error.corrections if isinstance(error, MisnamedVariables) else {}
-        others = {name: one for name, one in environment.items() if name not in named}
+        misnamed = error.corrections if isinstance(error, MisnamedVariables) else {}
+        others = {name: value for name, value in environment.items() if name not in misnamed}
         hints = [*unknown_names(text, names), *remarks(others, names)]
         raise ConfigError("; ".join([str(error), *hints])) from None
     texts = _given_texts(loaded)
     for name in filter(_OF_PATHS.fullmatch, texts):
         _check_encodable(name, texts[name])
     invisible = (invisible_warning(name, text) for name, text in texts.items())
-    said = (*remarks(environment, names), *filter(None, invisible))
-    return replace(loaded, settings=replace(loaded.settings, remarks=said)) if said else loaded
+    warnings = (*remarks(environment, names), *filter(None, invisible))
+    return (
+        replace(loaded, settings=replace(loaded.settings, remarks=warnings)) if warnings else loaded
+    )
 
 
 def _given_texts(loaded: Loaded[NodeSettings]) -> dict[str, str]:
     """Return the values from the file and the environment by name, without secrets."""
-    found, specs = values(loaded.settings), declared(NodeSettings)
-    given = [(name, specs[name], found[name]) for name in loaded.sources if name in specs]
-    given += [(own.name, own.spec, value) for own, value in loaded.of_listeners.items()]
+    by_name, specs = values(loaded.settings), declared(NodeSettings)
+    given = [(name, specs[name], by_name[name]) for name in loaded.sources if name in specs]
+    given += [
+        (listener_setting.name, listener_setting.spec, value)
+        for listener_setting, value in loaded.of_listeners.items()
+    ]
     return {name: text_of(value) or "" for name, spec, value in given if not spec.secret}
 
 

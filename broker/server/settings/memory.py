@@ -41,7 +41,9 @@ def fit_to_memory(
     if limit_bytes == UNLIMITED or not settings.identity.is_broker:
         return replace(loaded, settings=settings)
     budget, given = MemoryBudget(limit_bytes), values(settings)
-    fitting = {name: budget.count_for(one.use, one.unit_bytes) for name, one in _FITTED.items()}
+    fitting = {
+        name: budget.count_for(buffer.use, buffer.unit_bytes) for name, buffer in _FITTED.items()
+    }
     above = [name for name in fitting if given[name] > fitting[name]]
     lowered = {name: fitting[name] for name in above if name not in loaded.sources}
     kept = [name for name in above if name in loaded.sources]

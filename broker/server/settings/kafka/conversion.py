@@ -102,16 +102,18 @@ def _convert_names_and_units(draft: Draft) -> None:
     if len({values[name] for name in ("node.id", "broker.id") if name in values}) > 1:
         draft.refuse("node.id and broker.id differ; remove one")
     written_as: dict[str, str] = {}
-    for name, (ours, factor) in OTHER_NAMES.items():
-        if ours in values:
-            draft.drop(name, f"{written_as.get(ours, ours)} takes precedence, as in Kafka")
+    for name, (ottla_name, factor) in OTHER_NAMES.items():
+        if ottla_name in values:
+            draft.drop(
+                name, f"{written_as.get(ottla_name, ottla_name)} takes precedence, as in Kafka"
+            )
         if (value := values.pop(name, None)) is None:
             continue
-        written_as[ours] = name
+        written_as[ottla_name] = name
         if factor == 1:
-            values[ours] = value
+            values[ottla_name] = value
         elif re.fullmatch(r"[+-]?[0-9]{1,19}", value):
-            values[ours] = str(int(value) * factor)
+            values[ottla_name] = str(int(value) * factor)
         else:
             draft.refuse(f"{name} must be a whole number, not {value!r}")
     if difference := values.pop("log.message.timestamp.difference.max.ms", None):
@@ -215,7 +217,7 @@ def _check_whole(draft: Draft) -> None:
     for name in required:
         if name not in draft.values and name not in draft.missing:
             draft.refuse(f"{name} is missing; set it")
-    text = "\n".join(assignment(*one, draft.values) for one in (required | draft.values).items())
+    text = "\n".join(assignment(*item, draft.values) for item in (required | draft.values).items())
     with draft.collecting():
         for fault in all_faults(load(NodeSettings, text=text).settings):
             if draft.missing.isdisjoint(re.findall(r"[\w.]+", fault)):
@@ -236,4 +238,6 @@ def _lines(sentences: Iterable[str]) -> tuple[str, ...]:
 
 
 def _escaped(text: str) -> str:
-    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
+    return "".join(
+        character if character.isprintable() else ascii(character)[1:-1] for character in text
+    )

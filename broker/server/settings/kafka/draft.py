@@ -1,4 +1,4 @@
-"""A conversion in progress."""
+"""The state that the steps of a conversion from Kafka's configuration share."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ottla.core.errors import ConfigError
 
 @dataclass(slots=True)
 class Draft:
-    """The steps rewrite `values` from Kafka's properties into Ottla's settings."""
+    """A conversion in progress. Its steps rewrite `values` from Kafka's into Ottla's settings."""
 
     values: dict[str, str]
     users: dict[str, str] = field(default_factory=dict)
@@ -24,7 +24,7 @@ class Draft:
 
     def items(self, name: str) -> list[str]:
         """Return the entries of a setting that is a comma-separated list."""
-        return [one.strip() for one in self.values.get(name, "").split(",") if one.strip()]
+        return [item.strip() for item in self.values.get(name, "").split(",") if item.strip()]
 
     def number(self, name: str, default: int) -> int:
         """Return the setting as a whole number, or `default`. A later step reports a

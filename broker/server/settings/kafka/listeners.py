@@ -21,7 +21,7 @@ _ADVERTISED: Final = "advertised.listeners"
 
 @dataclass(frozen=True, slots=True)
 class Listeners:
-    """What the other steps need to know about Kafka's listeners."""
+    """The facts about Kafka's listeners that the later steps of the conversion need."""
 
     clients: list[ListenerAddress]
     controller: ListenerAddress | None
@@ -37,52 +37,77 @@ def convert_listeners(draft: Draft, hostname: str | None) -> Listeners:
     values = draft.values
     accepts_plaintext = values.get("allow.plaintext", "").lower() == "true"
     _from_host_and_port(draft)
-    of_controllers = [_name(one) for one in draft.items("controller.listener.names")]
-    between = _name(
+    controller_names = [_name(item) for item in draft.items("controller.listener.names")]
+    inter_broker_name = _name(
         values.get("inter.broker.listener.name")
         or values.get("security.inter.broker.protocol")
         or "PLAINTEXT"
     )
-    if between != "CONTROLLER":  # never serves clients, even if the source does not list it
-        of_controllers.append("CONTROLLER")
-    protocols = _protocols(draft, of_controllers)
+    if (
+        inter_broker_name != "CONTROLLER"
+    ):  # never serves clients, even if the source does not list it
+        controller_names.append("CONTROLLER")
+    protocols = _protocols(draft, controller_names)
     bound = _parse(draft, "listeners", protocols)
     advertised = _parse(draft, _ADVERTISED, protocols)
-    named = {one.name for one in advertised}
+    named = {listener.name for listener in advertised}
     advertised += [
-        _on_host(one, "") if is_wildcard(one.address.host) else one
-        for one in bound
-        if one.name not in named
+        _on_host(listener, "") if is_wildcard(listener.address.host) else listener
+        for listener in bound
+        if listener.name not in named
     ]
     is_broker = draft.items("process.roles") != ["controller"]
-    clients = [one for one in bound if is_broker and one.name not in of_controllers]
+    clients = [
+        listener for listener in bound if is_broker and listener.name not in controller_names
+    ]
     if hostname and any(
-        not one.address.host and one.name not in of_controllers for one in advertised
+        not listener.address.host and listener.name not in controller_names
+        for listener in advertised
     ):
         draft.notes.append(
             f"{_ADVERTISED}: a listener names no host, so clients receive {hostname}"
         )
-    advertised = [_on_host(one, one.address.host or hostname or "") for one in advertised]
+    advertised = [
+        _on_host(listener, listener.address.host or hostname or "") for listener in advertised
+    ]
 
     for name in ("listeners", _ADVERTISED, _MAP):
         values.pop(name, None)
     if is_broker:
         values["listeners"] = _text(clients)
-        values[_ADVERTISED] = _text([one for one in advertised if one.name not in of_controllers])
-        values[_MAP] = ",".join(f"{one.name}:{one.security_protocol}" for one in clients)
-    if any(not one.uses_tls and not is_loopback(one.address.host) for one in clients):
+        values[_ADVERTISED] = _text(
+            [listener for listener in advertised if listener.name not in controller_names]
+        )
+        values[_MAP] = ",".join(
+            f"{listener.name}:{listener.security_protocol}" for listener in clients
+        )
+    if any(
+        not listener.uses_tls and not is_loopback(listener.address.host) for listener in clients
+    ):
         values.setdefault("allow.plaintext", "true")
     _rename_own_settings(draft, clients)
 
-    inter_broker = next((one for one in clients if one.name == between), next(iter(clients), None))
-    of_nodes = [*of_controllers, inter_broker.name if inter_broker else between]
+    inter_broker = next(
+        (listener for listener in clients if listener.name == inter_broker_name),
+        next(iter(clients), None),
+    )
+    node_listener_names = [
+        *controller_names,
+        inter_broker.name if inter_broker else inter_broker_name,
+    ]
     return Listeners(
         clients,
-        next((one for name in of_controllers for one in bound if one.name == name), None),
+        next(
+            (listener for name in controller_names for listener in bound if listener.name == name),
+            None,
+        ),
         inter_broker,
-        {one.name: one.address.host for one in advertised},
+        {listener.name: listener.address.host for listener in advertised},
         protects_nodes=not accepts_plaintext
-        and any(protocols.get(one, one).startswith(("SSL", "SASL")) for one in of_nodes),
+        and any(
+            protocols.get(listener_name, listener_name).startswith(("SSL", "SASL"))
+            for listener_name in node_listener_names
+        ),
     )
 
 
@@ -99,7 +124,7 @@ def _on_host(listener: ListenerAddress, host: str) -> ListenerAddress:
 
 
 def _text(listeners: list[ListenerAddress]) -> str:
-    return ",".join(f"{one.name}://{one.address}" for one in listeners)
+    return ",".join(f"{listener.name}://{listener.address}" for listener in listeners)
 
 
 def _from_host_and_port(draft: Draft) -> None:
@@ -116,35 +141,35 @@ def _from_host_and_port(draft: Draft) -> None:
         draft.drop(name, f"listeners and {_ADVERTISED} contain the addresses")
 
 
-def _protocols(draft: Draft, of_controllers: list[str]) -> dict[str, str]:
-    found: dict[str, str] = {}
+def _protocols(draft: Draft, controller_names: list[str]) -> dict[str, str]:
+    protocols: dict[str, str] = {}
     for entry in draft.items(_MAP):
         name, _, protocol = map(_name, entry.partition(":"))
-        if found.setdefault(name, protocol) != protocol:
+        if protocols.setdefault(name, protocol) != protocol:
             draft.refuse(f"{_MAP} has two protocols for {name}; remove one")
-    plain = {name: "PLAINTEXT" for name in of_controllers if not name.startswith(("SSL", "SASL"))}
-    return plain | found
+    plain = {name: "PLAINTEXT" for name in controller_names if not name.startswith(("SSL", "SASL"))}
+    return plain | protocols
 
 
 def _parse(draft: Draft, setting: str, protocols: dict[str, str]) -> list[ListenerAddress]:
-    found = []
+    listeners = []
     entries = [f"{name}:{protocol}" for name, protocol in protocols.items()]
     for text in draft.items(setting):
         name, separator, address = text.partition("://")
         with draft.collecting("listeners", _ADVERTISED):
             renamed = f"{_name(name)}://{address}" if separator else text
-            found.append(parse_listener(renamed, setting, entries))
-    return found
+            listeners.append(parse_listener(renamed, setting, entries))
+    return listeners
 
 
 def _rename_own_settings(draft: Draft, clients: list[ListenerAddress]) -> None:
-    names = {one.name for one in clients}
-    for name in [one for one in draft.values if one.startswith(LISTENER_PREFIX)]:
+    names = {client.name for client in clients}
+    for name in [key for key in draft.values if key.startswith(LISTENER_PREFIX)]:
         listener, _, setting = name.removeprefix(LISTENER_PREFIX).partition(".")
         if _name(listener) not in names:
             draft.drop(name, "no listener of clients has this name")
         elif listener != listener.lower():
             draft.drop(name, "Kafka ignores it too, since the listener's name is not in lower case")
         else:
-            own = f"{LISTENER_PREFIX}{_name(listener).lower()}.{setting}"
-            draft.values[own] = draft.values.pop(name)
+            new_name = f"{LISTENER_PREFIX}{_name(listener).lower()}.{setting}"
+            draft.values[new_name] = draft.values.pop(name)

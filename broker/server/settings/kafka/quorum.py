@@ -99,12 +99,12 @@ def _place_node(
 def _place_broker(draft: Draft, listeners: Listeners, controllers: list[Address]) -> None:
     if not controllers:
         raise ConfigError(f"{_VOTERS} is missing; name every controller as id@host:port")
-    controllers = [_dialed(one) for one in controllers]
+    controllers = [_dialed(address) for address in controllers]
     draft.values[_BOOTSTRAP] = ",".join(map(str, controllers))
-    if (between := listeners.inter_broker) is not None:
-        host, port = _beside(between.address)
-        is_local = all(is_loopback(one.host) for one in controllers)
-        public_host = _LOOPBACK if is_local else listeners.advertised_hosts[between.name]
+    if (inter_broker := listeners.inter_broker) is not None:
+        host, port = _beside(inter_broker.address)
+        is_local = all(is_loopback(address.host) for address in controllers)
+        public_host = _LOOPBACK if is_local else listeners.advertised_hosts[inter_broker.name]
         _listen(draft, Address(host, port), _dialed(Address(public_host, port)))
 
 
@@ -112,28 +112,40 @@ def _place_controller(
     draft: Draft, listeners: Listeners, node_id: int, voters: dict[int, Address]
 ) -> None:
     voters = {voter_id: _dialed(address) for voter_id, address in voters.items()}
-    own, between = voters[node_id], listeners.inter_broker
+    own_address, inter_broker = voters[node_id], listeners.inter_broker
     if listeners.controller is not None:
         bound = listeners.controller.address
     else:
-        bound = Address(between.address.host if between else own.host, own.port)
-    if len(voters) == 1 and between is not None:
-        hosts = (own.host, between.address.host, listeners.advertised_hosts[between.name])
+        bound = Address(
+            inter_broker.address.host if inter_broker else own_address.host, own_address.port
+        )
+    if len(voters) == 1 and inter_broker is not None:
+        hosts = (
+            own_address.host,
+            inter_broker.address.host,
+            listeners.advertised_hosts[inter_broker.name],
+        )
         lacks_tls = listeners.protects_nodes and not draft.values.get(_CERTIFICATE)
         if any(map(is_loopback, hosts)) or lacks_tls:
-            own = Address(own.host if is_loopback(own.host) else _LOOPBACK, bound.port)
-            voters = {node_id: own}
+            own_address = Address(
+                own_address.host if is_loopback(own_address.host) else _LOOPBACK, bound.port
+            )
+            voters = {node_id: own_address}
             draft.notes.append(
                 "this node is the only controller, and accepts nodes only on loopback"
             )
             if draft.number(_OFFSETS_FACTOR, 3) == 1:  # Testcontainers lowers only this factor
                 default_to_one_replica(draft)
-    bound = _listen(draft, bound, own)
+    bound = _listen(draft, bound, own_address)
     draft.values.setdefault("raft.listener", str(_beside(bound)))
-    draft.values[_VOTERS] = ",".join(f"{one}@{_beside(at)}" for one, at in voters.items())
+    draft.values[_VOTERS] = ",".join(
+        f"{voter_id}@{_beside(address)}" for voter_id, address in voters.items()
+    )
     draft.values[_BOOTSTRAP] = ",".join(map(str, voters.values()))
     if len(voters) > 1:
-        draft.notes.append(f"the other controllers must also reach {_beside(own)} (raft.listener)")
+        draft.notes.append(
+            f"the other controllers must also reach {_beside(own_address)} (raft.listener)"
+        )
 
 
 def _listen(draft: Draft, bound: Address, public: Address) -> Address:
@@ -156,20 +168,23 @@ def _lone_voter(
     Raises ConfigError if the cluster may have other nodes.
     """
     controller, node_id = listeners.controller, draft.number("node.id", 1)
-    used = {one.address.port for one in listeners.clients}
+    used = {listener.address.port for listener in listeners.clients}
     ports = range(_USUAL_CONTROLLER_PORT, _PORT_MAX + 1)
     free = (port for port in ports if used.isdisjoint({port, port + _PORT_DISTANCE}))
     port = controller.address.port if controller else next(free)
-    own = Address(_LOOPBACK, port)
+    own_address = Address(_LOOPBACK, port)
     factors = [
         draft.number(name, 1) for name in draft.values if name.endswith("replication.factor")
     ]
     is_alone = max(factors, default=1) <= 1
     if bootstrap:
-        own = _dialed(bootstrap[0])
-        of_nodes = filter(None, (controller, listeners.inter_broker))
-        hosts = {_LOOPBACK, *(listeners.advertised_hosts[one.name] for one in of_nodes)}
-        is_alone = len(bootstrap) == 1 and own.port == port and own.host in hosts
+        own_address = _dialed(bootstrap[0])
+        node_listeners = filter(None, (controller, listeners.inter_broker))
+        hosts = {
+            _LOOPBACK,
+            *(listeners.advertised_hosts[listener.name] for listener in node_listeners),
+        }
+        is_alone = len(bootstrap) == 1 and own_address.port == port and own_address.host in hosts
     elif zookeepers := draft.items("zookeeper.connect"):
         is_alone &= guesses_lone_broker and len(zookeepers) == 1 and node_id in _FIRST_IDS
         if _OFFSETS_FACTOR not in draft.values:
@@ -185,7 +200,7 @@ def _lone_voter(
     )
     if not bootstrap:  # the source names no address at which another broker could join
         default_to_one_replica(draft)
-    return own
+    return own_address
 
 
 def default_to_one_replica(draft: Draft, reason: str = "for a cluster of one node") -> None:

@@ -64,4 +64,4 @@ def report(text: str, path: str, hostname: str) -> str:
 
 
 def _section(title: str, sentences: Sequence[str]) -> list[str]:
-    return ["", f"# {title}:", *(f"# - {one}" for one in sentences)] if sentences else []
+    return ["", f"# {title}:", *(f"# - {sentence}" for sentence in sentences)] if sentences else []

@@ -44,8 +44,8 @@ _UNLIMITED: Final = ("", "2147483639", str(2**31 - 1), str(2**63 - 1))
 
 def convert_security(draft: Draft, clients: list[ListenerAddress]) -> None:
     """Convert the security settings. `clients` are the listeners that remain in Ottla."""
-    with_tls = [one for one in clients if one.uses_tls]
-    with_sasl = [one for one in clients if one.uses_sasl]
+    with_tls = [listener for listener in clients if listener.uses_tls]
+    with_sasl = [listener for listener in clients if listener.uses_sasl]
     for listener in with_tls:
         _convert_stores(draft, listener)
     passwords = {name for listener in with_tls for name in _store_passwords(draft, listener)}
@@ -56,7 +56,11 @@ def convert_security(draft: Draft, clients: list[ListenerAddress]) -> None:
     _convert_authorizer(draft)
     for name, value in list(draft.values.items()):
         if name.endswith(_MECHANISMS):
-            offered = (one for one in map(str.upper, draft.items(name)) if one in MECHANISMS)
+            offered = (
+                mechanism
+                for mechanism in map(str.upper, draft.items(name))
+                if mechanism in MECHANISMS
+            )
             draft.values[name] = ",".join(offered)
         elif name.endswith("ssl.key.password") and not with_tls:
             draft.drop(name, "no listener of clients uses TLS")
@@ -85,8 +89,8 @@ def _prefix(listener: ListenerAddress) -> str:
 
 def _applying(draft: Draft, listener: ListenerAddress, name: str) -> str:
     """Return the name of the listener's own setting if it exists, or else `name`."""
-    own = _prefix(listener) + name
-    return own if own in draft.values else name
+    own_name = _prefix(listener) + name
+    return own_name if own_name in draft.values else name
 
 
 def _convert_stores(draft: Draft, listener: ListenerAddress) -> None:
@@ -103,10 +107,12 @@ def _convert_store(draft: Draft, listener: ListenerAddress, store: str, *files: 
 
     A listener with its own store needs its own files, because the general files may trust more.
     """
-    values, own = draft.values, _prefix(listener)
-    has_own = any(f"{own}{store}.{part}" in values for part in ("location", "key", "certificates"))
-    scope = own if has_own else ""
-    if all(values.get(own + name) or values.get(scope + name) for name in files):
+    values, prefix = draft.values, _prefix(listener)
+    has_own = any(
+        f"{prefix}{store}.{part}" in values for part in ("location", "key", "certificates")
+    )
+    scope = prefix if has_own else ""
+    if all(values.get(prefix + name) or values.get(scope + name) for name in files):
         return
     location = values.get(f"{scope}{store}.location")
     kind = values.get(_applying(draft, listener, f"{store}.type")) or "JKS"
@@ -123,8 +129,8 @@ def _convert_store(draft: Draft, listener: ListenerAddress, store: str, *files: 
 
 def _store_passwords(draft: Draft, listener: ListenerAddress) -> Iterator[str]:
     """Yield the names of the password settings for the stores that the listener reads."""
-    for store, ours in (("ssl.keystore", "ssl.certificate"), ("ssl.truststore", "ssl.ca")):
-        file = draft.values.get(_applying(draft, listener, f"{ours}.location"))
+    for store, ottla_name in (("ssl.keystore", "ssl.certificate"), ("ssl.truststore", "ssl.ca")):
+        file = draft.values.get(_applying(draft, listener, f"{ottla_name}.location"))
         location = draft.values.get(_applying(draft, listener, f"{store}.location"), file)
         if file and file == location:
             yield _applying(draft, listener, f"{store}.password")
@@ -132,14 +138,14 @@ def _store_passwords(draft: Draft, listener: ListenerAddress) -> Iterator[str]:
 
 def _mechanisms(draft: Draft, listener: ListenerAddress) -> list[str]:
     """Return the listener's SASL mechanisms. Kafka's default is Kerberos."""
-    return [one.upper() for one in draft.items(_applying(draft, listener, _MECHANISMS))] or [
-        "GSSAPI"
-    ]
+    return [
+        mechanism.upper() for mechanism in draft.items(_applying(draft, listener, _MECHANISMS))
+    ] or ["GSSAPI"]
 
 
 def _check_mechanisms(draft: Draft, listener: ListenerAddress) -> None:
     mechanisms = _mechanisms(draft, listener)
-    lacking = [one for one in mechanisms if one not in MECHANISMS]
+    lacking = [mechanism for mechanism in mechanisms if mechanism not in MECHANISMS]
     sentence = f"listener {listener.name} offers {', '.join(lacking)}, which Ottla does not have"
     if lacking == mechanisms:
         name = _applying(draft, listener, _MECHANISMS)
@@ -153,11 +159,13 @@ def _convert_reauthentication(draft: Draft, listener: ListenerAddress) -> None:
 
     Ottla has one time for all mechanisms of a listener. A time of 0 means never.
     """
-    names = [f"{_prefix(listener)}{one.lower()}.{_REAUTH}" for one in MECHANISMS]
+    names = [f"{_prefix(listener)}{mechanism.lower()}.{_REAUTH}" for mechanism in MECHANISMS]
     names = [name for name in names if draft.number(name, 0) > 0]
     if names:
         times_ms = [draft.number(name, 0) for name in (*names, _applying(draft, listener, _REAUTH))]
-        draft.values[_prefix(listener) + _REAUTH] = str(min(one for one in times_ms if one > 0))
+        draft.values[_prefix(listener) + _REAUTH] = str(
+            min(time_ms for time_ms in times_ms if time_ms > 0)
+        )
     for name in names:
         del draft.values[name]
 
@@ -167,9 +175,9 @@ def _convert_users(draft: Draft, with_sasl: list[ListenerAddress]) -> None:
     names = re.findall(r"[^,;\s]+", draft.values.pop("client.users", ""))
     passwords = re.findall(r"[^,;\s]+", draft.values.pop("client.passwords", ""))
     by_listener = {
-        one.name: _jaas_users(draft, one) or dict(zip(names, passwords, strict=False))
-        for one in with_sasl
-        if any(name.startswith(("PLAIN", "SCRAM")) for name in _mechanisms(draft, one))
+        listener.name: _jaas_users(draft, listener) or dict(zip(names, passwords, strict=False))
+        for listener in with_sasl
+        if any(name.startswith(("PLAIN", "SCRAM")) for name in _mechanisms(draft, listener))
     }
     if not by_listener:
         return
@@ -196,8 +204,8 @@ def _jaas_users(draft: Draft, listener: ListenerAddress) -> dict[str, str]:
 
     The general sasl.jaas.config is the section KafkaServer of a JAAS file, with all modules.
     """
-    own = f"{_prefix(listener)}plain.sasl.jaas.config"
-    name = own if own in draft.values else "sasl.jaas.config"
+    own_name = f"{_prefix(listener)}plain.sasl.jaas.config"
+    name = own_name if own_name in draft.values else "sasl.jaas.config"
     if "PLAIN" not in _mechanisms(draft, listener):
         return {}
     users: dict[str, str] = {}

@@ -68,23 +68,27 @@ def properties_of(
     safety. `convert` reports it as a problem.
     """
     is_bitnami = any(map(_SIGNS_OF_BITNAMI.fullmatch, environment))
-    found = {**(file or {}), **_read(environment, is_bitnami)}
+    properties = {**(file or {}), **_read(environment, is_bitnami)}
     if cluster_id := unwrapped(environment.get("CLUSTER_ID", "")):
-        found["cluster.id"] = cluster_id
+        properties["cluster.id"] = cluster_id
     if f"{CHECKS_REVOCATION}=true" in environment.get("KAFKA_OPTS", ""):
-        found[CHECKS_REVOCATION] = "true"
-    for name, ours in _BITNAMI_NAMES.items():
-        if value := found.pop(name, None):
-            found.setdefault(ours, value)
+        properties[CHECKS_REVOCATION] = "true"
+    for name, ottla_name in _BITNAMI_NAMES.items():
+        if value := properties.pop(name, None):
+            properties.setdefault(ottla_name, value)
     if is_bitnami:
-        _apply_bitnami(found, has_file=bool(file))
-    elif "advertised.listeners" in found and not {"listeners", "host.name"} & found.keys():
-        found["listeners"] = re.sub(r"://[^,]*:", "://0.0.0.0:", found["advertised.listeners"])
+        _apply_bitnami(properties, has_file=bool(file))
+    elif (
+        "advertised.listeners" in properties and not {"listeners", "host.name"} & properties.keys()
+    ):
+        properties["listeners"] = re.sub(
+            r"://[^,]*:", "://0.0.0.0:", properties["advertised.listeners"]
+        )
     for store in ("ssl.keystore", "ssl.truststore"):
-        if name := found.pop(f"{store}.filename", ""):
-            found[f"{store}.location"] = f"{SECRETS}/{name}"
-    listeners = re.findall(r"([\w-]+)://", found.get("listeners", "").lower())
-    return {_with_listener(name, listeners): value for name, value in found.items()}
+        if name := properties.pop(f"{store}.filename", ""):
+            properties[f"{store}.location"] = f"{SECRETS}/{name}"
+    listeners = re.findall(r"([\w-]+)://", properties.get("listeners", "").lower())
+    return {_with_listener(name, listeners): value for name, value in properties.items()}
 
 
 def _read(environment: Mapping[str, str], is_bitnami: bool) -> dict[str, str]:
@@ -96,20 +100,20 @@ def _read(environment: Mapping[str, str], is_bitnami: bool) -> dict[str, str]:
         and not value.startswith("tcp://")  # KAFKA_PORT of Kubernetes
     }
     is_mixed = len({variable.startswith("KAFKA_CFG_") for variable in given}) > 1
-    found: dict[str, str] = {}
-    for variable in sorted(given, key=lambda one: one.startswith("KAFKA_CFG_") != is_bitnami):
+    properties: dict[str, str] = {}
+    for variable in sorted(given, key=lambda key: key.startswith("KAFKA_CFG_") != is_bitnami):
         name = variable.removeprefix("KAFKA_").removeprefix("CFG_").lower()
         name = name.replace("_", ".").replace("...", "-").replace("..", "_")
         is_foreign = is_mixed and variable.startswith("KAFKA_CFG_") != is_bitnami
         if variable == WHOLE_FILE:
             is_ambiguous = True
-        elif name in found:
-            is_ambiguous = found[name] != given[variable]
+        elif name in properties:
+            is_ambiguous = properties[name] != given[variable]
         else:
             is_alias = is_bitnami and name in _BITNAMI_ALIASES
             is_ambiguous = is_foreign and not is_alias and bool(AFFECTS_SAFETY.search(name))
-        found[variable.upper() if is_ambiguous else name] = given[variable]
-    return found
+        properties[variable.upper() if is_ambiguous else name] = given[variable]
+    return properties
 
 
 def _value(variable: str, text: str) -> str:
@@ -117,33 +121,33 @@ def _value(variable: str, text: str) -> str:
     return property_value(text) if is_property else text
 
 
-def _apply_bitnami(found: dict[str, str], *, has_file: bool) -> None:
+def _apply_bitnami(properties: dict[str, str], *, has_file: bool) -> None:
     defaults = {} if has_file else dict(ONE_BROKER)
     protocols = (
-        found.get("listeners", "") + found.get("listener.security.protocol.map", "")
+        properties.get("listeners", "") + properties.get("listener.security.protocol.map", "")
     ).upper()
     if "SASL" in protocols and not has_file:
         defaults["sasl.enabled.mechanisms"] = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"
     if "SSL" in protocols and not has_file:
         defaults["ssl.client.auth"] = "required"
-    is_pem = found.pop("tls.type", "").upper() == "PEM"
+    is_pem = properties.pop("tls.type", "").upper() == "PEM"
     if is_pem or "SSL" in protocols:
-        defaults |= _bitnami_stores(found, is_pem=is_pem)
-    for name in list(found):
-        if own := re.fullmatch(r"tls\.(.+)\.client\.auth", name):
-            defaults[f"{LISTENER_PREFIX}{own[1]}.ssl.client.auth"] = found.pop(name)
-    if voters := found.pop("initial.controllers", ""):  # each is id@host:port:directory
+        defaults |= _bitnami_stores(properties, is_pem=is_pem)
+    for name in list(properties):
+        if matched := re.fullmatch(r"tls\.(.+)\.client\.auth", name):
+            defaults[f"{LISTENER_PREFIX}{matched[1]}.ssl.client.auth"] = properties.pop(name)
+    if voters := properties.pop("initial.controllers", ""):  # each is id@host:port:directory
         defaults["controller.quorum.voters"] = re.sub(r":[\w-]{22}(?=,|$)", "", voters)
     for name, value in defaults.items():
-        found.setdefault(name, value)
+        properties.setdefault(name, value)
 
 
-def _bitnami_stores(found: dict[str, str], *, is_pem: bool) -> dict[str, str]:
+def _bitnami_stores(properties: dict[str, str], *, is_pem: bool) -> dict[str, str]:
     """Return the defaults of Bitnami's image for the TLS files and their passwords."""
     defaults, stem = {}, f"{BITNAMI_CERTIFICATES}/kafka"
-    if not is_pem and (password := found.get("ssl.key.password")):
+    if not is_pem and (password := properties.get("ssl.key.password")):
         defaults = {"ssl.keystore.password": password, "ssl.truststore.password": password}
-    if "ssl.keystore.location" in found:
+    if "ssl.keystore.location" in properties:
         return defaults
     if is_pem:
         defaults["ssl.certificate.location"] = f"{stem}.keystore.pem"
@@ -151,7 +155,7 @@ def _bitnami_stores(found: dict[str, str], *, is_pem: bool) -> dict[str, str]:
     else:
         defaults["ssl.keystore.location"] = f"{stem}.keystore.jks"
     trusted = f"{stem}.truststore.{'pem' if is_pem else 'jks'}"
-    defaults["ssl.truststore.location"] = found.pop("tls.truststore.file", "") or trusted
+    defaults["ssl.truststore.location"] = properties.pop("tls.truststore.file", "") or trusted
     return defaults
 
 
