@@ -110,12 +110,12 @@ def uv_environment(settings: Mapping[str, str]) -> dict[str, str] | None:
 
 
 def _install_with_uv(arguments: Sequence[str], environment: Mapping[str, str]) -> bool:
-    own = str(Path(sys.executable).with_name("uv"))
-    found = shutil.which(own) or shutil.which("uv")
-    if not found and subprocess.call([*_PIP_INSTALL, "--only-binary", "uv", "uv"]) != 0:
+    venv_uv = str(Path(sys.executable).with_name("uv"))
+    installed_uv = shutil.which(venv_uv) or shutil.which("uv")
+    if not installed_uv and subprocess.call([*_PIP_INSTALL, "--only-binary", "uv", "uv"]) != 0:
         return False
     command = [
-        found or own,
+        installed_uv or venv_uv,
         "pip",
         *_INSTALL,
         "--no-config",

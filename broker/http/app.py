@@ -126,8 +126,8 @@ class HttpApp:
         """Admit a connection to the site if its limit allows, which leaves slots for probes and
         scrapes.
         """
-        slot, most = connection.slot, site.connections_max
-        return not most or slot.slots.enter_site(slot, most)
+        slot, connections_max = connection.slot, site.connections_max
+        return not connections_max or slot.slots.enter_site(slot, connections_max)
 
     async def _route(self, request: Request) -> Response:
         body_bytes = 0

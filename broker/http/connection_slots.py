@@ -69,10 +69,10 @@ class ConnectionSlots:
             self._site.add(slot, owner)
 
     def _displace(self, holders: Holders[ConnectionSlot], owner: str) -> bool:
-        idle = (one for one in holders.of_largest_owner() if one.is_idle())
-        found = next(idle, None) or holders.displaced_by(owner)
-        if found is None:
+        idle = (slot for slot in holders.of_largest_owner() if slot.is_idle())
+        displaced = next(idle, None) or holders.displaced_by(owner)
+        if displaced is None:
             return False
-        self.discard(found)
-        found.end()
+        self.discard(displaced)
+        displaced.end()
         return True

@@ -117,14 +117,14 @@ class Readiness:
         return [*map(str, problems), *reasons]
 
 
-def broker_reasons(standing: BrokerStanding, state: ClusterState, broker_id: int) -> Iterator[str]:
+def broker_reasons(status: BrokerStanding, state: ClusterState, broker_id: int) -> Iterator[str]:
     """Return why a broker is not ready."""
-    if not standing.registered.is_set():
+    if not status.registered.is_set():
         yield "the broker is not registered with a controller"
         return
-    if not standing.unfenced.is_set():
+    if not status.unfenced.is_set():
         yield FENCED
-    if not standing.caught_up:
+    if not status.caught_up:
         yield "no controller keeps the metadata up to date"
     yield from replica_reasons(state, broker_id, able_only=False)
 
@@ -134,7 +134,7 @@ def replica_reasons(state: ClusterState, broker_id: int, *, able_only: bool) -> 
 
     `able_only` leaves out the replicas that cannot catch up.
     """
-    behind = [
+    lagging = [
         (topic.name, partition.index)
         for topic in state.topics.values()
         for partition in topic.partitions
@@ -142,15 +142,15 @@ def replica_reasons(state: ClusterState, broker_id: int, *, able_only: bool) -> 
         if broker_id in lagging_replicas(partition)
         if not able_only or _can_catch_up(partition, broker_id)
     ]
-    for name, index in behind[:REPLICAS_NAMED_MAX]:
+    for name, index in lagging[:REPLICAS_NAMED_MAX]:
         yield f"the replica of {name}-{index} is not in its ISR"
-    if len(behind) > REPLICAS_NAMED_MAX:
-        yield f"{len(behind) - REPLICAS_NAMED_MAX} more replicas are not in their ISR"
+    if len(lagging) > REPLICAS_NAMED_MAX:
+        yield f"{len(lagging) - REPLICAS_NAMED_MAX} more replicas are not in their ISR"
 
 
 def _can_catch_up(partition: PartitionMetadata, broker_id: int) -> bool:
-    others = (*partition.offline_replicas, *partition.full_replicas)
-    return partition.leader_id is not None and broker_id not in others
+    unusable_replicas = (*partition.offline_replicas, *partition.full_replicas)
+    return partition.leader_id is not None and broker_id not in unusable_replicas
 
 
 def controller_reasons(quorum: QuorumStanding) -> Iterator[str]:
@@ -220,7 +220,7 @@ class ProblemLog:
             self.update(problems(), clock.now_ms())
 
     def update(self, problems: Sequence[Problem], now_ms: int) -> None:
-        if self._has_formed() and self._expected.isdisjoint(one.kind for one in problems):
+        if self._has_formed() and self._expected.isdisjoint(problem.kind for problem in problems):
             self._expected.clear()
         for kind in self._logged_ms.keys() - {problem.kind for problem in problems}:
             del self._logged_ms[kind]

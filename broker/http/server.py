@@ -95,12 +95,14 @@ class HttpServer:
             )
         except OSError as error:
             raise ConfigError(bind_fault(self._host, self.port, error, "http.listener")) from error
-        self._sockets = [socket.socket(fileno=os.dup(one.fileno())) for one in bound.sockets]
+        self._sockets = [
+            socket.socket(fileno=os.dup(listening.fileno())) for listening in bound.sockets
+        ]
         bound.close()
         try:
-            for one in self._sockets:
-                one.setblocking(False)
-                one.listen(self._connections_max() * 2)
+            for listening in self._sockets:
+                listening.setblocking(False)
+                listening.listen(self._connections_max() * 2)
         except OSError as error:
             self._close_sockets()
             raise ConfigError(bind_fault(self._host, self.port, error, "http.listener")) from error
@@ -116,8 +118,8 @@ class HttpServer:
             self._close_sockets()
 
     def _close_sockets(self) -> None:
-        for one in self._sockets:
-            one.close()
+        for listening in self._sockets:
+            listening.close()
 
     def _connections_max(self) -> int:
         return CONNECTIONS_MAX + (0 if self._site is None else self._site.connections_max)

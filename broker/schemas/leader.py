@@ -70,8 +70,8 @@ class SchemasLeader:
         if request.records:
             if await self._append(log_id, partition, leader_epoch, request):
                 records = [
-                    SchemaRecord(offset=offset, key=one.key, value=value_of(one))
-                    for offset, one in enumerate(request.records, request.offset)
+                    SchemaRecord(offset=offset, key=record.key, value=value_of(record))
+                    for offset, record in enumerate(request.records, request.offset)
                 ]
                 end = records[-1].offset + 1
                 return SchemasResponse(
@@ -115,7 +115,9 @@ class SchemasLeader:
             return False
         self._end_turn(request.sender_id)
         now_ms = self._clock.timestamp_ms()
-        batch = build_batch((one.key, value_of(one), (), now_ms) for one in request.records)
+        batch = build_batch(
+            (record.key, value_of(record), (), now_ms) for record in request.records
+        )
         appended = partition.append(
             memoryview(batch), acks=_ACKS_ALL, expected_leader_epoch=leader_epoch
         )
@@ -168,9 +170,10 @@ async def _has_records(partition: Partition, request: SchemasRequest) -> bool:
     """Return whether an earlier attempt, whose response was lost, has appended the records."""
     if request.offset >= partition.consumer_view.last_stable_offset:
         return False
-    found = (await _read(partition, request.offset)).records[: len(request.records)]
-    return [(one.offset, one.key, one.value) for one in found] == [
-        (offset, one.key, one.value) for offset, one in enumerate(request.records, request.offset)
+    stored = (await _read(partition, request.offset)).records[: len(request.records)]
+    return [(record.offset, record.key, record.value) for record in stored] == [
+        (offset, record.key, record.value)
+        for offset, record in enumerate(request.records, request.offset)
     ]
 
 
@@ -179,14 +182,14 @@ async def _read(partition: Partition, offset: int) -> SchemasResponse:
         max(offset, partition.consumer_view.start_offset),
         partition.consumer_view.last_stable_offset,
     )
-    found = None
+    log_slice = None
     if offset < end:
-        found = partition.read(offset, READ_BYTES, committed_only=True, at_least_one=True)
-    if found is None:
+        log_slice = partition.read(offset, READ_BYTES, committed_only=True, at_least_one=True)
+    if log_slice is None:
         return SchemasResponse(next_offset=end)
-    aborted = partition.consumer_view.aborted_transactions(offset, found.end_offset)
+    aborted = partition.consumer_view.aborted_transactions(offset, log_slice.end_offset)
     try:
-        response = await asyncio.to_thread(_decode, found, offset, aborted)
+        response = await asyncio.to_thread(_decode, log_slice, offset, aborted)
     except (OSError, DecodeError) as error:
         reason = f"topic '{partition.topic}' cannot be read at offset {offset}: {error}"
         raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, reason) from error
@@ -194,24 +197,26 @@ async def _read(partition: Partition, offset: int) -> SchemasResponse:
     return response
 
 
-def _decode(found: LogSlice, offset: int, aborted: Sequence[AbortedTransaction]) -> SchemasResponse:
+def _decode(
+    log_slice: LogSlice, offset: int, aborted: Sequence[AbortedTransaction]
+) -> SchemasResponse:
     """Read a slice, and decode its committed records from `offset` on. This blocks on the disk."""
-    data = found.read()
+    data = log_slice.read()
     response = SchemasResponse()
     size_bytes = 0
     for position, header in iter_headers(data):
         response.next_offset = header.next_offset
         if header.is_control or any(
-            one.producer_id == header.producer_id
-            and one.first_offset <= header.base_offset <= one.last_offset
-            for one in aborted
+            transaction.producer_id == header.producer_id
+            and transaction.first_offset <= header.base_offset <= transaction.last_offset
+            for transaction in aborted
         ):
             continue
         try:
-            for one in iter_records(data, position, header):
-                if one.offset >= offset:
-                    response.records.add(offset=one.offset, key=one.key, value=one.value)
-                    size_bytes += len(one.key or b"") + len(one.value or b"")
+            for record in iter_records(data, position, header):
+                if record.offset >= offset:
+                    response.records.add(offset=record.offset, key=record.key, value=record.value)
+                    size_bytes += len(record.key or b"") + len(record.value or b"")
         except DecodeError:  # a record without a key is reported and skipped
             response.records.add(offset=header.last_offset, value=b"an invalid batch")
         if size_bytes >= READ_BYTES:

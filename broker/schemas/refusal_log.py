@@ -45,5 +45,8 @@ class RefusalLog:
             "topic %s demands a schema, and refuses a batch of %s: %s",
             topic,
             client,
-            "".join(one if one.isprintable() else ascii(one)[1:-1] for one in shown),
+            "".join(
+                character if character.isprintable() else ascii(character)[1:-1]
+                for character in shown
+            ),
         )

@@ -1,4 +1,4 @@
-"""The right that each record of a change needs, and what the audit log says about it. Pure."""
+"""Derives the required right and the audit entry from each record of a schema registry change."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def actions_of(records: Iterable[tuple[bytes | None, bytes | None]]) -> list[Act
     Raises InvalidRecord if the registry does not write such records.
     """
     changes = [parse_record(key, value) for key, value in records]
-    deleted = {one.subject for one in changes if _is_deletion(one)}
+    deleted = {change.subject for change in changes if _is_deletion(change)}
     actions: list[Action] = []
     for change in changes:
         # Deleting a subject also deletes its config and mode, which needs no other right.

@@ -1,4 +1,4 @@
-"""The schemas topic, as any broker reads and writes it in its own name."""
+"""Reads and appends the records of the schemas topic from any broker, through its leader."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ CONFIGS: Final = {
 _TIMEOUT_MS: Final = 5_000
 
 Call = Callable[[int, SchemasRequest], Awaitable[SchemasResponse]]
-"""Makes another broker run `SchemaStore.serve`."""
+"""A function that sends a request to another broker, which runs `SchemaStore.serve`."""
 Pair = tuple[bytes | None, bytes | None]
 _REPLICAS_WANTED: Final = 3
 
@@ -154,10 +154,10 @@ class SchemaStore:
             return await Work(
                 lambda: SchemasResponse(
                     registry_groups=[
-                        one.group_id
-                        for one in paced(listed)
-                        if one.protocol_type == REGISTRY_PROTOCOL
-                        and one.state not in ("Empty", "Dead")
+                        group.group_id
+                        for group in paced(listed)
+                        if group.protocol_type == REGISTRY_PROTOCOL
+                        and group.state not in ("Empty", "Dead")
                     ]
                 )
             )
@@ -274,8 +274,8 @@ class SchemaStore:
                 if broker_count < count
                 else not_created(self.topic, result.message)
             )
-            is_passing = result.code == ErrorCode.INVALID_REPLICATION_FACTOR
-            code = ErrorCode.NOT_ENOUGH_REPLICAS if is_passing else ErrorCode(result.code)
+            is_transient = result.code == ErrorCode.INVALID_REPLICATION_FACTOR
+            code = ErrorCode.NOT_ENOUGH_REPLICAS if is_transient else ErrorCode(result.code)
             raise ProtocolError(code, f"topic '{self.topic}' cannot be created: {result.message}")
 
     async def _check_alone(self, is_strict: bool) -> None:
@@ -288,7 +288,9 @@ class SchemaStore:
         if not is_strict and now_ms < self._alone_until_ms:
             return
         brokers = self._metadata.state.brokers.values()
-        surveys = [self._survey(one.broker_id, is_strict) for one in brokers if not one.fenced]
+        surveys = [
+            self._survey(broker.broker_id, is_strict) for broker in brokers if not broker.fenced
+        ]
         for group_ids in await asyncio.gather(*surveys):
             for group_id in group_ids:
                 if group_id not in self._ignored_groups:

@@ -133,27 +133,36 @@ class SchemaValidator:
     ) -> None:
         codec, count = header.compression, header.record_count
         if codec is Compression.NONE:
-            names = self._names(packed, count, rule.part, pace)
+            schema_ids = self._names(packed, count, rule.part, pace)
         else:
             with unpacked(packed, codec, bytes_max, pace) as data:
-                names = self._names(data, count, rule.part, pace)
-        found = {named: self._version(topic, rule, named, pace) for named in names}
-        if not all(found.values()):
+                schema_ids = self._names(data, count, rule.part, pace)
+        versions = {
+            schema_id: self._version(topic, rule, schema_id, pace) for schema_id in schema_ids
+        }
+        if not all(versions.values()):
             if isinstance(pace, Brief):
                 raise TooLong
-            if any(named is not None and one is None for named, one in found.items()):
+            if any(
+                schema_id is not None and version is None for schema_id, version in versions.items()
+            ):
                 self._catch_up()
-                found = {named: self._version(topic, rule, named, pace) for named in names}
-            if refused := [named for named, one in found.items() if one is None]:
-                reasons = {named: self._reason(topic, rule, named, pace) for named in refused}
+                versions = {
+                    schema_id: self._version(topic, rule, schema_id, pace)
+                    for schema_id in schema_ids
+                }
+            if refused := [schema_id for schema_id, version in versions.items() if version is None]:
+                reasons = {
+                    schema_id: self._reason(topic, rule, schema_id, pace) for schema_id in refused
+                }
                 raise _refusal(_find(header, packed, bytes_max, rule, reasons, pace), header)
-        if rule.is_full and found:
+        if rule.is_full and versions:
             state = self._registry.state
             try:
                 schemas = {
-                    named: (one.content, state.referenced_texts(one.content))
-                    for named, one in found.items()
-                    if one is not None
+                    schema_id: (version.content, state.referenced_texts(version.content))
+                    for schema_id, version in versions.items()
+                    if version is not None
                 }
             except LookupError as error:
                 raise DecodeError(f"a {rule.part} names an incomplete schema: {error}") from None
@@ -169,8 +178,8 @@ class SchemaValidator:
                 target=lambda: self._runs.update({part: compile_run(part)}), daemon=True
             ).start()
         run = self._runs[part]
-        names = run and read_runs(run, data, count, pace.step, SCHEMAS_MAX)
-        return names or named_schemas(data, count, part, pace.step)
+        schema_ids = run and read_runs(run, data, count, pace.step, SCHEMAS_MAX)
+        return schema_ids or named_schemas(data, count, part, pace.step)
 
     def _catch_up(self) -> None:
         try:
@@ -181,13 +190,15 @@ class SchemaValidator:
                 f"the topic demands a schema, but the broker cannot read the registry: {error}",
             ) from None
 
-    def _version(self, topic: str, rule: SchemaRule, named: Named, pace: Pace) -> Version | None:
+    def _version(
+        self, topic: str, rule: SchemaRule, schema_id: Named, pace: Pace
+    ) -> Version | None:
         """Return the version of the topic's subject that has this id or GUID, or None."""
-        key = (topic, rule.part, rule.strategy, named)
+        key = (topic, rule.part, rule.strategy, schema_id)
         if known := self._known(key):
             return known
-        holders = [one for one in self._holders(named, pace) if not one.deleted]
-        found = self._of_topic(holders, topic, rule, pace)
+        versions = [version for version in self._holders(schema_id, pace) if not version.deleted]
+        found = self._of_topic(versions, topic, rule, pace)
         if found is None:
             return None
         if len(self._accepted) >= _ACCEPTED_MAX:
@@ -203,10 +214,10 @@ class SchemaValidator:
 
         The versions that an alias hides still count, since running producers remember their ids.
         """
-        for one in versions:
-            if _is_subject(one.subject, one.content, topic, rule, pace):
-                return one, one.subject
-        state, by_subject = self._registry.state, {one.subject: one for one in versions}
+        for version in versions:
+            if _is_subject(version.subject, version.content, topic, rule, pace):
+                return version, version.subject
+        state, by_subject = self._registry.state, {version.subject: version for version in versions}
         for name in [*filter(None, state.configs)] if versions else ():
             pace.step(1)
             target = by_subject.get(state.alias_target(name) or "")
@@ -222,19 +233,25 @@ class SchemaValidator:
             return None
         return known if state.version(known.subject, known.version) is known else None
 
-    def _holders(self, named: Named, pace: Pace) -> list[Version]:
-        if named is None:
+    def _holders(self, schema_id: Named, pace: Pace) -> list[Version]:
+        if schema_id is None:
             return []
         state = self._registry.state
-        found = state.with_id(named) if isinstance(named, int) else state.with_guid(named)
+        found = (
+            state.with_id(schema_id) if isinstance(schema_id, int) else state.with_guid(schema_id)
+        )
         if found:  # an alias may lead to the same schema in another context
-            same = (one for one in state.with_content(found[0].content) if one.id == named)
-            distinct = {(one.subject, one.version): one for one in (*found, *same)}
+            same = (
+                version
+                for version in state.with_content(found[0].content)
+                if version.id == schema_id
+            )
+            distinct = {(version.subject, version.version): version for version in (*found, *same)}
             found = list(distinct.values())
         pace.step(1 + len(found))
         return found
 
-    def _reason(self, topic: str, rule: SchemaRule, named: Named, pace: Pace) -> str:
+    def _reason(self, topic: str, rule: SchemaRule, schema_id: Named, pace: Pace) -> str:
         """Return why a schema is refused.
 
         The text names no other subject, since the producer may lack the right to see it.
@@ -244,15 +261,15 @@ class SchemaValidator:
             "RecordNameStrategy": "the subject with the name of its record type",
             "TopicRecordNameStrategy": f"the subject '{topic}-' and the name of its record type",
         }[rule.strategy]
-        if named is None:
+        if schema_id is None:
             return (
                 f"the {rule.part} names no schema, but the topic demands one of {subject}; write "
                 "it with a serializer for a schema registry, or name the subject in 'ottla "
                 "produce', the console or the HTTP API"
             )
-        is_deleted = self._of_topic(self._holders(named, pace), topic, rule, pace) is not None
+        is_deleted = self._of_topic(self._holders(schema_id, pace), topic, rule, pace) is not None
         return (
-            f"the {rule.part} names schema {named}, which is "
+            f"the {rule.part} names schema {schema_id}, which is "
             f"{'deleted from' if is_deleted else 'not registered for'} {subject}; register it "
             "there, in this cluster's registry"
         )
@@ -284,9 +301,9 @@ def _has_type(content: Content, name: str) -> bool:
         return bool(name == top)  # a primitive type of Avro
     if content.kind == "JSON":
         return name == top.get("title")
-    own = str(top.get("name", top.get("type")))
+    type_name = str(top.get("name", top.get("type")))
     namespace = top.get("namespace")
-    return name == (f"{namespace}.{own}" if namespace and "." not in own else own)
+    return name == (f"{namespace}.{type_name}" if namespace and "." not in type_name else type_name)
 
 
 def _find(

@@ -84,15 +84,15 @@ def read_runs(
 
     Returns None if a record does not match the pattern, or if there may be more than `most` ids.
     """
-    found: set[int | str | None] = set()
-    at, size = 0, len(data)
-    while at < size:
-        matched = run.match(data, at, at + WINDOW_BYTES)
-        if matched is None or len(found) == most:
+    schema_ids: set[int | str | None] = set()
+    position, size = 0, len(data)
+    while position < size:
+        matched = run.match(data, position, position + WINDOW_BYTES)
+        if matched is None or len(schema_ids) == most:
             return None
-        found.add(int.from_bytes(matched[1]))
+        schema_ids.add(int.from_bytes(matched[1]))
         end = matched.end()
-        estimated_records = (end - at) * count // size
+        estimated_records = (end - position) * count // size
         step(1 + estimated_records // _RECORDS_PER_MICROSECOND)
-        at = end
-    return found
+        position = end
+    return schema_ids

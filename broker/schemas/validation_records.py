@@ -28,9 +28,9 @@ one, with pauses.
 _unpack_frame: Final = struct.Struct(">BI").unpack_from
 
 Step: TypeAlias = Callable[[int], None]
-"""Receives the amount of work since its last call, in microseconds or records."""
+"""A callback that receives the work done since its last call, in microseconds or records."""
 Named: TypeAlias = int | str | None
-"""An id, a GUID, or None for a key or value that names no schema."""
+"""A schema's id or GUID, or None for a key or value that names no schema."""
 
 
 def named_schemas(data: Buffer, count: int, part: str, step: Step) -> set[Named]:
@@ -39,16 +39,16 @@ def named_schemas(data: Buffer, count: int, part: str, step: Step) -> set[Named]
     Raises DecodeError.
     """
     try:
-        found = _leading_ids(data, count, part == "key", step)
+        schema_ids = _leading_ids(data, count, part == "key", step)
     except (IndexError, struct.error):
-        found = None
-    if found is None:
-        found = set()
+        schema_ids = None
+    if schema_ids is None:
+        schema_ids = set()
         for _, framed in frames(data, count, part, step):
-            found.add(framed and framed.schema)
-            if len(found) > SCHEMAS_MAX:
+            schema_ids.add(framed and framed.schema)
+            if len(schema_ids) > SCHEMAS_MAX:
                 raise DecodeError(f"the {part}s of one batch name over {SCHEMAS_MAX:,} schemas")
-    return found
+    return schema_ids
 
 
 def _leading_ids(data: Buffer, count: int, is_key: bool, step: Step) -> set[Named] | None:
@@ -61,7 +61,7 @@ def _leading_ids(data: Buffer, count: int, is_key: bool, step: Step) -> set[Name
         byte < 0x80               byte >> 1
         byte, then second < 0x80  (second << 6) + (byte >> 1) - 64; the 64 is the top bit of byte
     """
-    found: set[Named] = set()
+    schema_ids: set[Named] = set()
     last = None
     end = 0
     for first in range(0, count, _RECORDS_PER_STEP):
@@ -115,13 +115,13 @@ def _leading_ids(data: Buffer, count: int, is_key: bool, step: Step) -> set[Name
             if length >= _ID_FRAME_BYTES:
                 if (frame := _unpack_frame(data, at)) != last:
                     magic, schema_id = frame
-                    if magic != 0 or len(found) == SCHEMAS_MAX:
+                    if magic != 0 or len(schema_ids) == SCHEMAS_MAX:
                         return None
                     last = frame
-                    found.add(schema_id)
+                    schema_ids.add(schema_id)
             elif length >= 0:
                 return None
-    return found if end == len(data) else None
+    return schema_ids if end == len(data) else None
 
 
 def frames(
@@ -133,10 +133,10 @@ def frames(
     """
     is_key = part == "key"
     name = KEY_HEADER if is_key else VALUE_HEADER
-    wanted = memoryview(name.encode())
+    header_name = memoryview(name.encode())
     view = memoryview(data)
     at = 0
-    kept = None if is_whole else _FRAME_BYTES_MAX
+    bytes_max = None if is_whole else _FRAME_BYTES_MAX
     for index in range(count):
         step(4)
         header = None
@@ -152,15 +152,15 @@ def frames(
                 step(1)
                 header_key, at = _field(view, at)
                 header_value, at = _field(view, at)
-                if header_key == wanted:
+                if header_key == header_name:
                     header = header_value
         except IndexError:
             raise DecodeError(f"record {index} of {count} ends beyond its batch") from None
         if at != end or end > len(view):
             raise DecodeError(f"record {index} does not fit its length")
         if (content := key if is_key else value) is not None:
-            named = () if header is None else [(name, bytes(header[:kept]))]
-            yield index, unframe(bytes(content[:kept]), named, is_key=is_key)
+            id_headers = () if header is None else [(name, bytes(header[:bytes_max]))]
+            yield index, unframe(bytes(content[:bytes_max]), id_headers, is_key=is_key)
     if at != len(view):
         raise DecodeError(f"{len(view) - at} bytes are left over after the last record")
 

@@ -149,13 +149,13 @@ class Worker:
             self._numbers, self._characters = {}, 0
         kept = len(self._numbers)
         new, numbers = [], []
-        for named, (content, references) in job.schemas.items():
+        for schema_id, (content, references) in job.schemas.items():
             resolved = (content.kind, content.text, tuple(references.items()))
             if resolved not in self._numbers:
                 self._numbers[resolved] = len(self._numbers)
                 self._characters += len(content.text) + sum(map(len, references.values()))
                 new.append((content.kind, content.text, references))
-            numbers.append((named, self._numbers[resolved]))
+            numbers.append((schema_id, self._numbers[resolved]))
         request = {
             **job._asdict(),
             "records": len(job.records),
@@ -194,8 +194,8 @@ def serve() -> None:
         packed = sys.stdin.buffer.read(request["records"])
         signal.alarm(request["seconds"])
         del parsed[request["kept"] :]
-        parsed += [cache(partial(_parsed, *one)) for one in request["new"]]
-        schemas = {named: parsed[number] for named, number in request["schemas"]}
+        parsed += [cache(partial(_parsed, *definition)) for definition in request["new"]]
+        schemas = {schema_id: parsed[number] for schema_id, number in request["schemas"]}
         try:
             turn = _faults(request, packed, schemas)
         except DecodeError as error:

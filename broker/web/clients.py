@@ -1,4 +1,4 @@
-"""`ottla.client` in the web process. The node carries its requests, in the name of the user.
+"""Adapts `ottla.client` to the web process. The node forwards its requests for the user.
 
 The console thus shows what the command line shows, with the same retries and error messages. No
 password is kept, and the advertised addresses need not be reachable.
@@ -37,8 +37,15 @@ class NodeNetwork:
         return _Transport(self, str(Address(host, port)))
 
     def wait(self, transports: Sequence[Transport], timeout_ms: int) -> list[Transport]:
-        firsts = {one.pending[0]: one for one in transports if isinstance(one, _Transport)}
-        return [firsts[call_id] for call_id in self.exchange.wait(firsts, timeout_ms / 1000)]
+        by_next_call_id = {
+            transport.pending[0]: transport
+            for transport in transports
+            if isinstance(transport, _Transport)
+        }
+        return [
+            by_next_call_id[call_id]
+            for call_id in self.exchange.wait(by_next_call_id, timeout_ms / 1000)
+        ]
 
 
 class _Transport:

@@ -65,7 +65,7 @@ class Exchange:
         self._has_begun = False
         self._has_failed = False
         self._kept: list[Response] | None = None
-        """Receives the response during `post_to`."""
+        """The list that captures the response during `post_to`. It is None at all other times."""
 
     def close(self) -> None:
         """Free the request's records. A client that is kept for later still refers to `self`."""
@@ -105,7 +105,11 @@ class Exchange:
         replies.
         """
         deadline = None if seconds is None else time.monotonic() + seconds
-        while not (ready := [one for one in call_ids if self._replies[one] is not None]):
+        while not (
+            ready := [
+                pending_id for pending_id in call_ids if self._replies[pending_id] is not None
+            ]
+        ):
             if self._is_cancelled:
                 raise Cancelled
             try:
@@ -200,7 +204,7 @@ class Capacity:
         self._lock = threading.Lock()
 
     @contextlib.contextmanager
-    def taken(self, request: Request) -> Iterator[None]:
+    def acquire(self, request: Request) -> Iterator[None]:
         owner = owner_of(request.principal, request.host)
         with self._lock:
             if not self._taken.allows(owner):

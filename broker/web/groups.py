@@ -38,7 +38,7 @@ class GroupView:
         if self.group.state == "Dead":
             raise ProtocolError(ErrorCode.GROUP_ID_NOT_FOUND, f"group '{group_id}' does not exist")
         self.is_share = self.group.type == "share"
-        counts = {one.name: one.partitions for one in user.topics()}
+        counts = {topic.name: topic.partitions for topic in user.topics()}
         rows = positions_of(user.admin, self.group).rows
         self.rows = [row for row in rows if row.partition < counts.get(row.topic, 0)]
         """The partitions that exist, and that the group has an offset or a member for."""

@@ -1,4 +1,7 @@
-"""Changes of topics. A broker responds once it knows the change, so the next request sees it."""
+"""Creates, changes and deletes topics for the console and the HTTP API.
+
+A broker responds once it has applied the change, so the next request sees it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The cluster, as the user of one request sees it."""
+"""Gives a request handler Kafka clients and reports that act with the rights of its user."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ class UserRequest:
 
     @property
     def is_reusable(self) -> bool:
-        partitions = sum(len(one.partitions) for one in self.cluster.topics.values())
+        partitions = sum(len(topic.partitions) for topic in self.cluster.topics.values())
         return self.node.is_idle and partitions + len(self._rights) <= CACHED_MAX
 
     def new_cluster(self) -> NodeCluster:
@@ -91,15 +91,15 @@ class UserRequest:
         permitted = {*self.permitted(operation, resource, names)}
         self._rights |= {(operation, resource, name): name in permitted for name in names}
 
-    def may_see(self, resource: ResourceType, name: str = CLUSTER_NAME) -> bool:
+    def may_describe(self, resource: ResourceType, name: str = CLUSTER_NAME) -> bool:
         return self.may(Operation.DESCRIBE, resource, name)
 
     def permitted(
         self, operation: Operation, resource: ResourceType, names: Sequence[str]
     ) -> list[str]:
         """Return the names on which the user has the right."""
-        answers = self.node.call(messages.May(operation, resource, [*names]))
-        return [name for name, may in zip(names, answers, strict=True) if may]
+        decisions = self.node.call(messages.May(operation, resource, [*names]))
+        return [name for name, is_allowed in zip(names, decisions, strict=True) if is_allowed]
 
     def require(
         self, operation: Operation, resource: ResourceType, name: str = CLUSTER_NAME
@@ -135,7 +135,7 @@ class UserRequest:
         Returns None if it does not exist, or if the user may not describe it.
         """
         try:
-            return self.topic(name) if self.may_see(ResourceType.TOPIC, name) else None
+            return self.topic(name) if self.may_describe(ResourceType.TOPIC, name) else None
         except ProtocolError as error:
             if error.code in (
                 ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
@@ -158,7 +158,7 @@ class UserRequest:
         return self.node.call(messages.ListTopics())
 
     def logs(self, wanted: Mapping[str, range], *, details: bool = True) -> LogFacts:
-        ranges = {name: (one.start, one.stop) for name, one in wanted.items()}
+        ranges = {name: (indexes.start, indexes.stop) for name, indexes in wanted.items()}
         return self.node.call(messages.DescribeLogs(ranges, details))
 
     def logs_of(self, partitions: Iterable[TopicPartition]) -> LogFacts:
@@ -189,7 +189,7 @@ class Users:
         self._idle_count = 0
 
     @contextlib.contextmanager
-    def of(self, exchange: Exchange) -> Iterator[UserRequest]:
+    def borrow(self, exchange: Exchange) -> Iterator[UserRequest]:
         request = exchange.request
         key = (request.principal, request.groups, request.host)
         with self._lock:

@@ -71,7 +71,7 @@ def test_a_customer_is_notified_in_order(run: Run) -> None:
 
 
 def test_the_demonstration_ends_by_itself(ottla_cluster: Cluster) -> None:
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-m", "shop"],
         cwd=Path(__file__).parent,
         env={**os.environ, "OTTLA_BOOTSTRAP": ottla_cluster.bootstrap},
@@ -79,5 +79,5 @@ def test_the_demonstration_ends_by_itself(ottla_cluster: Cluster) -> None:
         text=True,
         timeout=120,
     )
-    assert done.returncode == 0, done.stderr
-    assert "to 'operator': 'from shop-orders: " in done.stderr
+    assert process.returncode == 0, process.stderr
+    assert "to 'operator': 'from shop-orders: " in process.stderr

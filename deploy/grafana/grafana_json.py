@@ -62,13 +62,13 @@ def _placed(panels: Sequence[Panel]) -> list[dict[str, Any]]:
         height = _STAT_HEIGHT if panel.stat else _HEIGHT
         if x + panel.width > _COLUMNS:
             x, y, row_height = 0, y + row_height, 0
-        place = {"x": x, "y": y, "w": panel.width, "h": height}
-        placed.append(_panel(panel, number, place))
+        grid_position = {"x": x, "y": y, "w": panel.width, "h": height}
+        placed.append(_panel(panel, number, grid_position))
         x, row_height = x + panel.width, max(row_height, height)
     return placed
 
 
-def _panel(panel: Panel, number: int, place: dict[str, int]) -> dict[str, Any]:
+def _panel(panel: Panel, number: int, grid_position: dict[str, int]) -> dict[str, Any]:
     defaults: dict[str, Any] = {"unit": panel.unit, "min": 0}
     options: dict[str, Any] = {"legend": {"displayMode": "list", "placement": "bottom"}}
     if panel.stat:
@@ -84,7 +84,7 @@ def _panel(panel: Panel, number: int, place: dict[str, int]) -> dict[str, Any]:
         "title": panel.title,
         "description": panel.help,
         "datasource": DATASOURCE,
-        "gridPos": place,
+        "gridPos": grid_position,
         "fieldConfig": {"defaults": defaults, "overrides": []},
         "options": options,
         "targets": [

@@ -29,16 +29,20 @@ def render(values: Mapping[str, Any], *options: str, release: str = "ottla") -> 
     Raises ValueError with Helm's error message if Helm fails.
     """
     command = ["helm", "template", release, str(CHART), "-n", "streams", "--kube-version=1.34.0"]
-    done = subprocess.run(
+    process = subprocess.run(
         [*command, *options, "-f", "-"],
         input=json.dumps(values, ensure_ascii=False),
         capture_output=True,
         encoding="utf-8",
     )
-    if done.returncode:
-        raise ValueError(done.stderr)
-    found = yaml.load_all(done.stdout, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
-    return {(one["kind"], one["metadata"]["name"]): one for one in found if one}
+    if process.returncode:
+        raise ValueError(process.stderr)
+    resources = yaml.load_all(process.stdout, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
+    return {
+        (resource["kind"], resource["metadata"]["name"]): resource
+        for resource in resources
+        if resource
+    }
 
 
 def files() -> dict[str, str]:
@@ -60,14 +64,14 @@ def files() -> dict[str, str]:
         "base/network-policy.yaml": [plain["NetworkPolicy", "ottla"]],
         "monitoring/pod-monitor.yaml": [plain["PodMonitor", "ottla"]],
         "cert-manager/certificates.yaml": [
-            one for one in plain.values() if one["kind"] in ("Issuer", "Certificate")
+            resource for resource in plain.values() if resource["kind"] in ("Issuer", "Certificate")
         ],
     }
     for role in ("broker", "controller"):
         documents[f"base/{role}s.yaml"] = [
-            one
-            for one in plain.values()
-            if one["metadata"].get("labels", {}).get("app.kubernetes.io/component") == role
+            resource
+            for resource in plain.values()
+            if resource["metadata"].get("labels", {}).get("app.kubernetes.io/component") == role
         ]
     for file, key in {
         "secure/brokers.yaml": ("StatefulSet", "ottla-broker"),
@@ -77,7 +81,7 @@ def files() -> dict[str, str]:
     }.items():
         documents[file] = [list(_patch(plain[key], secure[key]))]
     script = (CHART / "files/certificate.sh").read_text("utf-8")
-    texts = {name: _text(found) for name, found in documents.items()}
+    texts = {name: _text(resources) for name, resources in documents.items()}
     return {name: _HEADER + text for name, text in {**texts, "base/certificate.sh": script}.items()}
 
 
@@ -90,15 +94,15 @@ def _for_kustomize(*, is_secure: bool) -> Resources:
         "certificates": {"source": "cert-manager"},
         "monitoring": {"podMonitor": True},
     }
-    found = render(values, "-f", str(HELM / "kustomize.yaml"))
-    for one in found.values():
-        one["metadata"].pop("namespace", None)
-        if one["kind"] == "StatefulSet":
-            pod = one["spec"]["template"]
+    resources = render(values, "-f", str(HELM / "kustomize.yaml"))
+    for resource in resources.values():
+        resource["metadata"].pop("namespace", None)
+        if resource["kind"] == "StatefulSet":
+            pod = resource["spec"]["template"]
             del pod["metadata"]["annotations"]["checksum/settings"]
             for container in pod["spec"]["initContainers"] + pod["spec"]["containers"]:
                 container["image"] = "ottla"
-    return dict(sorted(found.items()))
+    return dict(sorted(resources.items()))
 
 
 def _patch(old: Any, new: Any, path: str = "") -> Iterator[dict[str, Any]]:

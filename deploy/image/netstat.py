@@ -16,16 +16,16 @@ def main(arguments: list[str]) -> None:
         options = dict(getopt.getopt(arguments, "alnptu")[0])
     except getopt.GetoptError:
         sys.exit(USAGE)
-    shown = {"LISTEN" if "-l" in options else "ESTABLISHED"}
+    listed_states = {"LISTEN" if "-l" in options else "ESTABLISHED"}
     if "-a" in options:
-        shown = set(STATES.values())
+        listed_states = set(STATES.values())
     show("Proto", "Recv-Q", "Send-Q", "Local Address", "Foreign Address", "State")
     for protocol in ("tcp", "tcp6"):
         with contextlib.suppress(FileNotFoundError), open(f"/proc/net/{protocol}", "rb") as table:
             for line in table.readlines()[1:]:
                 _, local, remote, state, queues, *_ = line.decode().split()
                 sent, received = (str(int(count, 16)) for count in queues.split(":"))
-                if STATES.get(state) in shown:
+                if STATES.get(state) in listed_states:
                     show(protocol, received, sent, address(local), address(remote), STATES[state])
 
 

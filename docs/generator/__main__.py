@@ -1,4 +1,4 @@
-"""Write the pages."""
+"""Writes the generated pages and plots of docs/reference, and the README's figures."""
 
 from __future__ import annotations
 

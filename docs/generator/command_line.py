@@ -1,4 +1,4 @@
-"""docs/reference/command-line.md: each command with its options, as its --help has them."""
+"""Generates docs/reference/command-line.md from the --help of each command."""
 
 from __future__ import annotations
 
@@ -49,19 +49,24 @@ this machine. `ottla-server` runs one node ([operating](../operate/operating.md)
 def command_line() -> str:
     root: Any = typer.main.get_command(build_app())
     context = typer.Context(root, info_name="ottla")
-    found = list(_commands(root, context))
+    commands = list(_commands(root, context))
     overview = table(
         ("command", "does"),
-        ((f"[`{name}`](#{name.replace(' ', '-')})", _text(command)[0]) for name, command in found),
+        (
+            (f"[`{name}`](#{name.replace(' ', '-')})", _text(command)[0])
+            for name, command in commands
+        ),
     )
-    connection = [_parameter(root, one) for one in root.params if _panel(one) == CONNECTION]
+    connection = [
+        _parameter(root, parameter) for parameter in root.params if _panel(parameter) == CONNECTION
+    ]
     return "\n".join(
         [
             NOTICE + INTRODUCTION,
             overview,
             "## Connection options\n",
             table(("option", "meaning"), connection),
-            *(_section(*one) for one in found),
+            *(_section(*entry) for entry in commands),
         ]
     )
 
@@ -77,7 +82,7 @@ def _commands(group: Any, context: Any) -> Iterator[tuple[str, Any]]:
 
 
 def _text(command: Any) -> tuple[str, str, str]:
-    """The first paragraph of the help, the others, and the examples."""
+    """Split a command's help into its first paragraph, its other paragraphs and its examples."""
     text, _, examples = inspect.cleandoc(command.help or "").partition("\nExample")
     first, _, rest = text.replace("\f", "").strip().partition("\n\n")
     lines = [line.strip() for line in examples.partition("\n")[2].splitlines()]
@@ -92,9 +97,9 @@ def _section(name: str, command: Any) -> str:
     if examples:
         parts.append(f"```\n{examples}\n```\n")
     rows = [
-        _parameter(command, one)
-        for one in command.params
-        if not COMMON & set(one.opts) and _panel(one) != CONNECTION
+        _parameter(command, parameter)
+        for parameter in command.params
+        if not COMMON & set(parameter.opts) and _panel(parameter) != CONNECTION
     ]
     if rows:
         parts.append(table(("argument or option", "meaning"), rows))

@@ -15,10 +15,10 @@ FOLDER = RESULTS / "lasting-faults"
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One play of one fault on one system."""
+    """The measured result of one run of one fault, on either Ottla or Kafka."""
 
     gap_seconds: dict[str, float | None]
-    """The longest gap of each client. None if its service did not return and stay."""
+    """Each client's longest interruption, or None if its service did not recover for good."""
     load_average: float
     date: str
     software: str
@@ -48,9 +48,9 @@ def lasting_faults_table(ottla: Mapping[str, Row], kafka: Mapping[str, Row]) -> 
     head += [f"{system}, {client}" for client in clients for system in ("Ottla", "Kafka")]
     lines = []
     for name, row in ottla.items():
-        plays = (row, kafka.get(name))
-        gaps = [_gap(play, client) for client in clients for play in plays]
-        loads = ", ".join(f"{play.load_average:.0f}" if play else "–" for play in plays)
+        runs = (row, kafka.get(name))
+        gaps = [_gap(run, client) for client in clients for run in runs]
+        loads = ", ".join(f"{run.load_average:.0f}" if run else "–" for run in runs)
         lines.append([*name.split(": "), *gaps, loads])
     sources = dict.fromkeys(
         f"{row.software} on {row.hardware}, {row.date}"

@@ -1,4 +1,4 @@
-"""docs/reference/measurements.md, its plots and the README's figures, from the result files.
+"""Generates docs/reference/measurements.md, its plots and the README's figures from results.
 
 In measurements.md.in, `{{ NAME }}` stands for the table of NAME.json, and `{{ NAME.svg }}` for a
 plot. `{{ campaigns }}` and `{{ runs }}` combine several files. An absent result is left out.
@@ -34,7 +34,7 @@ Results = Mapping[str, Result]
 
 
 def measured_files(results: Results, readme: str) -> dict[str, str]:
-    """The text of each file, by its path in the repository."""
+    """Return the text of each generated file, by its path in the repository."""
     plots = {
         "comparison.svg": (
             "Beside Kafka: longer is better for rates, shorter for time and memory",
@@ -59,7 +59,7 @@ def measured_files(results: Results, readme: str) -> dict[str, str]:
             files[f"docs/reference/plots/{name}"] = bar_chart(title, figures)
             blocks[name] = f"![{title}](plots/{name})\n"
     template = TEMPLATE.read_text("utf-8")
-    page = re.sub(r"\{\{ (.+?) \}\}\n", lambda found: blocks.get(found[1], ""), template)
+    page = re.sub(r"\{\{ (.+?) \}\}\n", lambda match: blocks.get(match[1], ""), template)
     return files | {PAGE: re.sub(r"\n{3,}", "\n\n", page).rstrip() + "\n"}
 
 
@@ -69,11 +69,11 @@ def _measured_with(result: Result) -> str:
 
 def _figures(results: Results, name: str, *columns: str) -> list[Figure]:
     figures = results[name].figures if name in results else []
-    return [one for one in figures if one.column in columns and one.ottla]
+    return [figure for figure in figures if figure.column in columns and figure.ottla]
 
 
 def _rows(results: Results, rows: tuple[str, ...]) -> list[Figure]:
-    by_row = {one.row: one for name in results for one in _figures(results, name, "Ottla")}
+    by_row = {figure.row: figure for name in results for figure in _figures(results, name, "Ottla")}
     return [by_row[row] for row in rows if row in by_row]
 
 
@@ -93,15 +93,17 @@ def _readme(results: Results, readme: str) -> str:
 
 
 def _campaigns(results: Results) -> str:
-    rows = [{"campaign": f"`{name}`"} | one.row for name, one in results.items() if one.row]
+    rows = [
+        {"campaign": f"`{name}`"} | result.row for name, result in results.items() if result.row
+    ]
     return table([*rows[0]], [[*row.values()] for row in rows]) if rows else ""
 
 
 def _runs(results: Results) -> str:
-    """One table for each release and machine."""
+    """Return the tables of benchmark runs, one for each release and machine."""
     machines: dict[str, set[tuple[str, ...]]] = {}
-    for one in results.values():
-        row = f"`{one.command}`", str(one.rounds), one.date, ", ".join(one.software)
-        machines.setdefault(_measured_with(one), set()).add(row)
+    for result in results.values():
+        row = f"`{result.command}`", str(result.rounds), result.date, ", ".join(result.software)
+        machines.setdefault(_measured_with(result), set()).add(row)
     head = ["command", "rounds", "date", "software"]
     return "\n".join(f"{name}:\n\n{table(head, sorted(rows))}" for name, rows in machines.items())

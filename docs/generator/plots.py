@@ -1,4 +1,4 @@
-"""Bar charts as SVG. The same figures give the same bytes."""
+"""Draws bar charts as SVG. The same figures always produce the same bytes."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from statistics import median
 from docs.generator.results import Figure
 
 _WIDTH, _MARGIN, _BARS_X, _BAR_LENGTH_MAX = 720, 14, 330, 240
-_LINE, _GAP = 17, 9
+_LINE_HEIGHT, _GAP = 17, 9
 _COLOURS = {"Ottla": "#17698a", "Kafka": "#e0a063"}
 
 
 def bar_chart(title: str, figures: Sequence[Figure]) -> str:
-    """The medians. If the units differ, each row has its own scale.
+    """Return an SVG chart of the figures' medians. If units differ, each row has its own scale.
 
     The chart has its own background, so it is legible on light and dark pages.
     """
@@ -23,15 +23,15 @@ def bar_chart(title: str, figures: Sequence[Figure]) -> str:
     if any(figure.shows_kafka for figure in figures):
         for x, system in zip((_WIDTH - 140, _WIDTH - 70), _COLOURS, strict=True):
             parts.append(_bar(x, _MARGIN, 14, system, system))
-    y = _MARGIN + 2 * _LINE
+    y = _MARGIN + 2 * _LINE_HEIGHT
     for figure in figures:
         scaled_with = figures if has_one_scale else [figure]
-        largest = max(value for one in scaled_with for _, value, _ in _bars(one)) or 1
+        largest = max(value for other in scaled_with for _, value, _ in _bars(other)) or 1
         parts.append(_text(_BARS_X - _GAP, y, figure.row.replace("`", ""), ' text-anchor="end"'))
         for system, value, label in _bars(figure):
             length = max(1, round(_BAR_LENGTH_MAX * value / largest))
             parts.append(_bar(_BARS_X, y, length, system, label))
-            y += _LINE
+            y += _LINE_HEIGHT
         y += _GAP
     size = f'width="{_WIDTH}" height="{y}"'
     lines = [

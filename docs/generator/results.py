@@ -33,7 +33,7 @@ class Figure:
     cold_rounds: int = 0
     """The rounds in which Kafka's JIT compilers were busy."""
     lagging: list[str] = field(default_factory=list)
-    """The systems with which the load fell behind its rate."""
+    """The systems ("ottla", "kafka") on which the producers could not keep the target rate."""
 
     @property
     def higher_is_better(self) -> bool:
@@ -41,12 +41,18 @@ class Figure:
 
     @property
     def is_cold(self) -> bool:
-        """If most rounds are warm, the median is no worse than the worst warm round."""
+        """Whether Kafka's JIT compilers were still busy in at least half of the rounds.
+
+        If most rounds are warm, the median is no worse than the worst warm round.
+        """
         return 0 < len(self.kafka) <= 2 * self.cold_rounds
 
     @property
     def shows_kafka(self) -> bool:
-        """False if Kafka lacks a round, or if Ottla would win against a cold Kafka."""
+        """Whether Kafka's value is published beside Ottla's.
+
+        It is omitted if Kafka lacks a round, or if Ottla would win against a cold Kafka.
+        """
         if not self.kafka or len(self.kafka) < len(self.ottla):
             return False
         if not self.is_cold:
@@ -56,7 +62,7 @@ class Figure:
         )
 
     def cells(self, *, ranges: bool) -> tuple[str, str]:
-        """Ottla's and Kafka's. A range that includes a cold round is left out."""
+        """Return the texts of Ottla's and Kafka's cells. A range with a cold round is omitted."""
         ottla = self._cell(self.ottla, "‡" * ("ottla" in self.lagging), ranges)
         if not self.shows_kafka:
             return ottla, "†" if self.is_cold else "–"
@@ -73,7 +79,7 @@ class Figure:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """One file. A benchmark has figures. A campaign has one `row` of text, by column."""
+    """One result file. A benchmark has `figures`, and a fault campaign has one `row` of text."""
 
     command: str
     release: str
@@ -86,17 +92,17 @@ class Result:
 
 
 def load(folder: Path = FOLDER) -> dict[str, Result]:
-    """By the name of the file, without its suffix."""
+    """Load all result files, and return them by file name without the suffix."""
     results = {}
     for file in sorted(folder.glob("*.json")):
         fields = json.loads(file.read_text("utf-8"))
-        fields["figures"] = [Figure(**one) for one in fields["figures"]]
+        fields["figures"] = [Figure(**figure) for figure in fields["figures"]]
         results[file.stem] = Result(**fields)
     return results
 
 
 def objections(results: Mapping[str, Result]) -> Iterator[str]:
-    """Why results may not appear in the manual, and what to run."""
+    """Yield the reason and the remedy for each result that must not appear in the manual."""
     for name, result in results.items():
         words = result.command.split()
         if result.rounds < ROUNDS_MIN:
@@ -105,26 +111,31 @@ def objections(results: Mapping[str, Result]) -> Iterator[str]:
             reason = "is of a trial run"
         else:
             continue
-        command = " ".join(one for one in words if not one.startswith(("ROUNDS=", *_TRIAL_OPTIONS)))
+        command = " ".join(
+            word for word in words if not word.startswith(("ROUNDS=", *_TRIAL_OPTIONS))
+        )
         yield f"{name}.json {reason}: run `{command} RENDER=1`, and then `make generate`"
 
 
 def rounded(value: float) -> str:
-    """At most three significant digits, without an exponent."""
+    """Format a number with at most three significant digits, and without an exponent."""
     return f"{float(f'{value:.3g}'):,.6f}".rstrip("0").rstrip(".")
 
 
 def figure_table(figures: Sequence[Figure], *, ranges: bool = True, other: str = "Kafka") -> str:
-    """Rows and columns have the order in which they first appear. Empty without figures."""
+    """Return the figures as a Markdown table, or an empty string if there are none.
+
+    Rows and columns have the order in which they first appear.
+    """
     if not figures:
         return ""
     rows: dict[str, dict[str, str]] = {}
     for figure in figures:
         row = rows.setdefault(figure.row, {})
-        row[figure.column], theirs = figure.cells(ranges=ranges)
+        row[figure.column], other_cell = figure.cells(ranges=ranges)
         if figure.kafka:
-            row[other if figure.column == "Ottla" else f"{other}'s {figure.column}"] = theirs
+            row[other if figure.column == "Ottla" else f"{other}'s {figure.column}"] = other_cell
     columns = [*dict.fromkeys(column for row in rows.values() for column in row)]
-    lines = ([title, *(row.get(one, "–") for one in columns)] for title, row in rows.items())
+    lines = ([title, *(row.get(column, "–") for column in columns)] for title, row in rows.items())
     text = table(["", *columns], lines)
     return text + "".join(f"\n{meaning}\n" for mark, meaning in _MARKS.items() if mark in text)

@@ -1,4 +1,4 @@
-"""docs/reference/rights.md: the rights that each API needs, from `HandlerSpec.access`."""
+"""Generates docs/reference/rights.md, the rights that each API needs, from `HandlerSpec.access`."""
 
 from __future__ import annotations
 

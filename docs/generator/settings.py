@@ -1,4 +1,4 @@
-"""docs/reference/settings.md: every setting, from the tables that check them."""
+"""Generates docs/reference/settings.md from the declarations of all settings."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def settings() -> str:
             NOTICE + INTRODUCTION + NODE,
             table((*head[:3], "role", "dynamic", head[3]), map(_of_a_node, _node_settings())),
             "\n" + TOPICS,
-            table((*head, "default for all topics"), (_of_a_topic(one) for one in topics)),
+            table((*head, "default for all topics"), (_of_a_topic(config) for config in topics)),
             "\n## Groups\n\n",
             table(head, map(_row, _supported(GROUP_CONFIGS.values()))),
             "\n## Metrics subscriptions\n\n",
@@ -133,7 +133,9 @@ def _supported(configs: Iterable[ConfigSpec]) -> list[ConfigSpec]:
 def _without_effect() -> Iterable[tuple[str, ...]]:
     tables: Mapping[str, Mapping[str, ConfigSpec]] = {
         "brokers": DEFAULT_ONLY_BROKER_CONFIGS,
-        "topics": {name: one for name, one in TOPIC_CONFIGS.items() if name not in TOPIC_DEFAULTS},
+        "topics": {
+            name: config for name, config in TOPIC_CONFIGS.items() if name not in TOPIC_DEFAULTS
+        },
         "groups": GROUP_CONFIGS,
     }
     for kind, configs in tables.items():

@@ -1,4 +1,4 @@
-"""Tables in Markdown."""
+"""Formats Markdown tables for the generated pages."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ NOTICE = "<!-- Made by `make generate` from the code; do not edit. -->\n"
 
 
 def cell(text: str) -> str:
-    """`text` in one cell: on one line, and with no character that ends the cell."""
+    """Return `text` as a table cell: on one line, and with its vertical bars escaped."""
     return " ".join(text.split()).replace("|", "\\|")
 
 

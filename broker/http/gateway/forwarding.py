@@ -1,4 +1,4 @@
-"""Kafka requests of HTTP users."""
+"""Serves the Kafka requests that the console and the HTTP API send for their users."""
 
 from __future__ import annotations
 
@@ -86,15 +86,15 @@ class Forwarding:
                 abandoned.set()
             if task.cancelled():
                 raise not_serving()
-            answer = task.result()
+            response = task.result()
         else:
             try:
-                answer = await pending
+                response = await pending
             except Exception as error:
-                answer = Failed(error)
-        if isinstance(answer, Failed):
-            answer = self._server.dispatcher.failure(exchange, answer.error)
-        exchange.reply = answer
+                response = Failed(error)
+        if isinstance(response, Failed):
+            response = self._server.dispatcher.failure(exchange, response.error)
+        exchange.reply = response
 
 
 def not_serving() -> ProtocolError:

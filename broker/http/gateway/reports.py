@@ -1,4 +1,6 @@
-"""Reports of this broker for the console. They are made in slices, whatever their size.
+"""Builds this broker's reports for the console, with pauses for the event loop.
+
+A *pulse* is the periodic report of a broker's traffic counters, group lags, disks and problems.
 
 A report is not filtered. site/views.py passes on only what a user may see.
 """
@@ -28,27 +30,31 @@ DISK_SECONDS_MAX: Final = 0.3
 
 async def pulse(broker: Broker, dispatcher: Dispatcher) -> Pulse:
     state = broker.services.metadata.state
-    made = Pulse(
+    report = Pulse(
         broker_epoch=broker.client.broker_epoch or 0,
-        brokers_seen=[one.broker_id for one in state.brokers.values() if not one.fenced],
+        brokers_seen=[
+            registration.broker_id
+            for registration in state.brokers.values()
+            if not registration.fenced
+        ],
         problems=encode_problems(broker.services.problems()),
     )
     for problem in (
         *(broker.archive.problems() if broker.archive else ()),
         *broker.mirror.problems(),
     ):
-        made.archive_problems.add(cause=problem.cause, remedy=problem.remedy)
+        report.archive_problems.add(cause=problem.cause, remedy=problem.remedy)
     for key, durations in dispatcher.router.durations():
         if key is ApiKey.PRODUCE:
-            made.produce_buckets.extend(durations.buckets)
-            made.produce_total_ns = durations.total_ns
+            report.produce_buckets.extend(durations.buckets)
+            report.produce_total_ns = durations.total_ns
     for topic_id, traffic in [*broker.replicas.traffic.items()]:
         topic = state.topics.get(topic_id)
         if topic is not None and not topic.internal:
-            made.records_in += traffic.records_in
-            made.records_out += traffic.records_out
-            made.bytes_in += traffic.bytes_in
-            made.bytes_out += traffic.bytes_out
+            report.records_in += traffic.records_in
+            report.records_out += traffic.records_out
+            report.bytes_in += traffic.bytes_in
+            report.bytes_out += traffic.bytes_out
         pause()
     lags: Counter[tuple[str, str]] = Counter()
     unknown: Counter[tuple[str, str]] = Counter()
@@ -58,15 +64,15 @@ async def pulse(broker: Broker, dispatcher: Dispatcher) -> Pulse:
             unknown[pair] += lag is None
         pause()
     broker.remote_ends.page_is_made()
-    made.has_more_lags = len(lags) > LAGS_MAX
+    report.has_more_lags = len(lags) > LAGS_MAX
     for pair, lag in islice(lags.items(), LAGS_MAX):
         group_id, topic_name = pair
-        made.lags.add(
+        report.lags.add(
             group_id=group_id, topic=topic_name, lag=lag, unknown_partitions=unknown[pair]
         )
         pause()
-    await _add_disks(broker, made)
-    return made
+    await _add_disks(broker, report)
+    return report
 
 
 def _partition_lags(broker: Broker) -> Iterator[tuple[tuple[str, str] | None, int | None]]:
@@ -92,10 +98,10 @@ def _partition_lags(broker: Broker) -> Iterator[tuple[tuple[str, str] | None, in
                 yield (key.group_id, topic.name), None if bounds is None else share.lag(*bounds)
 
 
-async def _add_disks(broker: Broker, made: Pulse) -> None:
+async def _add_disks(broker: Broker, report: Pulse) -> None:
     manager = broker.replicas.log_manager
     for directory in manager.directories:
-        disk = made.disks.add(
+        disk = report.disks.add(
             path=directory.path, offline=directory.offline, total_bytes=-1, free_bytes=-1
         )
         if not directory.offline:
@@ -106,18 +112,18 @@ async def _add_disks(broker: Broker, made: Pulse) -> None:
 
 
 def logs(broker: Broker, request: LogsRequest) -> Logs:
-    made = Logs()
-    for wanted in request.topics:
-        found = made.topics.add()
-        topic = broker.services.metadata.state.topic_named(wanted.topic)
+    report = Logs()
+    for topic_range in request.topics:
+        topic_logs = report.topics.add()
+        topic = broker.services.metadata.state.topic_named(topic_range.topic)
         if topic is None:
             continue
-        for index in range(max(wanted.first, 0), min(wanted.end, len(topic.partitions))):
+        for index in range(max(topic_range.first, 0), min(topic_range.end, len(topic.partitions))):
             partition = broker.replicas.maybe_partition(topic.name, index)
             if partition is not None and partition.log is not None:
-                found.indexes.append(index)
-                found.log_start_offsets.append(partition.consumer_view.start_offset)
-                found.high_watermarks.append(partition.high_watermark)
-                found.sizes_bytes.append(partition.log.size_bytes)
+                topic_logs.indexes.append(index)
+                topic_logs.log_start_offsets.append(partition.consumer_view.start_offset)
+                topic_logs.high_watermarks.append(partition.high_watermark)
+                topic_logs.sizes_bytes.append(partition.log.size_bytes)
             pause()
-    return made
+    return report

@@ -1,4 +1,4 @@
-"""The archive: backups and tiered storage. A broker without an archive has none of these metrics.
+"""Metrics of backups and tiered storage. A broker without an archive has none of them.
 
 Those that begin with `ottla_remote_` have the names and meanings of Kafka's (KIP-405, KIP-963).
 """
@@ -29,11 +29,11 @@ def archive_families(archive: Archive) -> Iterator[Family | None]:
     topics = manifest.topics if manifest else ()
     point = archive.view.newest_complete_point
     # While no topic is backed up, the age of the last point means nothing.
-    is_wanted = any(topic.is_backed_up for topic in topics)
+    has_backed_up_topic = any(topic.is_backed_up for topic in topics)
     yield GaugeMetricFamily(
         "ottla_archive_restore_point_timestamp_seconds",
         "The Unix time of the latest complete restore point that this broker knows.",
-        point.timestamp_ms / 1000 if point and is_wanted else None,
+        point.timestamp_ms / 1000 if point and has_backed_up_topic else None,
     )
     yield GaugeMetricFamily(
         "ottla_remote_copy_lag_records",

@@ -64,7 +64,10 @@ def broker_families(
     yield GaugeMetricFamily(
         "ottla_compaction_waiting_partitions",
         "Led partitions that keep expired tombstones or markers for another replica.",
-        sum(bool(one.compaction.awaited_replicas()) for one in broker.replicas.partitions),
+        sum(
+            bool(partition.compaction.awaited_replicas())
+            for partition in broker.replicas.partitions
+        ),
     )
     yield CounterMetricFamily(
         "ottla_compaction_outdated_replicas",

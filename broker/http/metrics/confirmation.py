@@ -1,4 +1,4 @@
-"""Whether other nodes confirm that the broker is current."""
+"""Metrics that show whether other nodes confirm that the broker has not been replaced."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def confirmation_families(confirmation: Confirmation) -> Iterator[Family]:
             "1 for the broker's state: confirmed by a controller, in doubt, or isolated.",
             labels=["state"],
         ),
-        [([one], int(one == state)) for one in _STATES],
+        [([candidate], int(candidate == state)) for candidate in _STATES],
     )
     yield CounterMetricFamily(
         "ottla_broker_confirmation_waits",

@@ -1,4 +1,4 @@
-"""Groups and transactions that this broker coordinates, and the runtimes that load them."""
+"""Metrics of the groups and transactions that this broker coordinates, and of their loading."""
 
 from __future__ import annotations
 
@@ -144,28 +144,28 @@ def _lag_families(
         if pairs > GROUP_TOPICS_MAX:
             continue
         lag = unknown = 0
-        behind: dict[int, int | None] = {}
+        offset_lag_by_index: dict[int, int | None] = {}
         for index, offset in offsets:
-            known = partition_lag(replicas, remote, topic, index, offset)
-            lag += known or 0
-            unknown += known is None
+            known_lag = partition_lag(replicas, remote, topic, index, offset)
+            lag += known_lag or 0
+            unknown += known_lag is None
             if offset is not None:
                 bounds = log_bounds(replicas, remote, topic, index)
                 # The high watermark may be older than the commit.
-                behind[index] = None if bounds is None else max(0, bounds[1] - offset)
+                offset_lag_by_index[index] = None if bounds is None else max(0, bounds[1] - offset)
             entries += 1
             if entries % ENTRIES_PER_PAUSE == 0:
                 yield None
         pair = ("group", group_id), ("topic", topic)
         lags.append((label_text(*pair), lag, unknown))
-        if not behind or (metadata := groups.topic_named(topic)) is None:
+        if not offset_lag_by_index or (metadata := groups.topic_named(topic)) is None:
             continue
-        offset_lags.append((label_text(*pair), sum(filter(None, behind.values()))))
+        offset_lags.append((label_text(*pair), sum(filter(None, offset_lag_by_index.values()))))
         if len(partition_lags) + len(metadata.partitions) > GROUP_PARTITIONS_MAX:
             partitions_left_out += len(metadata.partitions)
             continue
         for index in range(len(metadata.partitions)):
-            if (distance := behind.get(index, NO_COMMIT)) is not None:
+            if (distance := offset_lag_by_index.get(index, NO_COMMIT)) is not None:
                 partition_lags.append((label_text(*pair, ("partition", str(index))), distance))
                 if len(partition_lags) % ENTRIES_PER_PAUSE == 0:
                     yield None

@@ -1,4 +1,4 @@
-"""Damage on the disks, its repair, and the scrubber."""
+"""Metrics of damaged data on the disks, of its repair, and of the scrubber that finds it."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from storage.scrubbing.scrubber import Scrubber
 
 
 def damage_families(scrubber: Scrubber, repair: RepairService) -> Iterator[Family]:
-    scrubs = {one.directory.path: one for one in scrubber.directories}
-    states = {path: one.current() for path, one in scrubs.items()}
+    scrubs = {scrub.directory.path: scrub for scrub in scrubber.directories}
+    states = {path: scrub.current() for path, scrub in scrubs.items()}
 
     def by_directory(
         kind: type[CounterMetricFamily | GaugeMetricFamily],
@@ -32,27 +32,27 @@ def damage_families(scrubber: Scrubber, repair: RepairService) -> Iterator[Famil
         CounterMetricFamily,
         "ottla_damage_found",
         "Damaged ranges, indexes and other files that a reader or the scrubber found.",
-        {path: one.directory.damage_count for path, one in scrubs.items()},
+        {path: scrub.directory.damage_count for path, scrub in scrubs.items()},
     )
     yield by_directory(
         GaugeMetricFamily,
         "ottla_damage_recent_places",
         "Damaged ranges and files that were found within 30 days, also before a restart.",
-        {path: one.damage_count for path, one in states.items()},
+        {path: state.damage_count for path, state in states.items()},
     )
     yield by_directory(
         CounterMetricFamily,
         "ottla_damage_repaired_ranges",
         "Damaged ranges that were repaired from a replica or the archive.",
-        {path: one.repaired for path, one in repair.counts.items()},
+        {path: counts.repaired for path, counts in repair.counts.items()},
     )
     yield by_directory(
         CounterMetricFamily,
         "ottla_damage_given_up_ranges",
         "Damaged ranges whose loss an operator accepted.",
-        {path: one.given_up for path, one in repair.counts.items()},
+        {path: counts.given_up for path, counts in repair.counts.items()},
     )
-    ranges = Counter(one.state for one in repair.ranges())
+    ranges = Counter(damaged.state for damaged in repair.ranges())
     yield with_series(
         GaugeMetricFamily(
             "ottla_damaged_ranges",
@@ -65,13 +65,13 @@ def damage_families(scrubber: Scrubber, repair: RepairService) -> Iterator[Famil
         CounterMetricFamily,
         "ottla_scrub_read_bytes",
         "Bytes that the scrubber has read.",
-        {path: one.read_bytes for path, one in scrubs.items()},
+        {path: scrub.read_bytes for path, scrub in scrubs.items()},
     )
     yield by_directory(
         GaugeMetricFamily,
         "ottla_scrub_age_seconds",
         "Time since the last complete scrub of a log directory ended, or since its first use.",
-        {path: (one.time_ms - (one.finished_ms or 0)) / 1000 for path, one in states.items()},
+        {path: (state.time_ms - (state.finished_ms or 0)) / 1000 for path, state in states.items()},
     )
     yield CounterMetricFamily(
         "ottla_scrub_cpu_seconds", "CPU time of the scrubber.", scrubber.cpu_limit.spent_ms / 1000

@@ -1,4 +1,4 @@
-"""The headroom of the disks of log directories and of the metadata folder."""
+"""Metrics of the free space on the disks of log directories and of the metadata folder."""
 
 from __future__ import annotations
 
@@ -32,16 +32,16 @@ def disk_families(disks: Sequence[Headroom]) -> Iterator[Family]:
         (
             "ottla_disk_inodes",
             "The inodes of the disk. Absent if only its bytes limit the number of files.",
-            [([path], found.total) for path, found in inodes],
+            [([path], counts.total) for path, counts in inodes],
         ),
         (
             "ottla_disk_headroom_inodes",
             "The free inodes of the disk. Absent if only its bytes limit the number of files.",
-            [([path], found.free) for path, found in inodes],
+            [([path], counts.free) for path, counts in inodes],
         ),
     )
-    for name, meaning, series in gauges:
-        yield with_series(GaugeMetricFamily(name, meaning, labels=["directory"]), series)
+    for name, help_text, series in gauges:
+        yield with_series(GaugeMetricFamily(name, help_text, labels=["directory"]), series)
     yield with_series(
         CounterMetricFamily(
             "ottla_disk_accepted_bytes",

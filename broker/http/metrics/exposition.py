@@ -1,4 +1,4 @@
-"""Metrics as text, piece by piece. Pure.
+"""Encodes metrics in the text formats of Prometheus, in small pieces. This module does no I/O.
 
 Between two pieces the event loop can do other work, so no piece takes longer than a millisecond.
 The library prometheus_client writes a whole page at once, and takes 5 to 20 µs for each line. Here
@@ -82,11 +82,11 @@ def _long_pieces(family: LongFamily, encode: Encoder) -> Iterator[bytes]:
     yield _head(head.name, head.documentation, head.type, encode)
     name = head.name + ("_total" if head.type == "counter" else "")
     samples = iter(family.samples)
-    while some := list(islice(samples, LONG_LINES_PER_PIECE)):
+    while chunk := list(islice(samples, LONG_LINES_PER_PIECE)):
         yield "".join(
             [
                 f"{name}{{{labels}}} {value if isfinite(value) else _go_text(value)}\n"
-                for labels, value in some
+                for labels, value in chunk
             ]
         ).encode()
 

@@ -1,4 +1,4 @@
-"""What collectors yield: families of prometheus_client, and one for thousands of series.
+"""The metric families that collectors yield, and the caps on their number of series.
 
 For each metric a collector yields a GaugeMetricFamily, CounterMetricFamily or
 HistogramMetricFamily. If users decide how many series the metric has, the collector yields a
@@ -31,7 +31,7 @@ LABELS_KEPT: Final = 24_576
 This must exceed all caps on series together. Otherwise a page evicts what the next page needs.
 """
 
-_Simple = TypeVar("_Simple", CounterMetricFamily, GaugeMetricFamily)
+_CounterOrGauge = TypeVar("_CounterOrGauge", CounterMetricFamily, GaugeMetricFamily)
 TOPICS_MAX: Final = 1_000
 PARTITIONS_MAX: Final = 2_000
 GROUP_TOPICS_MAX: Final = 1_000
@@ -73,7 +73,9 @@ class Registry:
         return self._families
 
 
-def with_series(family: _Simple, series: Iterable[tuple[Sequence[object], float]]) -> _Simple:
+def with_series(
+    family: _CounterOrGauge, series: Iterable[tuple[Sequence[object], float]]
+) -> _CounterOrGauge:
     """Add a sample for each (label values, value)."""
     for labels, value in series:
         family.add_metric([str(label) for label in labels], value)

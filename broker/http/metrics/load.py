@@ -1,4 +1,4 @@
-"""How near the broker is to its CPU limit, and its busiest clients."""
+"""Metrics of how near the broker is to its CPU limit, and of its busiest clients."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ def load_families(load: BrokerLoad, *, has_token: bool, is_open: bool) -> Iterat
         load.waiting,
     )
     shares = {
-        (one.user, one.client_id): one.share
-        for one in load.clients
-        if has_token or (is_open and f"User:{one.user}" == ANONYMOUS)
+        (client.user, client.client_id): client.share
+        for client in load.clients
+        if has_token or (is_open and f"User:{client.user}" == ANONYMOUS)
     }
     shares["", ""] = max(0.0, load.running + load.waiting - sum(shares.values()))
     yield with_series(

@@ -1,4 +1,4 @@
-"""Mirror links. Only the broker that runs the links has samples. An unknown lag has none."""
+"""Metrics of mirror links. Only the broker that runs the links reports samples."""
 
 from __future__ import annotations
 
@@ -36,6 +36,6 @@ def mirror_families(statuses: Iterable[LinkStatus]) -> Iterator[Family]:
             records.add_metric([name], lag_records)
         if (lag_ms := status.lag_ms) is not None:
             seconds.add_metric([name], lag_ms / 1000)
-        for state, count in Counter(one.state for one in status.topics).items():
+        for state, count in Counter(topic.state for topic in status.topics).items():
             topics.add_metric([name, state], count)
     yield from (records, seconds, topics)

@@ -161,9 +161,9 @@ def client_families(series: ClientSeries) -> Iterator[Family]:
         ),
         ((label_text(*labels), 1) for labels in series.client_infos()),
     )
-    for name, one in series.families():
-        kind = CounterMetricFamily if one.is_counter else GaugeMetricFamily
-        samples = [*one.values.items()]  # a client may send more while the page is made
+    for name, family in series.families():
+        kind = CounterMetricFamily if family.is_counter else GaugeMetricFamily
+        samples = [*family.values.items()]  # a client may send more while the page is made
         yield LongFamily(
             kind(name, _HELP), ((label_text(*labels), value) for labels, value in samples)
         )

@@ -1,4 +1,4 @@
-"""The node as a whole: version, readiness, event loop, certificates and process."""
+"""Metrics of the whole node: version, readiness, event loop, certificates and process."""
 
 from __future__ import annotations
 
@@ -85,7 +85,11 @@ def certificate_families(certificates: Iterable[Renewed[Any]]) -> Iterator[Famil
             "When the certificate chain for clients or nodes expires, as a Unix timestamp.",
             labels=["purpose"],
         ),
-        [([one.purpose], one.expires_at) for one in certificates if one.expires_at is not None],
+        [
+            ([certificate.purpose], certificate.expires_at)
+            for certificate in certificates
+            if certificate.expires_at is not None
+        ],
     )
 
 

@@ -24,7 +24,7 @@ SLICE_NS: Final = 1_000_000
 """After this time, a scrape lets the event loop do other work."""
 
 Collector = Callable[[], Iterable[Family | None]]
-"""A collector yields None where the event loop may do other work."""
+"""A function that yields metric families, and None where the event loop may do other work."""
 
 
 class MetricsPage:
@@ -52,16 +52,16 @@ class MetricsPage:
     async def _page(self, encode: Encoder) -> bytes:
         self._scrapes += 1
         process = await asyncio.to_thread(self._process.read)
-        made: list[bytes] = []
+        chunks: list[bytes] = []
         longest_ns = 0
         began, cpu_began = time.perf_counter_ns(), time.thread_time_ns()
         for piece in pieces(self._families(process), encode):
-            made.append(piece)
+            chunks.append(piece)
             if time.perf_counter_ns() - began >= SLICE_NS:
                 longest_ns = max(longest_ns, self._note_slice(began, cpu_began))
                 await asyncio.sleep(0)
                 began, cpu_began = time.perf_counter_ns(), time.thread_time_ns()
-        body = b"".join(made)
+        body = b"".join(chunks)
         self._longest_ns = max(longest_ns, self._note_slice(began, cpu_began))
         return body
 

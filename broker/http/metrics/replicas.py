@@ -1,4 +1,4 @@
-"""Partitions on this broker: traffic, ISR, offsets, sizes, lag, producers and open transactions."""
+"""Metrics of this broker's partitions: traffic, ISR, offsets, lag, producers and transactions."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ def topic_families(
     The broker's totals also include deleted topics and those beyond the cap, so they never fall.
     """
     topics = state().topics
-    named: list[tuple[str, TopicTraffic]] = []
+    labelled: list[tuple[str, TopicTraffic]] = []
     count = 0
     total = TopicTraffic()
     for number, (topic_id, traffic) in enumerate([*replicas.traffic.items()], 1):
@@ -90,14 +90,14 @@ def topic_families(
         if topic is not None:
             count += 1
             if count <= TOPICS_MAX:
-                named.append((label_text(("topic", topic.name)), traffic))
+                labelled.append((label_text(("topic", topic.name)), traffic))
         if number % ENTRIES_PER_PAUSE == 0:
             yield None
     left_out.note("topics", count - TOPICS_MAX)
     for name, attribute, help in _TRAFFIC:
         read = attrgetter(attribute)
         yield LongFamily(
-            CounterMetricFamily(name, help), ((label, read(traffic)) for label, traffic in named)
+            CounterMetricFamily(name, help), ((label, read(traffic)) for label, traffic in labelled)
         )
     for name, attribute, help in _TOTALS:
         yield CounterMetricFamily(name, help, getattr(total, attribute))
@@ -109,28 +109,28 @@ def replica_families(replicas: ReplicaManager, left_out: LeftOut) -> Iterator[Fa
     roles: list[Role] = []
     under_replicated = below_factor = under_min_isr = 0
     lags: dict[int, int] = {}
-    named: list[tuple[str, Partition, Log]] = []
+    labelled: list[tuple[str, Partition, Log]] = []
     slowest: list[tuple[str, int]] = []
     for number, partition in enumerate(partitions, 1):
         machine, log = partition.machine, partition.log
         label = ""
         if log is not None and number <= PARTITIONS_MAX:
             label = label_text(("topic", partition.topic), ("partition", str(partition.index)))
-            named.append((label, partition, log))
+            labelled.append((label, partition, log))
         roles.append(machine.role)
         if machine.role is Role.LEADER:
             under_replicated += bool(lagging_replicas(partition))
             below_factor += len(partition.isr) < _replication_factor(partition)
             under_min_isr += not machine.enough_replicas
-            most = 0
+            largest_lag = 0
             for follower_id, follower in machine.followers.items():
                 lag = _lag(log, follower.log_end_offset)
-                most = max(most, lag)
+                largest_lag = max(largest_lag, lag)
                 if follower_id in partition.adding_replicas and follower_id not in partition.isr:
                     lag = 0
                 lags[follower_id] = max(lags.get(follower_id, 0), lag)
             if label:
-                slowest.append((label, most))
+                slowest.append((label, largest_lag))
         if number % ENTRIES_PER_PAUSE == 0:
             yield None
     yield with_series(
@@ -178,8 +178,8 @@ def replica_families(replicas: ReplicaManager, left_out: LeftOut) -> Iterator[Fa
         [([follower], lag) for follower, lag in lags.items()],
     )
     left_out.note("partitions", len(partitions) - PARTITIONS_MAX)
-    yield from _log_families(named)
-    yield from _isr_families(named)
+    yield from _log_families(labelled)
+    yield from _isr_families(labelled)
     yield LongFamily(
         GaugeMetricFamily(
             "ottla_partition_replica_lag_records",
@@ -189,33 +189,35 @@ def replica_families(replicas: ReplicaManager, left_out: LeftOut) -> Iterator[Fa
     )
 
 
-def _log_families(named: list[tuple[str, Partition, Log]]) -> Iterator[Family]:
+def _log_families(labelled: list[tuple[str, Partition, Log]]) -> Iterator[Family]:
     yield LongFamily(
         GaugeMetricFamily(
             "ottla_partition_log_end_offset", "The offset that the next record gets."
         ),
-        ((label, log.log_end_offset) for label, _, log in named),
+        ((label, log.log_end_offset) for label, _, log in labelled),
     )
     yield LongFamily(
         GaugeMetricFamily("ottla_partition_log_start_offset", "The first offset that is kept."),
-        ((label, _start_offset(partition, log)) for label, partition, log in named),
+        ((label, _start_offset(partition, log)) for label, partition, log in labelled),
     )
     yield LongFamily(
         GaugeMetricFamily(
             "ottla_partition_high_watermark",
             "All records below this offset are on all in-sync replicas.",
         ),
-        ((label, partition.high_watermark) for label, partition, _ in named),
+        ((label, partition.high_watermark) for label, partition, _ in labelled),
     )
     yield LongFamily(
         GaugeMetricFamily("ottla_partition_size_bytes", "Size of the log segments."),
-        ((label, log.size_bytes) for label, _, log in named),
+        ((label, log.size_bytes) for label, _, log in labelled),
     )
 
 
-def _isr_families(named: list[tuple[str, Partition, Log]]) -> Iterator[Family]:
+def _isr_families(labelled: list[tuple[str, Partition, Log]]) -> Iterator[Family]:
     led = [
-        (label, partition) for label, partition, _ in named if partition.machine.role is Role.LEADER
+        (label, partition)
+        for label, partition, _ in labelled
+        if partition.machine.role is Role.LEADER
     ]
     yield LongFamily(
         GaugeMetricFamily("ottla_partition_replicas", "Replicas of a partition led here."),

@@ -72,8 +72,8 @@ class MetricsRoute:
     def _is_permitted(self, request: HttpRequest) -> bool:
         if self._token is None:
             return True
-        scheme, _, shown = request.headers.get("authorization", "").partition(" ")
-        is_equal = hmac.compare_digest(shown.strip().encode(), self._token)
+        scheme, _, sent_token = request.headers.get("authorization", "").partition(" ")
+        is_equal = hmac.compare_digest(sent_token.strip().encode(), self._token)
         return scheme.lower() == "bearer" and is_equal and bool(self._token)
 
     def add_node(self, node_id: int, readiness: Readiness, lag: LoopLag) -> None:

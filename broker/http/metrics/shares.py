@@ -1,4 +1,4 @@
-"""Share groups: their deliveries, their lag and their dead letters.
+"""Metrics of share groups: their deliveries, their lag and their dead letters.
 
 A partition's leader counts deliveries. The share coordinator reports the lag, since it always has
 the state: a leader loads a share partition only while members fetch from it. Either way, the
@@ -67,7 +67,7 @@ def delivery_families(
     for field, name, documentation in _COUNTERS:
         yield LongFamily(
             CounterMetricFamily(name, documentation),
-            [(_labels(pair), getattr(one, field)) for pair, one in shown.items()],
+            [(_labels(pair), getattr(pair_counts, field)) for pair, pair_counts in shown.items()],
         )
 
 

@@ -1,4 +1,4 @@
-"""Log directories, and the work in the background: syncs, retention, compaction."""
+"""Metrics of log directories and of background work: flushes, retention and compaction."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def storage_families(logs: LogManager, compaction: WorkCounts) -> Iterator[Famil
             "0 once the disk of a log directory has failed.",
             labels=["directory"],
         ),
-        [([one.path], int(not one.offline)) for one in logs.directories],
+        [([directory.path], int(not directory.offline)) for directory in logs.directories],
     )
     yield with_series(
         GaugeMetricFamily(
@@ -27,7 +27,7 @@ def storage_families(logs: LogManager, compaction: WorkCounts) -> Iterator[Famil
             "1 while a log directory accepts no appends.",
             labels=["directory"],
         ),
-        [([one.path], int(one.free_space.full)) for one in logs.directories],
+        [([directory.path], int(directory.free_space.full)) for directory in logs.directories],
     )
     yield with_series(
         GaugeMetricFamily(
@@ -36,9 +36,9 @@ def storage_families(logs: LogManager, compaction: WorkCounts) -> Iterator[Famil
             labels=["directory"],
         ),
         [
-            ([one.path], one.free_space.free)
-            for one in logs.directories
-            if one.free_space.free != UNLIMITED
+            ([directory.path], directory.free_space.free)
+            for directory in logs.directories
+            if directory.free_space.free != UNLIMITED
         ],
     )
     yield with_series(
@@ -47,7 +47,7 @@ def storage_families(logs: LogManager, compaction: WorkCounts) -> Iterator[Famil
             "How long a write to a log directory takes at present, in steps; 0 below 0.05.",
             labels=["directory"],
         ),
-        [([one.path], one.delay_ms / 1000) for one in logs.directories],
+        [([directory.path], directory.delay_ms / 1000) for directory in logs.directories],
     )
     yield with_series(
         GaugeMetricFamily(
@@ -55,7 +55,7 @@ def storage_families(logs: LogManager, compaction: WorkCounts) -> Iterator[Famil
             "Bytes of batches that wait in memory for the disk of a log directory.",
             labels=["directory"],
         ),
-        [([one.path], one.writer.unwritten_bytes) for one in logs.directories],
+        [([directory.path], directory.writer.unwritten_bytes) for directory in logs.directories],
     )
     yield GaugeMetricFamily("ottla_logs", "Open logs.", len(logs.logs()))
     counts = logs.housekeeping.counts

@@ -23,7 +23,7 @@ def check_host(host_header: str | None, allowed_hosts: Collection[str]) -> None:
         name = urlsplit(f"//{host_header or ''}").hostname or ""
     except ValueError:
         name = ""
-    is_allowed = is_loopback(name) or name in (one.lower() for one in allowed_hosts)
+    is_allowed = is_loopback(name) or name in (host.lower() for host in allowed_hosts)
     if "@" in (host_header or "") or not is_allowed:
         raise Problem(
             421,

@@ -24,7 +24,7 @@ from ottla.tools.local.doctor import AddressFacts, BrokerPlace, ClusterFacts
 from storage.process.slicing import paced
 
 _WITH_PLAIN_LISTS: Final = ("archive_", "mirror_", "restore_")
-"""The causes of these kinds name topics only in ways that `VisibleTopics.text` recognises."""
+"""The kinds of problems from whose text `VisibleTopics.text` can remove every hidden topic name."""
 
 
 def broker_rows(
@@ -68,13 +68,21 @@ def metadata_facts(
         minimum = state.min_insync_replicas(topic.name)
         if state.unclean_election_allowed(topic.name):
             unclean[topic.name] = {UNCLEAN: "true"}
-        for one in paced(topic.partitions):
-            where = (topic.name, one.index, one.leader_id, one.replicas, one.isr)
-            partitions.append(PartitionState(*where, minimum, one.adding_replicas))
-            if one.leader_id is None:
-                eligible[topic.name, one.index] = frozenset((*one.elr, *one.last_known_elr))
-            if one.is_reassigning:
-                targets[topic.name, one.index] = one.target_replicas
+        for partition in paced(topic.partitions):
+            where = (
+                topic.name,
+                partition.index,
+                partition.leader_id,
+                partition.replicas,
+                partition.isr,
+            )
+            partitions.append(PartitionState(*where, minimum, partition.adding_replicas))
+            if partition.leader_id is None:
+                eligible[topic.name, partition.index] = frozenset(
+                    (*partition.elr, *partition.last_known_elr)
+                )
+            if partition.is_reassigning:
+                targets[topic.name, partition.index] = partition.target_replicas
     members = {i: row for i, row in rows.items() if row.state != "fenced"}
     settings = {broker_id: {DRAINED.name: "true"} for broker_id in drained_brokers(state)}
     settings.setdefault(node_id, {})[AUTO_JOIN] = str(auto_join).lower()
@@ -123,11 +131,11 @@ def with_reports(
             for voter in quorum.voters
         }
         silent_voters = [
-            one.node_id
-            for one in quorum.voters
-            if is_voter_absent(one.silent_ms if one.HasField("silent_ms") else None)
+            voter.node_id
+            for voter in quorum.voters
+            if is_voter_absent(voter.silent_ms if voter.HasField("silent_ms") else None)
         ]
-    elif any(one.controller_id is not None for one in facts.addresses):
+    elif any(address.controller_id is not None for address in facts.addresses):
         unseen.append(Unseen("the controllers", Reason.NO_RESPONSE))
     problems: list[ReportedProblem] = []
     for node_id, report in sorted(reports.items()):

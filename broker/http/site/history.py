@@ -1,4 +1,7 @@
-"""Data for the console's plots."""
+"""Collects the data for the console's plots.
+
+The data come from *pulses*: each broker's report of its traffic counters, group lags and disks.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ FIRST_WAIT_SECONDS: Final = 0.6
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """The pulses of one round. `silent` brokers are not fenced, and did not respond."""
+    """The brokers' reports from one poll. `silent` lists unfenced brokers that did not respond."""
 
     taken_seconds: float
     pulses: Mapping[int, Pulse]
@@ -84,17 +87,17 @@ class History:
 
     async def _take(self) -> None:
         taken_seconds = time.monotonic()
-        asked, quorum = await asyncio.gather(
+        responses, quorum = await asyncio.gather(
             ask_all(self._gateway, self._gateway.pulse), self._describe_quorum()
         )
-        pulses = {broker_id: one for broker_id, one in asked.items() if one is not None}
+        pulses = {broker_id: pulse for broker_id, pulse in responses.items() if pulse is not None}
         earlier = self._latest
-        now = await Work(partial(_snapshot, taken_seconds, pulses, [*asked], quorum))
+        snapshot = await Work(partial(_snapshot, taken_seconds, pulses, [*responses], quorum))
         if earlier is not None:
-            lag = sum(sum(topics.values()) for topics in now.lags.values())
-            seconds = now.taken_seconds - earlier.taken_seconds
+            lag = sum(sum(topics.values()) for topics in snapshot.lags.values())
+            seconds = snapshot.taken_seconds - earlier.taken_seconds
             self.samples.append(sample_between(earlier.pulses, pulses, seconds, taken_seconds, lag))
-        self._latest = now
+        self._latest = snapshot
         self._has_snapshot.set()
 
     async def _describe_quorum(self) -> DescribeQuorumResponse | None:
@@ -113,17 +116,17 @@ class History:
 def _snapshot(
     taken_seconds: float,
     pulses: Mapping[int, Pulse],
-    asked: list[int],
+    broker_ids: list[int],
     quorum: DescribeQuorumResponse | None,
 ) -> Snapshot:
     lags: dict[str, dict[str, int]] = {}
     incomplete = set()
     for pulse in pulses.values():
-        for one in paced(pulse.lags):
+        for entry in paced(pulse.lags):
             # The partitions of a share group have several coordinators.
-            topics = lags.setdefault(one.group_id, {})
-            topics[one.topic] = topics.get(one.topic, 0) + one.lag
-            if one.unknown_partitions or pulse.has_more_lags:
-                incomplete.add(one.group_id)
-    silent = tuple(broker_id for broker_id in asked if broker_id not in pulses)
+            topics = lags.setdefault(entry.group_id, {})
+            topics[entry.topic] = topics.get(entry.topic, 0) + entry.lag
+            if entry.unknown_partitions or pulse.has_more_lags:
+                incomplete.add(entry.group_id)
+    silent = tuple(broker_id for broker_id in broker_ids if broker_id not in pulses)
     return Snapshot(taken_seconds, pulses, silent, lags, frozenset(incomplete), quorum)

@@ -87,16 +87,16 @@ class Logins:
 
     def refusal(self, detail: str | None = None) -> Problem:
         """Return the response to a request without a valid login."""
-        ways, schemes = [], []
+        methods, schemes = [], []
         if self.accepts_passwords:
-            ways.append("a user and a password (Basic)")
+            methods.append("a user and a password (Basic)")
             schemes.append('Basic realm="Ottla", charset="UTF-8"')
         if self.accepts_tokens:
-            ways.append("a token (Bearer)")
+            methods.append("a token (Bearer)")
             schemes.append('Bearer realm="Ottla"')
-        if not detail and not ways and self._listener.ssl_context is None:
+        if not detail and not methods and self._listener.ssl_context is None:
             detail = "the HTTP API needs a client listener with authentication; add one"
-        detail = detail or f"send {' or '.join(ways) or 'a client certificate'}"
+        detail = detail or f"send {' or '.join(methods) or 'a client certificate'}"
         return Problem(401, detail, headers={"www-authenticate": ", ".join(schemes) or "TLS"})
 
     def by_certificate(self, tls: ssl.SSLObject | None, host: str) -> Login | None:

@@ -28,8 +28,8 @@ async def ask_all(gateway: Gateway, ask: Callable[[int], Awaitable[T]]) -> dict[
             return None
 
     brokers = gateway.broker.services.metadata.state.brokers
-    asked = sorted(one.broker_id for one in brokers.values() if not one.fenced)
-    return dict(zip(asked, await asyncio.gather(*map(ask_one, asked)), strict=True))
+    broker_ids = sorted(broker.broker_id for broker in brokers.values() if not broker.fenced)
+    return dict(zip(broker_ids, await asyncio.gather(*map(ask_one, broker_ids)), strict=True))
 
 
 async def log_facts(
@@ -56,7 +56,7 @@ async def log_facts(
                         facts.bounds.setdefault(name, {})[index] = start, end
     for name in paced(ranges if details else ()):
         topic = gateway.broker.services.metadata.state.topic_named(name)
-        for one in paced(() if topic is None else topic.partitions):
-            if one.is_reassigning:
-                facts.moving[name, one.index] = one.adding_replicas
+        for partition in paced(() if topic is None else topic.partitions):
+            if partition.is_reassigning:
+                facts.moving[name, partition.index] = partition.adding_replicas
     return facts

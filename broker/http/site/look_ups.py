@@ -1,4 +1,7 @@
-"""The registry's responses that both the node and the web process build. Pure."""
+"""Builds the schema registry's responses to look-ups. This module does no I/O.
+
+The node serves simple look-ups itself, as a fast path. The web process serves all others.
+"""
 
 from __future__ import annotations
 
@@ -26,24 +29,24 @@ _PLAIN_QUERY: Final = re.compile(rb"(?>(?:\w+=[fF]alse|subject=[\w.-]*)(?:&|\Z))
 encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 May = Callable[[Operation, str], bool]
-"""Whether the user has this right on this subject."""
+"""A function that returns whether the user may perform an operation on a subject."""
 
 
 def media_type(accept: str) -> str:
     offered = (REGISTRY_JSON, "application/vnd.schemaregistry+json", "application/json")
-    return next((one for one in offered if one in accept), REGISTRY_JSON)
+    return next((candidate for candidate in offered if candidate in accept), REGISTRY_JSON)
 
 
 def fields_of(version: Version, *, by_id: bool = False) -> dict[str, Any]:
     """Return a version's fields for a response. With `by_id`, only those that its id determines."""
     content = version.content
-    own = {
+    version_fields = {
         "subject": version.subject,
         "version": version.version,
         "deleted": version.deleted or None,
     }
     fields = {
-        **({} if by_id else own),
+        **({} if by_id else version_fields),
         "id": version.id,
         "guid": version.guid,
         "schemaType": content.kind,
@@ -66,21 +69,23 @@ def plain_response(state: RegistryState, path: str, body: bytes, may: May) -> by
 
     Returns None if the web process must respond instead, for example with an error.
     """
-    named, operation = _PLAIN_PATH.fullmatch(path), Operation.READ
-    by_id = bool(named and named["id"])
-    if named is None:
-        offered = _OFFER_PATH.fullmatch(path)
-        assert offered is not None
-        operation = Operation.WRITE if offered["registers"] else Operation.READ
-        holders = _with_same_text(state, unquote(offered["subject"]), body)[-1:]
+    get_match, operation = _PLAIN_PATH.fullmatch(path), Operation.READ
+    by_id = bool(get_match and get_match["id"])
+    if get_match is None:
+        post_match = _OFFER_PATH.fullmatch(path)
+        assert post_match is not None
+        operation = Operation.WRITE if post_match["registers"] else Operation.READ
+        versions = _with_same_text(state, unquote(post_match["subject"]), body)[-1:]
     elif by_id:
-        holders = state.with_id(int(named["id"]))[:PLAIN_SUBJECTS_MAX]
+        versions = state.with_id(int(get_match["id"]))[:PLAIN_SUBJECTS_MAX]
     else:
-        subject = unquote(named["subject"])
-        one = state.version(subject, -1 if named["version"] == "latest" else int(named["version"]))
+        subject = unquote(get_match["subject"])
+        version = state.version(
+            subject, -1 if get_match["version"] == "latest" else int(get_match["version"])
+        )
         is_alias = state.alias_target(subject) is not None
-        holders = [] if one is None or one.deleted or is_alias else [one]
-    found = next((one for one in holders if may(operation, one.subject)), None)
+        versions = [] if version is None or version.deleted or is_alias else [version]
+    found = next((candidate for candidate in versions if may(operation, candidate.subject)), None)
     if found is None or len(found.content.text) > PLAIN_CHARACTERS_MAX:
         return None
     if found.content.metadata or found.content.rule_set:  # their size is not known
@@ -94,7 +99,7 @@ def _with_same_text(state: RegistryState, subject: str, body: bytes) -> list[Ver
     White space in JSON is ignored.
     """
     configs = (state.configs.get(scope, {}) for scope in scopes_of(subject))
-    has_options = any(one.get("alias") or one.get("normalize") for one in configs)
+    has_options = any(config.get("alias") or config.get("normalize") for config in configs)
     if has_options or len(body) > PLAIN_BODY_BYTES_MAX or subject not in state.subjects:
         return []
     try:
@@ -106,7 +111,9 @@ def _with_same_text(state: RegistryState, subject: str, body: bytes) -> list[Ver
     if fields:  # the body has more than a schema and its type
         return []
     return [
-        one
-        for one in state.versions(subject)
-        if one.content.kind == kind and not one.content.references and one.content.text in texts
+        version
+        for version in state.versions(subject)
+        if version.content.kind == kind
+        and not version.content.references
+        and version.content.text in texts
     ]

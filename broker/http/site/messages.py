@@ -1,4 +1,4 @@
-"""What a node and its web process send each other. Nothing of it is stored.
+"""The messages that a node and its web process exchange. None of them is stored.
 
     frame = length (4 bytes, big-endian) + MessagePack of (request id, call id, message)
 
@@ -79,9 +79,9 @@ class Request(Struct, tag=True):
     groups: frozenset[str] = frozenset()
     """The groups that the user's token names."""
     has_all_rights: bool = False
-    """Whether every `May` call would return true."""
+    """Whether the user has every right, so that no `May` call is needed."""
     schemas_end: tuple[bytes, int] | None = None
-    """For the registry: `log_id` and `next_offset` of a complete `ReadSchemas`, if known."""
+    """The log id and end offset of the schemas topic, if known. Only registry requests have it."""
 
 
 class Failure(Struct):
@@ -129,7 +129,7 @@ class LogFacts(Struct):
     """The number of offsets between the log start offsets and the high watermarks, by topic."""
     leader_bytes: dict[str, int] = field(default_factory=dict)
     bounds: dict[str, dict[int, tuple[int, int]]] = field(default_factory=dict)
-    """The leader's (log start offset, high watermark)."""
+    """The leader's (log start offset, high watermark), by topic and partition."""
     sizes: dict[int, dict[tuple[str, int], int]] = field(default_factory=dict)
     """The size of each replica in bytes, by broker and partition."""
     moving: dict[tuple[str, int], tuple[int, ...]] = field(default_factory=dict)
@@ -262,7 +262,7 @@ class LogOut(Call[None]):
     pass
 
 
-class May(Call[list[bool]]):
+class May(Call[list[bool]], tag="May"):
     """Returns, for each name, whether the user has the right.
 
     The name None asks whether the user has the right for any name. With http.read.only, nobody has
@@ -275,7 +275,7 @@ class May(Call[list[bool]]):
     names: list[str | None]
 
 
-class Require(Call[None]):
+class Require(Call[None], tag="Require"):
     """Fails with 403 unless the user has the right. The audit log gets the refusal."""
 
     operation: Operation

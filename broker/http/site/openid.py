@@ -57,7 +57,7 @@ class Attempt:
     secret: str = field(default_factory=secrets.token_urlsafe, repr=False)
 
     def value(self, purpose: str) -> str:
-        """Derive the state, the nonce or the verifier from the secret. None reveals another."""
+        """Derive the OAuth state, nonce or verifier from the secret, by a one-way hash."""
         return hashlib.sha256(f"{purpose} {self.secret}".encode(errors="replace")).hexdigest()
 
 
@@ -112,13 +112,13 @@ class Provider:
         settings = self._settings
         wanted = filter(None, (settings.user_claim, settings.groups_claim))
         if "userinfo_endpoint" in provider and (
-            not all(_has(claims, one) for one in wanted)
+            not all(_has(claims, claim) for claim in wanted)
             or lacks_verification(claims, settings.user_claim)  # as in Okta's short ID tokens
         ):
-            more = self._user_info(provider, tokens)
-            if more.get("sub") != claims["sub"]:
+            user_info = self._user_info(provider, tokens)
+            if user_info.get("sub") != claims["sub"]:
                 raise _failed("the provider's UserInfo describes another user")
-            claims = with_user_info(claims, more, settings.user_claim)
+            claims = with_user_info(claims, user_info, settings.user_claim)
         try:
             proof = proof_of(claims, self._naming)
         except AuthenticationFailed as error:
@@ -127,18 +127,18 @@ class Provider:
         return Proof(proof.principal, groups=proof.groups)
 
     def _configuration(self) -> dict[str, Any]:
-        found = self._fetch(self._issuer + "/.well-known/openid-configuration")
-        issuer = found.get("issuer")
+        configuration = self._fetch(self._issuer + "/.well-known/openid-configuration")
+        issuer = configuration.get("issuer")
         if not isinstance(issuer, str) or issuer.rstrip("/") != self._issuer:
             raise CannotCheck(f"the provider calls itself {issuer!r}; correct http.oidc.issuer")
-        optional = {"userinfo_endpoint"} & found.keys()
+        optional = {"userinfo_endpoint"} & configuration.keys()
         for name in ("authorization_endpoint", "token_endpoint", "jwks_uri", *optional):
-            url = found.get(name)
+            url = configuration.get(name)
             if not isinstance(url, str) or not is_protected(url):
                 raise CannotCheck(f"the provider's {name} is {url!r}, not an https:// address")
             if self._issuer.startswith("https:") and not url.startswith("https:"):
                 raise CannotCheck(f"the provider's {name} lacks TLS: {url!r}")
-        return found
+        return configuration
 
     def _redeem(self, provider: Mapping[str, Any], attempt: Attempt, code: str) -> dict[str, Any]:
         secret, method = self._settings.client_secret, "client_secret_basic"
@@ -249,14 +249,14 @@ def _json(url: str, response: _Response, *, may_refuse: bool = False) -> dict[st
     With `may_refuse`, the response may be an OAuth error, which ends the login.
     """
     try:
-        found = json.loads(response.body)
+        document = json.loads(response.body)
     except (ValueError, RecursionError):
-        found = None
-    if isinstance(found, dict):
-        if may_refuse and "error" in found:
-            raise _failed(f"the provider reports {_error_in(found)}")
+        document = None
+    if isinstance(document, dict):
+        if may_refuse and "error" in document:
+            raise _failed(f"the provider reports {_error_in(document)}")
         if response.status == 200:
-            return found
+            return document
     raise CannotCheck(f"{url} responds with status {response.status} and no usable JSON")
 
 
@@ -292,7 +292,7 @@ def _has(claims: Mapping[str, Any], name: str) -> bool:
 
 def _error_in(response: Mapping[str, Any]) -> str:
     parts = (response.get("error", "no result"), response.get("error_description"))
-    return repr(": ".join(str(one) for one in parts if one)[:300])
+    return repr(": ".join(str(part) for part in parts if part)[:300])
 
 
 def _failed(cause: str) -> AuthenticationFailed:

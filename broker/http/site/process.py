@@ -1,4 +1,4 @@
-"""The web process of a node. A request starts it, also after it has ended."""
+"""Runs the child process that serves the console and the HTTP API. It starts on demand."""
 
 from __future__ import annotations
 

@@ -83,12 +83,12 @@ def proxy_fault(peer: str, headers: Headers, trusted: Sequence[Network], origin:
 
 
 def may_come_from_proxy(headers: Headers) -> bool:
-    return any(one in headers for one in _SIGNS)
+    return any(name in headers for name in _SIGNS)
 
 
 def _values(headers: Headers, name: str) -> list[str]:
     """Return the comma-separated values of a header, from all of its lines."""
-    return [one.strip() for one in ",".join(headers.getlist(name)).split(",") if one.strip()]
+    return [value.strip() for value in ",".join(headers.getlist(name)).split(",") if value.strip()]
 
 
 def _address(text: str) -> str:
@@ -108,4 +108,4 @@ def _parsed(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
 
 
 def _is_in(address: str, networks: Sequence[Network]) -> bool:
-    return bool(address) and any(_parsed(address) in one for one in networks)
+    return bool(address) and any(_parsed(address) in network for network in networks)

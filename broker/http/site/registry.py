@@ -1,4 +1,4 @@
-"""Relays the schema registry's requests, and responds to plain and repeated ones in the node."""
+"""Relays the schema registry's requests, and serves simple and repeated ones in the node."""
 
 from __future__ import annotations
 
@@ -62,20 +62,20 @@ class RegistryRelay:
             headers = {"content-type": look_ups.media_type(accept)}
             await respond(Respond(200, headers, body, has_more=False))
             return
-        basis = (request.schemas_end, request.metadata_offset)
-        if basis != self._basis or self._kept_bytes > KEPT_BYTES_MAX:
-            self._basis = basis
+        cache_version = (request.schemas_end, request.metadata_offset)
+        if cache_version != self._basis or self._kept_bytes > KEPT_BYTES_MAX:
+            self._basis = cache_version
             self._kept, self._kept_bytes = {}, 0
-        kept = self._kept
+        cache = self._kept
         user = (request.principal, request.groups, request.host)
         key = (user, request.method, request.path, request.query, accept, request.body)
-        if (known := kept.get(key)) is not None:
-            await respond(known)
+        if (cached := cache.get(key)) is not None:
+            await respond(cached)
             return
 
         async def keep_and_respond(part: Respond) -> None:
-            if part.status == 200 and request.schemas_end is not None and kept is self._kept:
-                kept[key] = part
+            if part.status == 200 and request.schemas_end is not None and cache is self._kept:
+                cache[key] = part
                 texts = (part.body, request.body, request.path, request.query, accept)
                 self._kept_bytes += ENTRY_BYTES + sum(map(len, texts))
             await respond(part)
@@ -100,7 +100,7 @@ class RegistryRelay:
         return look_ups.encode(fields).encode()
 
     async def _plain_response(self, request: Request) -> bytes | None:
-        """Return the response to a plain look-up, or None if the web process must respond.
+        """Return the response to a simple look-up, or None if the web process must respond.
 
         The round trip to the web process would add two thirds to the cost of a consumer's look-up.
         """

@@ -1,4 +1,4 @@
-"""Rates and latencies of the cluster, from two rounds of pulses. Pure."""
+"""Computes the cluster's rates and latencies from two successive reports (pulses) per broker."""
 
 from __future__ import annotations
 

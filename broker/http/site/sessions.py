@@ -54,19 +54,21 @@ class SessionTable:
     def all(self) -> list[ConsoleSession]:
         return [*self._sessions.values()]
 
-    def merge(self, news: ConsoleSession) -> ConsoleSession:
-        """Merge `news` into the table, and return what is then known about that session."""
-        if news.has_ended:
-            self._end(news.id)
-        elif news.principal and news.id not in self._sessions and news.id not in self._ended:
-            own = self._of_user.get(news.principal, [])
-            if len(own) >= SESSIONS_OF_USER_MAX:
-                self._end(own[0])
+    def merge(self, update: ConsoleSession) -> ConsoleSession:
+        """Merge `update` into the table, and return what is then known about that session."""
+        if update.has_ended:
+            self._end(update.id)
+        elif update.principal and update.id not in self._sessions and update.id not in self._ended:
+            user_session_ids = self._of_user.get(update.principal, [])
+            if len(user_session_ids) >= SESSIONS_OF_USER_MAX:
+                self._end(user_session_ids[0])
             elif len(self._sessions) >= SESSIONS_MAX:
                 self._end(max(self._of_user.values(), key=len)[0])
-            self._sessions[news.id] = news
-            self._of_user.setdefault(news.principal, []).append(news.id)
-        return self.find(news.id) or ConsoleSession(id=news.id, has_ended=news.id in self._ended)
+            self._sessions[update.id] = update
+            self._of_user.setdefault(update.principal, []).append(update.id)
+        return self.find(update.id) or ConsoleSession(
+            id=update.id, has_ended=update.id in self._ended
+        )
 
     def is_due(self, session_id: bytes, now_ms: int) -> bool:
         """Whether the other brokers have to be asked before the session is used."""
@@ -105,11 +107,13 @@ class Sessions:
     def _on_cut_off(self) -> list[str]:
         """Forget the sessions that a cut-off ends, so that the next cut-off does not count them."""
         state, sessions = self._services.metadata.state, self.table.all()
-        for one in sessions:
-            if not state.admits(one.principal, one.cut_off_timestamp_ms + 1):
-                self.table.merge(ConsoleSession(id=one.id, has_ended=True))
+        for session in sessions:
+            if not state.admits(session.principal, session.cut_off_timestamp_ms + 1):
+                self.table.merge(ConsoleSession(id=session.id, has_ended=True))
         timestamp_ms = client_timestamp_ms(self._services.clock)
-        return [one.principal for one in sessions if timestamp_ms < one.ends_timestamp_ms]
+        return [
+            session.principal for session in sessions if timestamp_ms < session.ends_timestamp_ms
+        ]
 
     async def begin(self, session: ConsoleSession) -> str:
         """Give the session its id, and return the value of its cookie."""
@@ -128,8 +132,8 @@ class Sessions:
         if self.table.find(session_id := _id_of(cookie)) is not None:
             await self._share(ConsoleSession(id=session_id, has_ended=True))
 
-    async def _share(self, news: ConsoleSession) -> None:
-        services, known = self._services, self.table.merge(news)
+    async def _share(self, update: ConsoleSession) -> None:
+        services, known = self._services, self.table.merge(update)
 
         async def compare(broker_id: int) -> None:
             with contextlib.suppress(ProtocolError, TimeoutError):
@@ -139,12 +143,12 @@ class Sessions:
         state = services.metadata.state
         if rules_of(state) >= Level.SHARED_SESSIONS:
             others = [
-                one.broker_id
-                for one in state.brokers.values()
-                if not one.fenced and one.broker_id != services.node_id
+                broker.broker_id
+                for broker in state.brokers.values()
+                if not broker.fenced and broker.broker_id != services.node_id
             ]
             await asyncio.gather(*map(compare, others))
-        self.table.on_checked(news.id, services.clock.now_ms())
+        self.table.on_checked(update.id, services.clock.now_ms())
 
 
 def _id_of(cookie: str) -> bytes:

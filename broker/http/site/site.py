@@ -254,7 +254,7 @@ class WebSite:
 def _may_be_late(call: object) -> bool:
     """Whether the call could undo what a client did after it had left (SAFETY.md, rule 57).
 
-    The web process retries a change at other brokers. Records undo nothing, so they are kept.
+    The web process retries a change at other brokers. Producing undoes nothing, so it is allowed.
     """
     if not isinstance(call, messages.Forward) or read_only.only_reads(call.frame):
         return False
@@ -461,7 +461,7 @@ class _Exchange:
             headers = {**part.headers, **_HEADERS}
             if not part.has_more and part.status != 204:
                 headers["content-length"] = str(len(part.body))
-            cookies = [(b"set-cookie", one.encode()) for one in self._new_cookies]
+            cookies = [(b"set-cookie", cookie.encode()) for cookie in self._new_cookies]
             start = {"status": part.status, "headers": _encoded(headers) + cookies}
             await self._send({"type": "http.response.start", **start})
         body = {"body": part.body, "more_body": part.has_more}

@@ -72,7 +72,9 @@ class UserView:
         if self._settings.web.read_only:
             raise read_only.refusal()
         actions = await Work(lambda: actions_of(paced(call.records)))
-        await for_each(actions, lambda one: self._require(one.operation, one.resource, one.name))
+        await for_each(
+            actions, lambda action: self._require(action.operation, action.resource, action.name)
+        )
         # Unless the response says otherwise, the records may be in the log.
         outcome: ErrorCode | None = ErrorCode.REQUEST_TIMED_OUT
         try:
@@ -101,21 +103,25 @@ class UserView:
                 self._require(operation, resource, name)
                 return None
             case messages.ListTopics():
-                return [_topic_row(one) for one in self._topics()]
+                return [_topic_row(topic) for topic in self._topics()]
             case messages.DescribeLogs(ranges, details):
-                seen = {n: r for n, r in paced(ranges.items()) if self._sees(ResourceType.TOPIC, n)}
+                visible_ranges = {
+                    n: r for n, r in paced(ranges.items()) if self._sees(ResourceType.TOPIC, n)
+                }
                 sizes = self._sees(ResourceType.CLUSTER)
-                return await log_facts(self._gateway, seen, details=details, with_sizes=sizes)
+                return await log_facts(
+                    self._gateway, visible_ranges, details=details, with_sizes=sizes
+                )
             case messages.DescribeHealth():
                 return self._health(await self._history.latest())
             case messages.DescribeLags():
                 return self._lags(await self._history.latest())
             case messages.DescribeAccess():
                 self._require(Operation.DESCRIBE, ResourceType.CLUSTER)
-                supers = None
+                super_principals = None
                 if self._may(Operation.DESCRIBE_CONFIGS, ResourceType.CLUSTER):
-                    supers = sorted(self._settings.access.super_principals())
-                return AccessRules(self._services.authorizer.allows_all, supers)
+                    super_principals = sorted(self._settings.access.super_principals())
+                return AccessRules(self._services.authorizer.allows_all, super_principals)
             case messages.ReadAuditFile():
                 # No Kafka API returns the file. This is the right of those who manage rights.
                 self._require(Operation.ALTER, ResourceType.CLUSTER)
@@ -161,8 +167,18 @@ class UserView:
 
     def _address_of(self, broker: BrokerRegistration) -> str:
         """Return the address at which clients of the user's listener reach a broker."""
-        named = [one for one in broker.endpoints if one.name == self._session.listener_name]
-        return next((str(Address(one.host, one.port)) for one in (*named, *broker.endpoints)), "")
+        named = [
+            endpoint
+            for endpoint in broker.endpoints
+            if endpoint.name == self._session.listener_name
+        ]
+        return next(
+            (
+                str(Address(endpoint.host, endpoint.port))
+                for endpoint in (*named, *broker.endpoints)
+            ),
+            "",
+        )
 
     def _topics(self) -> Iterator[TopicMetadata]:
         for topic in paced([*self._services.metadata.state.topics.values()]):
@@ -185,10 +201,14 @@ class UserView:
     def _health(self, snapshot: Snapshot | None) -> Health:
         state = self._services.metadata.state
         controller_id = state.controller_id if self._gateway.broker.client.caught_up else None
-        addresses = {broker_id: self._address_of(one) for broker_id, one in state.brokers.items()}
+        addresses = {
+            broker_id: self._address_of(broker) for broker_id, broker in state.brokers.items()
+        }
         rows = broker_rows(state, snapshot, addresses)
-        everything = [*state.topics.values()]
-        topics = [one for one in paced(everything) if self._sees(ResourceType.TOPIC, one.name)]
+        all_topics = [*state.topics.values()]
+        topics = [
+            topic for topic in paced(all_topics) if self._sees(ResourceType.TOPIC, topic.name)
+        ]
         facts = metadata_facts(
             state,
             topics,
@@ -202,14 +222,14 @@ class UserView:
         if self._sees(ResourceType.CLUSTER):
             pulses = snapshot.pulses if snapshot else {}
             health.disks = [
-                Disk(broker_id, one.path, one.offline, one.total_bytes, one.free_bytes)
+                Disk(broker_id, disk.path, disk.offline, disk.total_bytes, disk.free_bytes)
                 for broker_id, pulse in sorted(pulses.items())
-                for one in pulse.disks
+                for disk in pulse.disks
             ]
             health.samples = [*self._history.samples]
             health.restore_point = self._restore_point()
             visible = None
-            if len(topics) < len(everything):
+            if len(topics) < len(all_topics):
                 facts = replace(facts, unseen=[Unseen(SOME_TOPICS, Reason.RIGHTS)])
                 visible = VisibleTopics(self._services.authorizer, self._session, state.topic_ids)
             if snapshot is not None:
@@ -217,7 +237,9 @@ class UserView:
         else:
             subject = "the controllers and the problems of the nodes"
             facts = replace(facts, unseen=[Unseen(subject, Reason.RIGHTS)])
-        health.findings = [(one.problem, one.remedy) for one in diagnose(facts, pause).findings]
+        health.findings = [
+            (finding.problem, finding.remedy) for finding in diagnose(facts, pause).findings
+        ]
         return health
 
     def _restore_point(self) -> str | None:
@@ -231,8 +253,8 @@ class UserView:
 
 def _schema_records(response: SchemasResponse) -> messages.SchemaRecords:
     records: list[tuple[int, bytes | None, bytes | None]] = [
-        (one.offset, one.key, one.value if one.HasField("value") else None)
-        for one in response.records
+        (record.offset, record.key, record.value if record.HasField("value") else None)
+        for record in response.records
     ]
     return messages.SchemaRecords(
         response.log_id, records, response.next_offset, response.has_more, response.is_appended
@@ -242,10 +264,10 @@ def _schema_records(response: SchemasResponse) -> messages.SchemaRecords:
 def _topic_row(topic: TopicMetadata) -> TopicRow:
     replicas = len(topic.partitions[0].target_replicas) if topic.partitions else 0
     row = TopicRow(topic.name, topic.internal, len(topic.partitions), replicas, offline=0, behind=0)
-    for one in topic.partitions:
-        if one.leader_id is None:
+    for partition in topic.partitions:
+        if partition.leader_id is None:
             row.offline += 1
-        if lagging_replicas(one):
+        if lagging_replicas(partition):
             row.behind += 1
     return row
 

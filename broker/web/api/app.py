@@ -1,4 +1,4 @@
-"""Serves the operations of the HTTP API: checks of the request, and the response."""
+"""Serves the HTTP API: routes and decodes a request, calls its handler, encodes the response."""
 
 from __future__ import annotations
 
@@ -49,8 +49,8 @@ class Api:
         fitting = settings.readers_bytes_max // READER_BYTES
         self._readers = Capacity(min(READERS_MAX, fitting), "readers")
         by_path: dict[str, dict[str, Operation]] = {}
-        for one in OPERATIONS:
-            by_path.setdefault(one.path, {})[one.method] = one
+        for operation in OPERATIONS:
+            by_path.setdefault(operation.path, {})[operation.method] = operation
         self._router = Router(by_path.items())
 
     def serve(self, exchange: Exchange) -> None:
@@ -76,23 +76,23 @@ class Api:
 
     def _serve_operation(self, exchange: Exchange) -> None:
         request = exchange.request
-        found = self._router.find(request.path)
-        if found is None:
+        route = self._router.find(request.path)
+        if route is None:
             raise Problem(404, f"there is no such path; {OPENAPI} lists all of them")
-        operation = found[0].get(request.method)
+        operation = route[0].get(request.method)
         if operation is None:
-            allowed = ", ".join(found[0])
+            allowed = ", ".join(route[0])
             raise Problem(405, f"this path accepts only {allowed}", headers={"allow": allowed})
-        path = {name: _name(name, text) for name, text in found[1].items()}
+        path = {name: _name(name, text) for name, text in route[1].items()}
         if request.query and operation.query is None and request.method != "GET":
             advice = "send the parameters as fields of the body" if operation.body else "remove it"
             raise Problem(400, f"this operation accepts no query; {advice}")
         query = _query(operation.query, request.query)
         body = operation.body and _body(operation.body, exchange.body(operation.body_bytes_max))
-        place = (
-            self._readers.taken(request) if operation.reads_records else contextlib.nullcontext()
+        slot = (
+            self._readers.acquire(request) if operation.reads_records else contextlib.nullcontext()
         )
-        with place, self._users.of(exchange) as user:
+        with slot, self._users.borrow(exchange) as user:
             call = Call(user, self._writer, self._schemas, path, request.headers, query, body)
             result = operation.handler(call)
             if operation.media_type == EVENTS:
@@ -144,9 +144,9 @@ def _query(kind: type | None, query_string: bytes) -> Any:
 def _lists_of(kind: type) -> frozenset[str]:
     fields = msgspec.inspect.type_info(kind).fields  # type: ignore[attr-defined]
     return frozenset(
-        one.encode_name
-        for one in fields
-        if isinstance(getattr(one.type, "type", one.type), msgspec.inspect.ListType)
+        field.encode_name
+        for field in fields
+        if isinstance(getattr(field.type, "type", field.type), msgspec.inspect.ListType)
     )
 
 

@@ -61,16 +61,16 @@ def shown(record: ConsumerRecord, value_format: str) -> Record:
 
 
 def _decoded(record: ConsumerRecord, value_format: str, decoder: Decoder) -> Record:
-    def json_of(one: Shown) -> Raw | UnsetType:
-        is_encoded = one.is_json and (one.kind != "JSON" or one.data[0] <= 1)
-        return Raw(one.text.encode()) if is_encoded else UNSET
+    def json_of(decoded: Shown) -> Raw | UnsetType:
+        is_encoded = decoded.is_json and (decoded.kind != "JSON" or decoded.data[0] <= 1)
+        return Raw(decoded.text.encode()) if is_encoded else UNSET
 
-    found = shown(record, value_format)
-    found.key_decoded = json_of(decoder.key(record))
-    found.value_decoded = json_of(decoder.value(record))
-    for header, stored in zip(found.headers, record.headers, strict=True):
+    result = shown(record, value_format)
+    result.key_decoded = json_of(decoder.key(record))
+    result.value_decoded = json_of(decoder.value(record))
+    for header, stored in zip(result.headers, record.headers, strict=True):
         header.value_decoded = json_of(decoder.header(*stored))
-    return found
+    return result
 
 
 class Selection(Request):
@@ -139,14 +139,14 @@ class _Session:
         reader.assign(reader.positions(self._position, ranges))
         self._ends = {index: offsets.stop for index, offsets in ranges.items()}
 
-    def take(self, limit: int, seconds: float) -> list[Record]:
+    def read_records(self, limit: int, seconds: float) -> list[Record]:
         if self.filter:
             records = self.reader.find(self.filter, limit, round(seconds * 1000))
         else:
-            records = self.reader.take(limit, self._ends, round(seconds * 1000))
+            records = self.reader.read_records(limit, self._ends, round(seconds * 1000))
         if self._query.decode:
-            return [_decoded(one, self._query.format, self.filter.decoder) for one in records]
-        return [shown(one, self._query.format) for one in records]
+            return [_decoded(record, self._query.format, self.filter.decoder) for record in records]
+        return [shown(record, self._query.format) for record in records]
 
     def notes(self) -> list[str]:
         notes = [self._position.note, self.filter.decoder.warning]
@@ -160,12 +160,12 @@ class _Session:
                 f"the path was not followed in {self.filter.too_large:,} values of more than "
                 f"{PARSED_BYTES_MAX:,} bytes"
             )
-        return [one for one in notes if one]
+        return [note for note in notes if note]
 
 
 def read(call: Call[Reading, None]) -> Records:
     session = _Session(call, call.query.start)
-    records = session.take(call.query.limit, call.query.wait)
+    records = session.read_records(call.query.limit, call.query.wait)
     remaining = session.reader.left if session.filter else UNSET
     return Records(
         records, cursor_text(session.reader.cursor()), remaining, session.notes() or UNSET
@@ -193,7 +193,7 @@ def follow(call: Call[Following, None]) -> Iterator[bytes]:
         # An id without data is no event, but a client that reconnects continues from it.
         yield f"{comments}retry: 1000\nid: {cursor_text(cursor)}\n\n".encode()
         count = 0
-        heard = sent = time.monotonic()
+        last_activity = last_sent = time.monotonic()
         while not query.limit or count < query.limit:
             limit = min(query.limit - count, _EVENTS_AT_ONCE) if query.limit else _EVENTS_AT_ONCE
             partitions = len(user.topic(reader.topic).partitions)
@@ -201,18 +201,18 @@ def follow(call: Call[Following, None]) -> Iterator[bytes]:
                 added = parse_partitions("", reader.topic, partitions, PARTITIONS_MAX)
                 reader.assign(dict.fromkeys(added, 0) | reader.cursor())
             cursor = reader.cursor()
-            events = _events(session.take(limit, min(query.idle or 1, 1)), cursor)
+            events = _events(session.read_records(limit, min(query.idle or 1, 1)), cursor)
             count += len(events)
             now = time.monotonic()
             if events or reader.left:
-                heard = now
-            elif query.idle and now - heard >= query.idle:
+                last_activity = now
+            elif query.idle and now - last_activity >= query.idle:
                 return
-            if events or now - sent >= KEEP_ALIVE_SECONDS:
+            if events or now - last_sent >= KEEP_ALIVE_SECONDS:
                 progress = f"id: {cursor_text(reader.cursor())}" if session.filter else ":"
                 yield b"".join(events) or f"{progress}\n\n".encode()
                 del events  # a waiting stream keeps no record
-                sent = now
+                last_sent = now
 
     return stream()
 

@@ -107,9 +107,9 @@ class ResetPlan(Struct):
 
 def list_groups(call: Call[GroupListing, None]) -> Groups:
     query = call.query
-    later = [one for one in call.user.admin.list_groups() if one.group_id > query.after]
-    shown = [GroupSummary(g.group_id, g.type.lower(), g.state) for g in later[: query.limit]]
-    return Groups(shown, shown[-1].group if len(later) > query.limit else None)
+    later = [group for group in call.user.admin.list_groups() if group.group_id > query.after]
+    summaries = [GroupSummary(g.group_id, g.type.lower(), g.state) for g in later[: query.limit]]
+    return Groups(summaries, summaries[-1].group if len(later) > query.limit else None)
 
 
 def describe(call: Call[None, None]) -> Group:

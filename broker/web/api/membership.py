@@ -107,10 +107,10 @@ class Membership:
         self._user.cluster.retry(f"leaving {self._link.subject}", attempt)
 
     def _join(self, topic: str) -> dict[Uuid, list[int]]:
-        known = self._describe()
-        member_epoch = _JOIN_EPOCH if known is None else known.member_epoch
-        assignment = [] if known is None else known.assignment.topic_partitions
-        owned = {one.topic_id: sorted(one.partitions) for one in assignment}
+        member = self._describe()
+        member_epoch = _JOIN_EPOCH if member is None else member.member_epoch
+        assignment = [] if member is None else member.assignment.topic_partitions
+        owned = {entry.topic_id: sorted(entry.partitions) for entry in assignment}
         for _ in range(_HEARTBEATS_MAX):
             response = self._heartbeat(
                 ConsumerGroupHeartbeatRequest(
@@ -119,7 +119,7 @@ class Membership:
                     member_epoch,
                     rebalance_timeout_ms=REBALANCE_TIMEOUT_MS,
                     subscribed_topic_names=[topic],
-                    topic_partitions=[TopicPartitions(*one) for one in owned.items()],
+                    topic_partitions=[TopicPartitions(*entry) for entry in owned.items()],
                 )
             )
             if response.error_code in _REPLACED:
@@ -132,16 +132,16 @@ class Membership:
             before, member_epoch = owned, response.member_epoch
             if response.assignment is not None:
                 assigned = response.assignment.topic_partitions
-                owned = {one.topic_id: sorted(one.partitions) for one in assigned}
+                owned = {entry.topic_id: sorted(entry.partitions) for entry in assigned}
             if owned == before:
                 break
         return owned
 
     def _commit(self, offsets: Mapping[TopicPartition, int]) -> None:
-        known = self._describe()
-        assignment = [] if known is None else known.assignment.topic_partitions
-        owned = {(one.topic_name, index) for one in assignment for index in one.partitions}
-        if known is None or not owned >= offsets.keys():
+        member = self._describe()
+        assignment = [] if member is None else member.assignment.topic_partitions
+        owned = {(entry.topic_name, index) for entry in assignment for index in entry.partitions}
+        if member is None or not owned >= offsets.keys():
             refuse_share_group(self._user, self._link.group_id)
             raise Problem(
                 409,
@@ -157,7 +157,7 @@ class Membership:
         ]
         request = OffsetCommitRequest(
             group_id=self._link.group_id,
-            generation_id_or_member_epoch=known.member_epoch,
+            generation_id_or_member_epoch=member.member_epoch,
             member_id=self._member_id,
             topics=topics,
         )
@@ -173,7 +173,9 @@ class Membership:
         if group.error_code == ErrorCode.GROUP_ID_NOT_FOUND:
             return None
         self._link.check(group.error_code, message=group.error_message)
-        return next((one for one in group.members if one.member_id == self._member_id), None)
+        return next(
+            (member for member in group.members if member.member_id == self._member_id), None
+        )
 
     def _heartbeat(self, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse:
         key = ApiKey.CONSUMER_GROUP_HEARTBEAT

@@ -34,15 +34,21 @@ def document(operations: Sequence[Operation], schemes: Sequence[str]) -> dict[st
 
     `schemes` are the ways to log in that the broker requires: basic, bearer or mutualTLS.
     """
-    kinds = [kind for one in operations for kind in (one.query, one.body, one.response)]
+    kinds = [
+        kind
+        for operation in operations
+        for kind in (operation.query, operation.body, operation.response)
+    ]
     models = [ProblemDetails, Record, *(kind for kind in kinds if kind not in (None, bytes))]
     _, schemas = msgspec.json.schema_components(models, ref_template=_REFERENCE)
     paths: dict[str, dict[str, Any]] = {}
-    for one in operations:
-        paths.setdefault(one.path, {})[one.method.lower()] = _operation(one, schemas)
-    for one in operations:
-        if one.query is not None:
-            schemas.pop(one.query.__name__, None)
+    for operation in operations:
+        paths.setdefault(operation.path, {})[operation.method.lower()] = _operation(
+            operation, schemas
+        )
+    for operation in operations:
+        if operation.query is not None:
+            schemas.pop(operation.query.__name__, None)
     problem = {"application/problem+json": {"schema": _reference(ProblemDetails)}}
     return {
         "openapi": "3.1.0",
@@ -67,39 +73,39 @@ def document(operations: Sequence[Operation], schemes: Sequence[str]) -> dict[st
     }
 
 
-def _operation(one: Operation, schemas: dict[str, Any]) -> dict[str, Any]:
+def _operation(operation: Operation, schemas: dict[str, Any]) -> dict[str, Any]:
     success: dict[str, Any] = {"description": "Done."}
-    if one.media_type == EVENTS:
+    if operation.media_type == EVENTS:
         success["content"] = {EVENTS: {}}
-    elif one.response is not None:
-        success["content"] = {JSON: {"schema": _reference(one.response)}}
+    elif operation.response is not None:
+        success["content"] = {JSON: {"schema": _reference(operation.response)}}
     problems = {str(s): {"$ref": f"#/components/responses/Problem{s}"} for s in _PROBLEMS}
-    made = {
-        "operationId": one.name,
-        "tags": [one.path.split("/")[2]],
-        "summary": one.summary,
-        "description": one.description,
-        "parameters": _parameters(one, schemas),
-        "responses": {str(one.status): success, **problems},
+    entry = {
+        "operationId": operation.name,
+        "tags": [operation.path.split("/")[2]],
+        "summary": operation.summary,
+        "description": operation.description,
+        "parameters": _parameters(operation, schemas),
+        "responses": {str(operation.status): success, **problems},
     }
-    if one.body is bytes:
+    if operation.body is bytes:
         binary = {"schema": {"type": "string", "format": "binary"}}
-        made["requestBody"] = {
+        entry["requestBody"] = {
             "content": {
                 JSON: {"schema": {}},
                 "text/plain": {"schema": {"type": "string"}},
                 "application/octet-stream": binary,
             }
         }
-    elif one.body is not None:
-        content = {JSON: {"schema": _reference(one.body)}}
-        made["requestBody"] = {"required": True, "content": content}
-    return made
+    elif operation.body is not None:
+        content = {JSON: {"schema": _reference(operation.body)}}
+        entry["requestBody"] = {"required": True, "content": content}
+    return entry
 
 
-def _parameters(one: Operation, schemas: dict[str, Any]) -> list[dict[str, Any]]:
+def _parameters(operation: Operation, schemas: dict[str, Any]) -> list[dict[str, Any]]:
     name_schema = {"type": "string", "minLength": 1, "maxLength": NAME_CHARACTERS_MAX}
-    found: list[dict[str, Any]] = [
+    parameters: list[dict[str, Any]] = [
         {
             "name": name,
             "in": "path",
@@ -107,10 +113,10 @@ def _parameters(one: Operation, schemas: dict[str, Any]) -> list[dict[str, Any]]
             "schema": name_schema,
             "example": _EXAMPLES[name],
         }
-        for name in re.findall(r"\{(\w+)\}", one.path)
+        for name in re.findall(r"\{(\w+)\}", operation.path)
     ]
-    fields = {} if one.query is None else schemas[one.query.__name__]["properties"]
-    found += [
+    fields = {} if operation.query is None else schemas[operation.query.__name__]["properties"]
+    parameters += [
         {
             "name": name,
             "in": "query",
@@ -119,11 +125,11 @@ def _parameters(one: Operation, schemas: dict[str, Any]) -> list[dict[str, Any]]
         }
         for name, schema in fields.items()
     ]
-    found += [
+    parameters += [
         {"name": name, "in": "header", "description": text, "schema": {"type": "string"}}
-        for name, text in one.headers.items()
+        for name, text in operation.headers.items()
     ]
-    return found
+    return parameters
 
 
 def _reference(kind: type) -> dict[str, str]:

@@ -83,38 +83,40 @@ class Polled(Struct):
 
 
 def poll(call: Call[None, Poll]) -> Polled:
-    user, wanted, group_id = call.user, call.body, call.path["group"]
+    user, body, group_id = call.user, call.body, call.path["group"]
     user.require(Right.READ, ResourceType.GROUP, group_id)
-    reader = Reader(user, wanted.topic, ISOLATION_LEVELS[wanted.isolation])
-    indexes = _partitions(user, group_id, wanted, len(reader.partitions))
+    reader = Reader(user, body.topic, ISOLATION_LEVELS[body.isolation])
+    indexes = _partitions(user, group_id, body, len(reader.partitions))
     if not indexes:
-        user.pause(min(wanted.wait, _UNASSIGNED_SECONDS))
-        return Polled([], Commit([], wanted.member))
-    committed = _committed(user, group_id, wanted, indexes)
-    if not committed and wanted.member is None:
+        user.pause(min(body.wait, _UNASSIGNED_SECONDS))
+        return Polled([], Commit([], body.member))
+    committed = _committed(user, group_id, body, indexes)
+    if not committed and body.member is None:
         refuse_share_group(user, group_id)
     ranges = reader.ranges(indexes)
     ends = {index: offsets.stop for index, offsets in ranges.items()}
-    if wanted.start == "latest":
+    if body.start == "latest":
         # Otherwise the next poll would begin at a later end, and skip what is not committed.
         new = {index: end for index, end in ends.items() if index not in committed}
-        _commit(user, group_id, wanted.member, {(wanted.topic, i): end for i, end in new.items()})
+        _commit(user, group_id, body.member, {(body.topic, i): end for i, end in new.items()})
         committed |= new
     reader.assign(reader.positions(positions.Position("cursor", cursor=committed), ranges))
-    records = reader.take(wanted.limit, ends, round(wanted.wait * 1000))
+    records = reader.read_records(body.limit, ends, round(body.wait * 1000))
     offsets = [
-        Position(wanted.topic, index, offset)
+        Position(body.topic, index, offset)
         for index, offset in sorted(reader.cursor().items())
         if offset != committed.get(index)
     ]
-    found = [shown(one, wanted.format) for one in records]
-    return Polled(found, Commit(offsets, wanted.member))
+    api_records = [shown(record, body.format) for record in records]
+    return Polled(api_records, Commit(offsets, body.member))
 
 
 def commit(call: Call[None, Commit]) -> None:
     user, group_id = call.user, call.path["group"]
     user.require(Right.READ, ResourceType.GROUP, group_id)
-    offsets = {(one.topic, one.partition): one.offset for one in call.body.offsets}
+    offsets = {
+        (position.topic, position.partition): position.offset for position in call.body.offsets
+    }
     for key in offsets:
         user.check_partition(*key)
     _commit(user, group_id, call.body.member, offsets)
@@ -138,28 +140,26 @@ def _commit(
             raise
 
 
-def _partitions(user: UserRequest, group_id: str, wanted: Poll, count: int) -> list[int]:
-    if wanted.member is None:
-        return positions.parse_partitions(wanted.partition, wanted.topic, count, PARTITIONS_MAX)
-    if wanted.partition:
+def _partitions(user: UserRequest, group_id: str, body: Poll, count: int) -> list[int]:
+    if body.member is None:
+        return positions.parse_partitions(body.partition, body.topic, count, PARTITIONS_MAX)
+    if body.partition:
         raise Problem(422, "the group chooses the partitions of a member; leave out 'partition'")
-    indexes = Membership(user, group_id, wanted.member).assigned(wanted.topic)
+    indexes = Membership(user, group_id, body.member).assigned(body.topic)
     if len(indexes) > PARTITIONS_MAX:
         raise Problem(422, f"a member reads at most {PARTITIONS_MAX} partitions; add members")
     return indexes
 
 
-def _committed(
-    user: UserRequest, group_id: str, wanted: Poll, indexes: list[int]
-) -> dict[int, int]:
+def _committed(user: UserRequest, group_id: str, body: Poll, indexes: list[int]) -> dict[int, int]:
     link = GroupCoordinatorLink(user.cluster, group_id)
-    keys = [(wanted.topic, index) for index in indexes]
-    is_stable = wanted.isolation == "read_committed"
-    found = user.cluster.retry(
+    keys = [(body.topic, index) for index in indexes]
+    is_stable = body.isolation == "read_committed"
+    committed = user.cluster.retry(
         f"reading the offsets of {link.subject}",
         lambda: read_committed_offsets(link, keys, require_stable=is_stable),
     )
-    return {index: offset for (_, index), offset in found.items()}
+    return {index: offset for (_, index), offset in committed.items()}
 
 
 OPERATIONS: Final = (

@@ -118,10 +118,10 @@ def produce_one(call: Call[OneRecord, bytes]) -> Place:
     for text in query.header:
         name, _, value = text.partition(":")
         headers.append((name, value.encode()))
-    of_keys, of_values = _encoders(call, query)
+    key_encoder, value_encoder = _encoders(call, query)
     record = NewRecord(
-        encode(of_values, call.body, "the body"),
-        encode(of_keys, None if query.key is UNSET else query.key.encode(), "the key"),
+        encode(value_encoder, call.body, "the body"),
+        encode(key_encoder, None if query.key is UNSET else query.key.encode(), "the key"),
         tuple(headers),
         None if query.partition is UNSET else query.partition,
     )
@@ -133,20 +133,20 @@ def produce_one(call: Call[OneRecord, bytes]) -> Place:
 def produce_many(call: Call[None, Batch]) -> Places:
     if _is_for_proxy(call):  # its binary format would be stored as base64
         raise Problem(422, f"the content type is that of Confluent's REST Proxy; {_BATCH_FORM}")
-    of_keys, of_values = _encoders(call, call.body)
+    key_encoder, value_encoder = _encoders(call, call.body)
     records = []
     for number, item in enumerate(call.body.records):
         where = f"records[{number}]"
         headers = tuple(
-            (one.name, _bytes(f"{where}.headers", one.value, one.value_base64))
-            for one in item.headers
+            (header.name, _bytes(f"{where}.headers", header.value, header.value_base64))
+            for header in item.headers
         )
         json = b"" if item.value_json is UNSET else bytes(item.value_json)
         value = _bytes(f"{where}.value", item.value, item.value_base64, json)
         key = _bytes(f"{where}.key", item.key, item.key_base64)
         value, key = (
-            encode(of_values, value, f"{where}.value"),
-            encode(of_keys, key, f"{where}.key"),
+            encode(value_encoder, value, f"{where}.value"),
+            encode(key_encoder, key, f"{where}.key"),
         )
         records.append(NewRecord(value, key, headers, item.partition, item.timestamp))
     idempotency_key = call.headers.get(IDEMPOTENCY_KEY.lower()) or None
@@ -155,18 +155,18 @@ def produce_many(call: Call[None, Batch]) -> Places:
 
 
 def _encoders(
-    call: Call[Any, Any], named: OneRecord | Batch
+    call: Call[Any, Any], options: OneRecord | Batch
 ) -> tuple[Encoder | None, Encoder | None]:
     """Return the encoders for keys and for values. An encoder is None if no subject is named for
     it.
     """
-    if named.version and not named.subject:
+    if options.version and not options.subject:
         raise Problem(422, "a version belongs to a subject; add `subject`")
 
     def find(subject: str | UnsetType, version: int | None) -> Encoder | None:
         return None if subject is UNSET else encoder_for(call.user, call.schemas, subject, version)
 
-    return find(named.key_subject, None), find(named.subject, named.version or None)
+    return find(options.key_subject, None), find(options.subject, options.version or None)
 
 
 class _ProxyData(Request):

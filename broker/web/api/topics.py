@@ -91,21 +91,23 @@ class Topic(Struct):
 
 def list_topics(call: Call[Listing, None]) -> Topics:
     query = call.query
-    later = (one for one in call.user.topics() if one.name > query.after)
-    found = heapq.nsmallest(query.limit + 1, later, key=lambda one: one.name)
-    shown = [
+    later = (topic for topic in call.user.topics() if topic.name > query.after)
+    found = heapq.nsmallest(query.limit + 1, later, key=lambda topic: topic.name)
+    summaries = [
         TopicSummary(t.name, t.partitions, t.replication_factor, t.internal)
         for t in found[: query.limit]
     ]
-    return Topics(shown, shown[-1].name if len(found) > query.limit else None)
+    return Topics(summaries, summaries[-1].name if len(found) > query.limit else None)
 
 
 def create(call: Call[None, NewTopic]) -> TopicSummary:
     new = call.body
-    made = topics.create_topic(
+    created = topics.create_topic(
         call.user, new.name, new.partitions, new.replication_factor, new.settings
     )
-    return TopicSummary(made.name, made.partitions, made.replication_factor, internal=False)
+    return TopicSummary(
+        created.name, created.partitions, created.replication_factor, internal=False
+    )
 
 
 def describe(call: Call[None, None]) -> Topic:
@@ -139,17 +141,19 @@ def _described(user: UserRequest, name: str) -> Topic:
     facts = user.logs({name: range(len(topic.partitions))})
     partitions = [
         Partition(
-            one.index,
-            one.leader_id,
-            one.replicas,
-            one.isr,
-            *(facts.bounds_of(name, one.index) or (None, None)),
+            partition.index,
+            partition.leader_id,
+            partition.replicas,
+            partition.isr,
+            *(facts.bounds_of(name, partition.index) or (None, None)),
         )
-        for one in topic.partitions
+        for partition in topic.partitions
     ]
     entries = topics.settings_of(user, name)
-    own = None if entries is None else {e.name: e.value for e in entries if e.source == "topic"}
-    return Topic(name, topic.internal, partitions, own)
+    overrides = (
+        None if entries is None else {e.name: e.value for e in entries if e.source == "topic"}
+    )
+    return Topic(name, topic.internal, partitions, overrides)
 
 
 _ONE: Final = "/v1/topics/{topic}"

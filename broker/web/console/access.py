@@ -1,4 +1,4 @@
-"""Quotas, users and rights. The pages need the rights of the APIs that describe and change them."""
+"""The console's pages for quotas, users and ACLs. They need the same rights as Kafka's APIs."""
 
 from __future__ import annotations
 
@@ -48,22 +48,24 @@ class _UserRow:
 
 
 def show_users(request: PageRequest) -> View:
-    user, wanted = request.user, request.query.get("q", "").strip().lower()
+    user, search_text = request.user, request.query.get("q", "").strip().lower()
     user.require(Operation.DESCRIBE, _CLUSTER)
     rows = {
-        one.name: _UserRow(one.name, sorted(each.sasl_name for each in one.iterations))
-        for one in user.admin.describe_users()
+        description.name: _UserRow(
+            description.name, sorted(mechanism.sasl_name for mechanism in description.iterations)
+        )
+        for description in user.admin.describe_users()
     }
     for account in user.admin.describe_accounts():
         if account.groups or account.is_cut_off:
             row = rows.setdefault(account.name, _UserRow(account.name))
             row.groups, row.is_cut_off = sorted(account.groups), account.is_cut_off
-    found = [
-        one
-        for one in rows.values()
-        if any(wanted in name.lower() for name in (one.name, *one.groups))
+    matching = [
+        row
+        for row in rows.values()
+        if any(search_text in name.lower() for name in (row.name, *row.groups))
     ]
-    page = request.slice_of(found, sortable={"User": attrgetter("name")})
+    page = request.slice_of(matching, sortable={"User": attrgetter("name")})
     return View("users.html", {"page": page, "may_change": user.may(Operation.ALTER, _CLUSTER)})
 
 
@@ -101,8 +103,8 @@ def join_group(request: PageRequest) -> Redirect:
 def leave_group(request: PageRequest) -> Redirect:
     name, group = request.query.get("edit", ""), request.form.get("group", "")
     if request.user.principal == f"User:{name}":
-        supers = request.user.node.call(DescribeAccess()).super_principals or ()
-        if f"Group:{group}" in supers and request.user.principal not in supers:
+        super_principals = request.user.node.call(DescribeAccess()).super_principals or ()
+        if f"Group:{group}" in super_principals and request.user.principal not in super_principals:
             raise Problem(
                 422, f"'{group}' makes you a super user; another administrator can take you out"
             )
@@ -136,10 +138,14 @@ def _new_password(request: PageRequest) -> str:
 
 
 def show_rights(request: PageRequest) -> View:
-    user, wanted = request.user, request.query.get("q", "").strip().lower()
+    user, search_text = request.user, request.query.get("q", "").strip().lower()
     rules = user.node.call(DescribeAccess())
     acls = () if rules.allows_all else user.admin.describe_acls()
-    entries = [one for one in acls if wanted in one.principal.lower() or wanted in one.name.lower()]
+    entries = [
+        acl
+        for acl in acls
+        if search_text in acl.principal.lower() or search_text in acl.name.lower()
+    ]
     page = request.slice_of(
         entries,
         sortable={
@@ -188,10 +194,10 @@ def add_rights(request: PageRequest) -> Redirect:
 
 def remove_right(request: PageRequest) -> Redirect:
     admin = request.user.admin
-    found = [one for one in admin.describe_acls() if _id_of(one) == request.query.get("edit")]
-    if not found:
+    matching = [acl for acl in admin.describe_acls() if _id_of(acl) == request.query.get("edit")]
+    if not matching:
         raise Problem(404, "this entry does not exist any more")
-    admin.delete_acls([AclFilter(*astuple(one)) for one in found])
+    admin.delete_acls([AclFilter(*astuple(acl)) for acl in matching])
     return Redirect(request.link(edit=None, done="deleted"))
 
 

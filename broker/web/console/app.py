@@ -125,19 +125,19 @@ class Console:
 
     def _serve_page(self, exchange: Exchange) -> None:
         request = exchange.request
-        found = self._router.find(request.path)
-        if found is None:
+        route = self._router.find(request.path)
+        if route is None:
             raise Problem(404, "there is no such page")
         if request.principal is None:
-            wanted = f"{request.path}?{request.query.decode('latin-1')}".removesuffix("?")
-            exchange.respond(_redirect(link("/login", next=wanted)))
+            next_url = f"{request.path}?{request.query.decode('latin-1')}".removesuffix("?")
+            exchange.respond(_redirect(link("/login", next=next_url)))
             return
-        form = _form(exchange, found[0].form_bytes_max) if request.method == "POST" else {}
-        path = {name: unquote(text) for name, text in found[1].items()}
-        with self._pages.taken(request), self._users.of(exchange) as user:
+        form = _form(exchange, route[0].form_bytes_max) if request.method == "POST" else {}
+        path = {name: unquote(text) for name, text in route[1].items()}
+        with self._pages.acquire(request), self._users.borrow(exchange) as user:
             query = _fields(request.query)
             page_request = PageRequest(user, self._shared, request.path, path, query, form)
-            exchange.respond(self._respond(request, found[0], page_request))
+            exchange.respond(self._respond(request, route[0], page_request))
 
     def _respond(self, request: Request, page: Page, page_request: PageRequest) -> Response:
         result: Result | None = None

@@ -1,6 +1,4 @@
-"""The audit log: the entries of all brokers from the topic, or else the end of this
-broker's file.
-"""
+"""The console's page of the audit log. It reads the audit topic, or else this broker's file."""
 
 from __future__ import annotations
 
@@ -24,13 +22,15 @@ def show(request: PageRequest) -> View:
         user.require(Operation.READ, ResourceType.TOPIC, settings.audit_topic)
         if user.find_topic(settings.audit_topic) is not None:
             listing = Listing(request, settings.audit_topic)
-            found, onward = listing.page(listing.ranges())
-            lines = [one.value or b"" for one in found.records]
-            onward_url = request.link(**onward) if found.cursor else None
+            found, next_query = listing.page(listing.ranges())
+            lines = [record.value or b"" for record in found.records]
+            onward_url = request.link(**next_query) if found.cursor else None
     elif settings.has_audit_file:
-        wanted = request.query.get("text", "").encode().lower()
+        search_text = request.query.get("text", "").encode().lower()
         newest = reversed(user.node.call(ReadAuditFile()).splitlines())
-        lines = [*islice((line for line in newest if wanted in line.lower()), RECORDS_PER_PAGE)]
+        lines = [
+            *islice((line for line in newest if search_text in line.lower()), RECORDS_PER_PAGE)
+        ]
     entries = [_entry(line) for line in lines]
     return View("audit.html", {"settings": settings, "entries": entries, "onward_url": onward_url})
 
@@ -40,12 +40,12 @@ def _entry(line: bytes) -> dict[str, Any]:
 
     Anyone with the right to write to the topic can put anything into it.
     """
-    found = parse(line) if len(line) <= PARSED_BYTES_MAX else None
-    if not isinstance(found, dict):
+    fields = parse(line) if len(line) <= PARSED_BYTES_MAX else None
+    if not isinstance(fields, dict):
         return {"reason": line[:200].decode(errors="backslashreplace")}
     return {
         name: value if isinstance(value, str | int) else msgspec.json.encode(value).decode()
-        for name, value in islice(found.items(), 50)
+        for name, value in islice(fields.items(), 50)
     }
 
 

@@ -1,4 +1,4 @@
-"""Brokers with their disks and settings, and the partitions that move between them."""
+"""The console's pages for brokers, their disks and settings, and partition reassignments."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ def show_brokers(request: PageRequest) -> View:
     page = request.slice_of(
         health.brokers,
         sortable={
-            "Broker": lambda one: one.broker_id,
-            "Rack": lambda one: one.rack,
-            "State": lambda one: one.state,
-            "#Leads": lambda one: one.leads,
-            "#Replicas": lambda one: one.replicas,
-            "#Not in sync": lambda one: one.behind,
+            "Broker": lambda broker: broker.broker_id,
+            "Rack": lambda broker: broker.rack,
+            "State": lambda broker: broker.state,
+            "#Leads": lambda broker: broker.leads,
+            "#Replicas": lambda broker: broker.replicas,
+            "#Not in sync": lambda broker: broker.behind,
         },
     )
-    may_describe = user.may_see(ResourceType.CLUSTER)
+    may_describe = user.may_describe(ResourceType.CLUSTER)
     has_leader = health.controller_id is not None
     values = {
         "health": health,
@@ -41,7 +41,7 @@ def show_brokers(request: PageRequest) -> View:
 
 def show_settings(request: PageRequest) -> View:
     """Show the settings that a broker reports. It leaves out the values of secrets."""
-    user, wanted = request.user, request.query.get("q", "").strip().lower()
+    user, search_text = request.user, request.query.get("q", "").strip().lower()
     user.require(Operation.DESCRIBE_CONFIGS, ResourceType.CLUSTER)
     broker_id = request.path["broker"]
     states = {str(row.broker_id): row.state for row in user.node.call(DescribeHealth()).brokers}
@@ -55,7 +55,7 @@ def show_settings(request: PageRequest) -> View:
         )
     reported = user.admin.describe_configs(ConfigResource(ResourceKind.BROKER, broker_id))
     entries = sorted(
-        (entry for entry in reported if wanted in entry.name.lower()),
+        (entry for entry in reported if search_text in entry.name.lower()),
         key=lambda entry: entry.is_default,
     )
     return View("broker.html", {"broker_id": broker_id, "entries": entries})
@@ -65,14 +65,20 @@ def show_reassignments(request: PageRequest) -> View:
     user = request.user
     user.require(Operation.DESCRIBE, ResourceType.CLUSTER)
     moves = user.admin.list_reassignments()
-    seen = {*user.permitted(Operation.DESCRIBE, ResourceType.TOPIC, [*{m.topic for m in moves}])}
-    page = request.slice_of([one for one in moves if one.topic in seen])
-    sizes = user.logs_of((one.topic, one.index) for one in page.rows).sizes
+    visible_topics = {
+        *user.permitted(Operation.DESCRIBE, ResourceType.TOPIC, [*{m.topic for m in moves}])
+    }
+    page = request.slice_of([move for move in moves if move.topic in visible_topics])
+    sizes = user.logs_of((move.topic, move.index) for move in page.rows).sizes
     rows = []
-    for one in page.rows:
-        original = tuple(broker for broker in one.replicas if broker not in one.adding)
-        there, whole = copied(sizes, Copying(one.topic, one.index, one.adding, original))
-        rows.append({"move": one, "original": original, "there": there, "whole": whole})
+    for move in page.rows:
+        original = tuple(broker for broker in move.replicas if broker not in move.adding)
+        copied_bytes, total_bytes = copied(
+            sizes, Copying(move.topic, move.index, move.adding, original)
+        )
+        rows.append(
+            {"move": move, "original": original, "there": copied_bytes, "whole": total_bytes}
+        )
     return View("reassignments.html", {"page": page, "rows": rows})
 
 

@@ -1,4 +1,4 @@
-"""The fields of values that a list of records shows as columns, and those that it offers. Pure."""
+"""Parses and suggests the JSON paths that the console's list of records shows as columns."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _PATH_CHARACTERS_MAX: Final = 60
 
 def parse_columns(text: str) -> dict[str, tuple[Step, ...]]:
     """Parse a list of paths that are separated by commas. Raises Problem or ConfigError."""
-    paths = [one.strip() for one in re.findall(rf"(?:{QUOTED_NAME}|[^,])+", text) if one.strip()]
+    paths = [path.strip() for path in re.findall(rf"(?:{QUOTED_NAME}|[^,])+", text) if path.strip()]
     if len(paths) > COLUMNS_MAX:
         raise Problem(422, f"choose at most {COLUMNS_MAX} columns, not {len(paths)}")
     return {path: parse_path(path) for path in paths}
@@ -29,7 +29,7 @@ def parse_columns(text: str) -> dict[str, tuple[Step, ...]]:
 
 def offered_columns(values: Iterable[Shown]) -> list[str]:
     """Return the paths that occur in the first values, outer fields first."""
-    sampled = islice((parse(one.source) for one in values if one.is_json), _SAMPLED_VALUES)
+    sampled = islice((parse(value.source) for value in values if value.is_json), _SAMPLED_VALUES)
     paths = (path for value in sampled for path in islice(_paths(value), OFFERED_MAX))
     return [*dict.fromkeys(paths)][:OFFERED_MAX]
 
@@ -47,6 +47,6 @@ def _paths(document: Any) -> Iterator[str]:
                 elif name.isprintable() and '"' not in name:
                     pending.append((f'{path}["{name}"]', inner))
         elif isinstance(value, list):
-            pending += [(f"{path}[*]", one) for one in value[:1]]
+            pending += [(f"{path}[*]", element) for element in value[:1]]
         elif path:
             yield path.removeprefix(".")

@@ -1,4 +1,4 @@
-"""Dead letter topics, their letters, and a retry that shows its plan first, as `ottla dlt` does."""
+"""The console's pages that list dead letters and retry them, as `ottla dlt` does."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _PLACE: Final = re.compile(r"([0-9]{1,9}):([0-9]{1,18})")
 
 def show_all(request: PageRequest) -> View:
     user = request.user
-    names = [one.name for one in user.topics() if source_topic(one.name)]
+    names = [topic.name for topic in user.topics() if source_topic(topic.name)]
     names = user.permitted(Operation.READ, ResourceType.TOPIC, names)
     page = request.slice_of(sorted(names), TOPICS_PER_PAGE)
     rows = []
@@ -56,18 +56,18 @@ def show_one(request: PageRequest) -> View:
     listing = Listing(request, name)
     waiting = _Waiting(request, listing)
     if "all" in request.query:
-        found, onward = listing.page(listing.ranges())
+        found, next_query = listing.page(listing.ranges())
     else:
-        found, onward = listing.page(waiting.ranges(), waiting.has)
+        found, next_query = listing.page(waiting.ranges(), waiting.has)
     letters = []
-    for one in found.records:
-        failure = read_failure(one.headers)  # the page shows it in place of its headers
-        row = listing.rows.row(replace(one, headers=failure.headers))
+    for record in found.records:
+        failure = read_failure(record.headers)  # the page shows it in place of its headers
+        row = listing.rows.row(replace(record, headers=failure.headers))
         texts = ((failure.exception or "").rpartition(".")[2], failure.message or "")
         error = [listing.rows.line_of(text) for text in texts]
         if not any(text.is_marked for text in error):
-            row = replace(row, matching_headers=listing.rows.matching_headers(one))
-        letters.append((row, failure, error, waiting.has(one)))
+            row = replace(row, matching_headers=listing.rows.matching_headers(record))
+        letters.append((row, failure, error, waiting.has(record)))
     group, conditions = retry_group(name), _conditions(request)
     values = {
         "name": name,
@@ -75,7 +75,7 @@ def show_one(request: PageRequest) -> View:
         "listing": listing,
         "found": found,
         "letters": letters,
-        "onward_url": request.link(**onward) if found.cursor else None,
+        "onward_url": request.link(**next_query) if found.cursor else None,
         "retry_url": link(f"/dead-letters/{name}/retry", **conditions),
         "is_filtered": bool(conditions),
         "may_retry": request.user.may(Operation.WRITE, ResourceType.TRANSACTIONAL_ID, group)
@@ -106,7 +106,9 @@ def _retry(request: PageRequest, *, execute: bool) -> View:
     )
     report = Report()
     values: dict[str, Any] = {"name": name, "report": report, "is_executed": execute}
-    places = [f"{i}:{offset}" for i, some in (chosen or {}).items() for offset in sorted(some)]
+    places = [
+        f"{i}:{offset}" for i, offsets in (chosen or {}).items() for offset in sorted(offsets)
+    ]
     values |= {"places": places, "conditions": conditions}
     try:
         retry(THIS_BROKER, request.user.options, selection, report, execute=execute)
@@ -122,7 +124,9 @@ def _conditions(request: PageRequest) -> dict[str, str]:
 
 def _matcher(listing: Listing) -> Callable[[ConsumerRecord], bool]:
     ranges = listing.ranges(None)
-    return lambda one: one.offset in ranges.get(one.partition, ()) and listing.filter.matches(one)
+    return lambda record: (
+        record.offset in ranges.get(record.partition, ()) and listing.filter.matches(record)
+    )
 
 
 def _chosen(query: Mapping[str, str]) -> dict[int, set[int]] | None:
@@ -153,19 +157,22 @@ class _Waiting:
         self._listing = listing
         self._progress: dict[int, Progress] = {}
         name = listing.reader.topic
-        if request.user.may_see(ResourceType.GROUP, retry_group(name)):
+        if request.user.may_describe(ResourceType.GROUP, retry_group(name)):
             found = read_progress(request.user.cluster, name)
-            self._progress = {index: one for (_, index), one in found.items()}
+            self._progress = {index: progress for (_, index), progress in found.items()}
 
     @property
     def ahead(self) -> int:
         """An upper bound on the retried letters within `ranges`, capped at RETRIED_MAX."""
-        runs = (run for one in self._progress.values() for run in one.ahead)
+        runs = (run for progress in self._progress.values() for run in progress.ahead)
         return min(sum(map(len, runs)), RETRIED_MAX)
 
     def ranges(self) -> dict[int, range]:
         ranges = self._listing.ranges().items()
-        return {i: starting_at(one, self._progress.get(i, Progress()).offset) for i, one in ranges}
+        return {
+            i: starting_at(offsets, self._progress.get(i, Progress()).offset)
+            for i, offsets in ranges
+        }
 
     def has(self, letter: ConsumerRecord) -> bool:
         return not self._progress.get(letter.partition, Progress()).is_done(letter.offset)

@@ -1,4 +1,4 @@
-"""The lines of a text, marked with how they differ from an earlier text. Pure."""
+"""Computes the line-by-line difference of two texts, for comparing the versions of a schema."""
 
 from __future__ import annotations
 
@@ -35,8 +35,8 @@ def differences(old: list[str], new: list[str]) -> list[Line]:
         if kind == "equal":
             lines += _unchanged(before[old_start:old_stop])
         else:
-            lines += (Line("removed", one) for one in before[old_start:old_stop])
-            lines += (Line("added", one) for one in after[new_start:new_stop])
+            lines += (Line("removed", text) for text in before[old_start:old_stop])
+            lines += (Line("added", text) for text in after[new_start:new_stop])
     return lines + _unchanged(old[len(old) - end :])
 
 
@@ -46,7 +46,7 @@ def _common(old: list[str], new: list[str]) -> int:
 
 
 def _unchanged(texts: list[str]) -> list[Line]:
-    lines = [Line("same", one) for one in texts]
+    lines = [Line("same", text) for text in texts]
     if (skipped := len(lines) - 2 * CONTEXT_LINES) > CONTEXT_LINES:
         lines[CONTEXT_LINES:-CONTEXT_LINES] = [Line("skipped", f"{skipped:,} unchanged lines")]
     return lines

@@ -59,15 +59,15 @@ def export(request: PageRequest) -> Download:
     # Without the byte-order mark, Excel reads UTF-8 as the system's code page.
     first = "\ufeff".encode() + csv_rows([COLUMNS]) if kind == "csv" else b""
     write = _csv if kind == "csv" else _json_lines
-    place = _EXPORTS.taken(request.user.node.request)
-    pieces = _pieces(place, scan, first, lambda records: write(listing.decoder, records))
+    slot = _EXPORTS.acquire(request.user.node.request)
+    pieces = _pieces(slot, scan, first, lambda records: write(listing.decoder, records))
     return Download(pieces, f"{listing.reader.topic}.{kind}")
 
 
 def csv_rows(rows: Iterable[Iterable[str | int | None]]) -> bytes:
     """Encode rows as CSV. An apostrophe precedes text that a spreadsheet would run as a formula."""
     out = io.StringIO()
-    csv.writer(out).writerows([_cell(one) for one in row] for row in rows)
+    csv.writer(out).writerows([_cell(value) for value in row] for row in rows)
     return out.getvalue().encode()
 
 
@@ -78,12 +78,12 @@ def _cell(value: str | int | None) -> str | int | None:
 
 
 def _pieces(
-    place: AbstractContextManager[None],
+    slot: AbstractContextManager[None],
     scan: Scan,
     first: bytes,
     write: Callable[[list[ConsumerRecord]], bytes],
 ) -> Iterator[bytes]:
-    with place:
+    with slot:
         yield first
         while not scan.is_done:
             yield write(scan.step(RECORDS_PER_PIECE, bytes_max=PIECE_BYTES))
@@ -112,14 +112,16 @@ def _json_lines(decoder: Decoder, records: list[ConsumerRecord]) -> bytes:
 def _csv(decoder: Decoder, records: list[ConsumerRecord]) -> bytes:
     return csv_rows(
         (
-            time_text(one.timestamp) if one.timestamp >= 0 else None,
-            one.partition,
-            one.offset,
-            decoder.key(one).text,
-            decoder.value(one).text,
-            "\n".join(f"{name}: {decoder.header(name, data).text}" for name, data in one.headers),
+            time_text(record.timestamp) if record.timestamp >= 0 else None,
+            record.partition,
+            record.offset,
+            decoder.key(record).text,
+            decoder.value(record).text,
+            "\n".join(
+                f"{name}: {decoder.header(name, data).text}" for name, data in record.headers
+            ),
         )
-        for one in records
+        for record in records
     )
 
 

@@ -87,7 +87,9 @@ def trend_text(samples: Sequence[Sample], *, lacks_consumer: bool = False) -> st
         return None
     last = samples[-1]
     recent = (
-        one for one in samples[:-1] if last.taken_seconds - one.taken_seconds <= TREND_SECONDS
+        sample
+        for sample in samples[:-1]
+        if last.taken_seconds - sample.taken_seconds <= TREND_SECONDS
     )
     first = next(recent, samples[-2])
     rate = (last.lag - first.lag) / (last.taken_seconds - first.taken_seconds)

@@ -1,4 +1,4 @@
-"""The list of groups, one group with its lag, and a reset that shows its plan first.
+"""The console's pages that list groups, show a group's lag, and reset its offsets.
 
 The id of a group is in the query, because it may be any text, such as "..".
 """
@@ -28,16 +28,16 @@ _WATCHES: Final = Watches()
 
 def show_all(request: PageRequest) -> View:
     """Show all groups, or the consumers of a topic with their lag in that topic."""
-    user, wanted = request.user, request.query.get("q", "").strip().lower()
+    user, search_text = request.user, request.query.get("q", "").strip().lower()
     topic = user.topic(request.path["topic"]) if "topic" in request.path else None
     lags = user.node.call(DescribeLags())
     rows = []
-    for one in user.admin.list_groups():
-        topics = lags.by_group.get(one.group_id, {})
+    for group in user.admin.list_groups():
+        topics = lags.by_group.get(group.group_id, {})
         if topic is not None:
             topics = {name: lag for name, lag in topics.items() if name == topic.name}
-        if wanted in one.group_id.lower() and (topics or topic is None):
-            rows.append((one, sum(topics.values()) if topics else None, sorted(topics)))
+        if search_text in group.group_id.lower() and (topics or topic is None):
+            rows.append((group, sum(topics.values()) if topics else None, sorted(topics)))
     page = request.slice_of(
         rows,
         sortable={
@@ -123,11 +123,11 @@ def show_reset(request: PageRequest) -> View:
 def reset(request: PageRequest) -> Redirect:
     """Set the offsets that the plan has shown, also if the logs have grown since."""
     try:
-        given = request.form.get("offsets", "")
-        planned = msgspec.json.decode(given, type=dict[str, list[tuple[int, int]]])
+        plan_json = request.form.get("offsets", "")
+        planned = msgspec.json.decode(plan_json, type=dict[str, list[tuple[int, int]]])
     except (msgspec.DecodeError, ValueError):
         raise Problem(400, "the form has no plan; show the plan again") from None
-    offsets = {(name, index): offset for name, some in planned.items() for index, offset in some}
+    offsets = {(name, index): offset for name, pairs in planned.items() for index, offset in pairs}
     if not all(0 <= offset < 2**63 for offset in offsets.values()):
         raise Problem(400, "the plan has an impossible offset; show the plan again")
     GroupView(request.user, _group_id(request)).set_offsets(offsets)

@@ -1,4 +1,4 @@
-"""The records that a query selects. Topics, exports, dead letters and the audit log use it."""
+"""Reads the records that a console URL selects, for topics, exports, dead letters and audits."""
 
 from __future__ import annotations
 
@@ -52,12 +52,18 @@ class Listing:
     def __init__(self, request: PageRequest, topic: str) -> None:
         self._user = request.user
         self._query = query = request.query
-        is_all = "uncommitted" in query
-        isolation = IsolationLevel.READ_UNCOMMITTED if is_all else IsolationLevel.READ_COMMITTED
+        includes_uncommitted = "uncommitted" in query
+        isolation = (
+            IsolationLevel.READ_UNCOMMITTED
+            if includes_uncommitted
+            else IsolationLevel.READ_COMMITTED
+        )
         self.reader = Reader(request.user, topic, isolation)
         schema = query.get("schema", "")
-        wanted = query.get("format") or ("avro" if schema.strip() else "auto")
-        self.decoder = decoder_for(request.user, request.shared.schemas, topic, schema, wanted)
+        value_format = query.get("format") or ("avro" if schema.strip() else "auto")
+        self.decoder = decoder_for(
+            request.user, request.shared.schemas, topic, schema, value_format
+        )
         *simple, expression = (query.get(name, "") for name in CONDITIONS)
         self.filter = Filter(self.decoder, *simple, expressions=[expression])
         self.columns = parse_columns(query.get("columns", ""))
@@ -114,8 +120,8 @@ class Listing:
     def record(self, partition: str, offset: str) -> ConsumerRecord:
         index = number(partition, "the partition") or 0
         self._user.check_partition(self.reader.topic, index)
-        wanted = self.reader.position(offset).offset
-        record = None if wanted is None else self.reader.record(index, wanted)
+        record_offset = self.reader.position(offset).offset
+        record = None if record_offset is None else self.reader.record(index, record_offset)
         if record is None:
             raise Problem(404, f"partition {index} has no record at offset {offset}")
         return record
@@ -142,7 +148,10 @@ class Listing:
         for start, stop in (
             (first.offset, end.offset),
             (first.shift, end.shift),
-            [one.moment.timestamp_ms if one.moment else None for one in (first, end)],
+            [
+                position.moment.timestamp_ms if position.moment else None
+                for position in (first, end)
+            ],
         ):
             if start is not None and stop is not None and stop < start:
                 raise Problem(422, "Until is earlier than From; swap them")
@@ -151,8 +160,8 @@ class Listing:
         """Limit the ranges to the positions in the query's fields `first` and `end`."""
         starts, stops = self._places(first, ranges), self._places(end, ranges)
         return {
-            i: range(starts.get(i, one.start), min(stops.get(i, one.stop), one.stop))
-            for i, one in ranges.items()
+            i: range(starts.get(i, offsets.start), min(stops.get(i, offsets.stop), offsets.stop))
+            for i, offsets in ranges.items()
         }
 
     def _places(self, name: str, ranges: Mapping[int, range]) -> dict[int, int]:

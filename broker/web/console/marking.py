@@ -41,7 +41,7 @@ def pieces_of(text: str, marks: Sequence[range], kept: range) -> Iterator[tuple[
     `marks` must be in order and must not overlap.
     """
     start = kept.start
-    edges = [edge for one in marks for edge in (one.start, one.stop)]
+    edges = [edge for mark in marks for edge in (mark.start, mark.stop)]
     for number, edge in enumerate((*edges, kept.stop)):
         while start < (stop := min(edge, kept.stop, start + CELL_CHARACTERS_MAX)):
             yield text[start:stop], number % 2 == 1
@@ -57,18 +57,18 @@ def excerpt(
     """
     kept = [range(0)]
     if marks and marks[-1].stop > visible:
-        for one in _contexts(text, marks[:_LINE_MARKS_MAX], visible // 5, shown.is_json):
-            if one.start <= kept[-1].stop + len(", "):
-                kept[-1] = range(kept[-1].start, max(kept[-1].stop, one.stop))
+        for span in _contexts(text, marks[:_LINE_MARKS_MAX], visible // 5, shown.is_json):
+            if span.start <= kept[-1].stop + len(", "):
+                kept[-1] = range(kept[-1].start, max(kept[-1].stop, span.stop))
             else:
-                kept.append(one)
+                kept.append(span)
     kept[-1] = range(kept[-1].start, len(text))
     pieces: list[tuple[str, bool]] = []
     left = LINE_CHARACTERS
-    for one in kept:
-        pieces += [("…", False)] * (one.start > 0)
-        pieces += pieces_of(text, marks, one[:left])
-        if (left := left - len(one)) < 0:
+    for span in kept:
+        pieces += [("…", False)] * (span.start > 0)
+        pieces += pieces_of(text, marks, span[:left])
+        if (left := left - len(span)) < 0:
             break
     return Text(shown, pieces, left < 0)
 
@@ -80,19 +80,19 @@ def _contexts(text: str, marks: Sequence[range], margin: int, is_json: bool) -> 
     """
     members = _MEMBER.finditer(text if is_json else "")
     member = next(members, None)
-    found = []
+    spans = []
     for mark in marks:
         start, stop = max(0, mark.start - margin), mark.stop + margin
         while member and member.end() <= mark.start:
             member = next(members, None)
         if member:
-            found.append(range(member.start(), member.start(1) + 1))
+            spans.append(range(member.start(), member.start(1) + 1))
             start = min(mark.start, max(start, member.start()))
         while member and member.end() < mark.stop:
             member = next(members, None)
         if member:
             stop = min(stop, member.end())
             if mark is not marks[-1]:
-                found.append(range(member.end() - 1, member.end()))
-        found.append(range(start, stop))
-    return sorted(found, key=lambda one: one.start)
+                spans.append(range(member.end() - 1, member.end()))
+        spans.append(range(start, stop))
+    return sorted(spans, key=lambda span: span.start)

@@ -1,4 +1,4 @@
-"""The links that copy from other clusters, with their lag."""
+"""The console's page of the mirror links, which copy from other clusters, with their lag."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from ottla.core.security.acls import Operation, ResourceType
 def show(request: PageRequest) -> View:
     user = request.user
     user.require(Operation.DESCRIBE, ResourceType.CLUSTER)
-    names = [one.name for one in user.admin.list_mirrors()]
+    names = [mirror.name for mirror in user.admin.list_mirrors()]
     if not names:
         return View("mirrors.html", {"names": names})
-    wanted = request.query.get("link", "")
-    status = user.admin.mirror_status(wanted if wanted in names else names[0])
+    link_name = request.query.get("link", "")
+    status = user.admin.mirror_status(link_name if link_name in names else names[0])
     page = request.slice_of(
         status.topics,
         sortable={
-            "Topic": lambda one: one.name,
-            "State": lambda one: one.state,
-            "#Lag in records": lambda one: one.lag_records,
-            "#Lag in time": lambda one: one.lag_ms,
+            "Topic": lambda topic: topic.name,
+            "State": lambda topic: topic.state,
+            "#Lag in records": lambda topic: topic.lag_records,
+            "#Lag in time": lambda topic: topic.lag_ms,
         },
     )
     return View("mirrors.html", {"names": names, "status": status, "page": page})

@@ -1,4 +1,4 @@
-"""The overview: what `ottla doctor` would say, dead letters, live plots, and lagging groups."""
+"""The console's start page: health findings, dead letters, live plots and lagging groups."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class Plot:
-    """`top` labels the upper edge, and the lower edge is 0. The right edge is the latest sample."""
+    """A line chart from 0 to the value that `top` labels. Its right edge is the latest sample."""
 
     title: str
     lines: tuple[Line, ...]
@@ -49,7 +49,7 @@ def plot(
     `fields` maps the name of each line to a field of `Sample`. A value of None leaves a gap.
     """
     series: dict[str, list[float | None]] = {
-        name: [getattr(one, field) for one in samples] for name, field in fields.items()
+        name: [getattr(sample, field) for sample in samples] for name, field in fields.items()
     }
     top = _round_up(max((v for values in series.values() for v in values if v), default=1))
     end = samples[-1].taken_seconds if samples else 0.0
@@ -78,29 +78,29 @@ def show(request: PageRequest) -> View:
     user = request.user
     health, lags = user.node.call(DescribeHealth()), user.node.call(DescribeLags())
     topics = user.topics()
-    internal = [one for one in topics if one.internal]
+    internal = [topic for topic in topics if topic.internal]
     totals = ((group_id, sum(topics.values())) for group_id, topics in lags.by_group.items())
-    lagging = heapq.nlargest(LAGGING_MAX, totals, key=lambda one: one[1])
-    is_silent = any(one.state == "silent" for one in health.brokers)
-    lacks_coordinator = any(one.offline for one in internal)
+    lagging = heapq.nlargest(LAGGING_MAX, totals, key=lambda total: total[1])
+    is_silent = any(broker.state == "silent" for broker in health.brokers)
+    lacks_coordinator = any(topic.offline for topic in internal)
     counts = _LETTERS.count(user, topics, can_read=not (is_silent or lacks_coordinator))
-    waiting = sorted((one for one in counts if one.letters), key=lambda one: -one.letters)
+    waiting = sorted((count for count in counts if count.letters), key=lambda count: -count.letters)
     return View(
         "overview.html",
         {
             "health": health,
             "letters": waiting[:LETTER_TOPICS_MAX],
             "more_letter_topics": len(waiting[LETTER_TOPICS_MAX:]),
-            "uncounted_topics": sum(one.has_more and not one.letters for one in counts),
-            "live_brokers": sum(one.state != "fenced" for one in health.brokers),
+            "uncounted_topics": sum(count.has_more and not count.letters for count in counts),
+            "live_brokers": sum(broker.state != "fenced" for broker in health.brokers),
             "topics": len(topics) - len(internal),
             "internal_topics": len(internal),
             # The findings count internal partitions too.
-            "partitions": sum(one.partitions for one in topics),
-            "internal_partitions": sum(one.partitions for one in internal),
+            "partitions": sum(topic.partitions for topic in topics),
+            "internal_partitions": sum(topic.partitions for topic in internal),
             "groups": len(lags.by_group),
             "plots": None if health.samples is None else [*_plots(health.samples)],
-            "lagging": [one for one in lagging if one[1]],
+            "lagging": [total for total in lagging if total[1]],
         },
     )
 

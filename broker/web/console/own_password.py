@@ -10,7 +10,7 @@ from broker.web.console.page import Page, PageRequest, Redirect, View, link
 
 def show(request: PageRequest) -> View:
     accounts = request.user.admin.describe_accounts([_name(request)])
-    return View("password.html", {"has_password": any(one.iterations for one in accounts)})
+    return View("password.html", {"has_password": any(account.iterations for account in accounts)})
 
 
 def change(request: PageRequest) -> Redirect:

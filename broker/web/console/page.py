@@ -26,7 +26,7 @@ _root = CONSOLE
 
 @dataclass(frozen=True, slots=True)
 class Shared:
-    """What all pages of a broker use."""
+    """The settings and services that all pages of the console share."""
 
     settings: Settings
     schemas: Schemas
@@ -85,16 +85,18 @@ class PageRequest:
         """
         sort_urls, sorted_by = {}, {}
         if sortable:
-            names = {one: one.lstrip("#").lower().replace(" ", "-") for one in sortable}
+            names = {heading: heading.lstrip("#").lower().replace(" ", "-") for heading in sortable}
             first = next(iter(names))
-            chosen = next((one for one in names if names[one] == self.query.get("sort")), first)
+            chosen = next(
+                (heading for heading in names if names[heading] == self.query.get("sort")), first
+            )
             is_reversed = "reverse" in self.query
             is_descending = chosen.startswith("#") != is_reversed
             rows = _sorted(_sorted(rows, sortable[first], False), sortable[chosen], is_descending)
             sorted_by[chosen] = "descending" if is_descending else "ascending"
-            for one, name in names.items():
-                reverse = "on" if one == chosen and not is_reversed else None
-                sort_urls[one] = self.link(sort=name, reverse=reverse, page=None)
+            for heading, name in names.items():
+                reverse = "on" if heading == chosen and not is_reversed else None
+                sort_urls[heading] = self.link(sort=name, reverse=reverse, page=None)
         last = max(1, -(-len(rows) // size))
         page = min(max(number(self.query.get("page", ""), "the page") or 1, 1), last)
         start = (page - 1) * size

@@ -99,7 +99,7 @@ def produce(request: PageRequest) -> Redirect:
     def encoded(what: str, subject_field: str, version: int | None, header: str) -> bytes | None:
         subject = form.get(subject_field, "").strip() or f"{name}-{what}"
         encoder = encoder_for(request.user, request.shared.schemas, subject, version)
-        headers[:] = (one for one in headers if one[0] != header)  # it would name another schema
+        headers[:] = (pair for pair in headers if pair[0] != header)  # it would name another schema
         return encode(encoder, form.get(what, "").encode(), f"the {what}")
 
     headers = [*_headers(form.get("headers", ""), original)]
@@ -131,13 +131,15 @@ def produce(request: PageRequest) -> Redirect:
         if original and value is not None and kind == "json":
             value = original.prefix + value
     record = NewRecord(value, key, tuple(headers), partition)
-    once = form.get("once") or None
-    ((partition, offset),) = request.shared.writer.write(request.user, name, [record], once)
+    idempotency_key = form.get("once") or None
+    ((partition, offset),) = request.shared.writer.write(
+        request.user, name, [record], idempotency_key
+    )
     if not request.user.may(Operation.READ, ResourceType.TOPIC, name):
         return Redirect(request.link(done="produced"))
     # An open transaction before the record would hide it from a reader of committed records.
-    shown = f"/topics/{name}/records/{partition}/{offset}"
-    return Redirect(link(shown, uncommitted="on", done="produced"))
+    record_path = f"/topics/{name}/records/{partition}/{offset}"
+    return Redirect(link(record_path, uncommitted="on", done="produced"))
 
 
 def _original(request: PageRequest) -> _Original | None:
@@ -195,13 +197,13 @@ def _is_exact(request: PageRequest, used: Version, text: str, record: ConsumerRe
         return False
     try:
         encoder = encoder_for(request.user, request.shared.schemas, used.subject, used.version)
-        again = unframe(encode(encoder, text.encode(), "the value") or b"")
+        encoded = unframe(encode(encoder, text.encode(), "the value") or b"")
     except Problem:
         return False
     if encoder.id != used.id:  # the subject has become an alias
         return False
     stored = unframe(record.value or b"", record.headers)
-    return again is not None and stored is not None and again.payload == stored.payload
+    return encoded is not None and stored is not None and encoded.payload == stored.payload
 
 
 def _editable(data: bytes, refused: re.Pattern[str]) -> tuple[str, str]:

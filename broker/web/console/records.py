@@ -1,4 +1,4 @@
-"""The records of a topic: searching them, following them live, and one in full."""
+"""The console's pages that search a topic's records, follow them live, and show one in full."""
 
 from __future__ import annotations
 
@@ -24,19 +24,19 @@ def show_all(request: PageRequest) -> View:
     try:
         listing = Listing(request, topic.name)
         ranges = listing.ranges()
-        found, onward = listing.page(ranges)
+        found, next_query = listing.page(ranges)
     except EXPECTED as error:  # the form stays, so that the user can correct it
         return View("records.html", {**values, "problem": problem_of(error)})
     is_live = "live" in request.query and not any(
         request.query.get(name) for name in ("from", "until", "before")
     )
-    rows = [listing.rows.row(one) for one in found.records]
+    rows = [listing.rows.row(record) for record in found.records]
     values |= {
         "listing": listing,
         "found": found,
         "rows": rows,
         "column_urls": _column_urls(request, [*listing.columns], rows),
-        "onward_url": request.link(**onward) if found.cursor else None,
+        "onward_url": request.link(**next_query) if found.cursor else None,
         "export_urls": exporting.urls(request, topic.name),
         "follow_url": _follow_url(request, {i: r.stop for i, r in ranges.items()})
         if is_live
@@ -54,7 +54,7 @@ def show_new(request: PageRequest) -> View:
     found = listing.search(new, True, LIVE_RECORDS)
     seen |= {index: max(offsets.stop, seen.get(index, 0)) for index, offsets in ranges.items()}
     values = {
-        "rows": [listing.rows.row(one) for one in found.records],
+        "rows": [listing.rows.row(record) for record in found.records],
         "skipped": found.left,
         "follow_url": _follow_url(request, seen),
     }
@@ -88,9 +88,9 @@ def _record(request: PageRequest, listing: Listing) -> ConsumerRecord:
 
 def _column_urls(request: PageRequest, chosen: list[str], rows: list[Row]) -> dict[str, str]:
     """Return the URL that adds or removes each column, by the column's path."""
-    offered = offered_columns(one.value.shown for one in rows) if len(chosen) < COLUMNS_MAX else []
+    offered = offered_columns(row.value.shown for row in rows) if len(chosen) < COLUMNS_MAX else []
     lists = {path: [*chosen, path] for path in offered}
-    lists |= {path: [one for one in chosen if one != path] for path in chosen}
+    lists |= {path: [other for other in chosen if other != path] for path in chosen}
     return {path: request.link(columns=", ".join(paths)) for path, paths in lists.items()}
 
 

@@ -32,9 +32,11 @@ def show(request: PageRequest) -> View:
     subject = request.query.get("subject")
     if request.form or not subject:
         return _view()
-    wanted = number(request.query.get("version", ""), "the version")
-    version = find_version(request.user, request.shared.schemas, subject, wanted)
-    references = ("{name}={subject}:{version}".format(**one) for one in references_of(version))
+    version_number = number(request.query.get("version", ""), "the version")
+    version = find_version(request.user, request.shared.schemas, subject, version_number)
+    references = (
+        "{name}={subject}:{version}".format(**reference) for reference in references_of(version)
+    )
     form = {
         "subject": subject,
         "kind": version.content.kind,
@@ -65,7 +67,7 @@ def check(request: PageRequest) -> View:
 def register(request: PageRequest) -> View | Redirect:
     subject = _subject(request, Operation.WRITE)
     with request.shared.schemas.state() as state:
-        earlier = {one.version for one in state.versions(subject)}
+        earlier = {version.version for version in state.versions(subject)}
     stored = _post(request, "/subjects/{}/versions", subject, _body(request))
     if stored["version"] in earlier:
         return _view(known=stored)

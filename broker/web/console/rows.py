@@ -51,10 +51,10 @@ class Rows:
     def row(self, record: ConsumerRecord, *, whole: bool = False) -> Row:
         key = Part("key", self._decoder.key(record))
         value = Part("value", self._decoder.value(record))
-        forms = [self._marked(one) for one in _forms(value)]
-        text, marks = next((one for one in forms if one[1]), forms[0])
+        forms = [self._marked(form) for form in _forms(value)]
+        text, marks = next((form for form in forms if form[1]), forms[0])
         cells = [_cell(value.shown, forms, steps) for steps in self._columns]
-        covered = sum(is_match for cell in cells for one in cell for _, is_match in one.pieces)
+        covered = sum(is_match for cell in cells for field in cell for _, is_match in field.pieces)
         brief = HEADER_CHARACTERS if whole else LINE_CHARACTERS
         headers = islice(self._headers(record), WHOLE_HEADERS if whole else PREVIEW_HEADERS)
         return Row(
@@ -66,14 +66,14 @@ class Rows:
             matching_headers=self.matching_headers(record),
             key=self._start(key, brief),
             value=self._start(value, WHOLE_CHARACTERS if whole else PREVIEW_CHARACTERS),
-            headers=[(one.name, self._start(one, brief)) for one in headers],
+            headers=[(header.name, self._start(header, brief)) for header in headers],
         )
 
     def matching_headers(self, record: ConsumerRecord) -> list[tuple[Text, Text]]:
         """Return the names and values of the first headers that match the search."""
         headers = islice(self._headers(record), WHOLE_HEADERS if self._filter else 0)
-        lines = ((self.line_of(one.name), self._line(one)) for one in headers)
-        matching = (one for one in lines if one[0].is_marked or one[1].is_marked)
+        lines = ((self.line_of(header.name), self._line(header)) for header in headers)
+        matching = (line for line in lines if line[0].is_marked or line[1].is_marked)
         return [*islice(matching, MATCHING_HEADERS_MAX)]
 
     def line_of(self, text: str) -> Text:
@@ -113,7 +113,7 @@ def _cell(
 ) -> list[Text]:
     for text, marks in forms:
         if places := [*islice(locate(text, steps), CELL_VALUES_MAX + 1)]:
-            found = [_field(shown, text, marks, one) for one in places[:CELL_VALUES_MAX]]
+            found = [_field(shown, text, marks, place) for place in places[:CELL_VALUES_MAX]]
             found[-1] = replace(found[-1], is_cut=found[-1].is_cut or len(places) > len(found))
             return found
     return []
@@ -124,5 +124,5 @@ def _field(shown: Shown, text: str, marks: Sequence[range], place: range) -> Tex
     if text.startswith('"', place.start):
         shown, place = replace(shown, kind="text"), place[1:-1]
     start, stop = place.start, place.stop
-    inside = (range(max(one.start, start) - start, min(one.stop, stop) - start) for one in marks)
+    inside = (range(max(mark.start, start) - start, min(mark.stop, stop) - start) for mark in marks)
     return excerpt(shown, text[start:stop], [*filter(None, inside)], _NARROW_CHARACTERS)

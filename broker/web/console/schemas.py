@@ -1,4 +1,4 @@
-"""The subjects of the schema registry, their versions, and the differences between two versions.
+"""The console's pages that list the registry's subjects, and show or compare their versions.
 
 A subject is in the query, not in the path: that of a Protobuf import has slashes.
 """
@@ -23,31 +23,37 @@ _SUFFIXES: Final = {"AVRO": "avsc", "JSON": "json", "PROTOBUF": "proto"}
 
 
 def show_all(request: PageRequest) -> View:
-    schemas, wanted = request.shared.schemas, request.query.get("q", "").strip().lower()
+    schemas, search_text = request.shared.schemas, request.query.get("q", "").strip().lower()
     require_all(request.user, schemas)
     with schemas.state() as state:
-        found = {
+        versions_by_subject = {
             name: versions
             for name in state.subjects
-            if wanted in name.lower()
+            if search_text in name.lower()
             and (versions := state.versions(name, deleted="deleted" in request.query))
         }
         aliases = _aliases(state)
-        found = {name: [] for name in aliases if wanted in name.lower()} | found
+        versions_by_subject = {
+            name: [] for name in aliases if search_text in name.lower()
+        } | versions_by_subject
         skipped = state.skipped_count
-    names = request.user.permitted(Operation.DESCRIBE, ResourceType.SUBJECT, [*found])
+    names = request.user.permitted(Operation.DESCRIBE, ResourceType.SUBJECT, [*versions_by_subject])
     page = request.slice_of(
         names,
         sortable={
             "Subject": str,
-            "Type": lambda name: found[name][-1].content.kind if found[name] else None,
-            "#Versions": lambda name: len(found[name]),
-            "#Latest id": lambda name: found[name][-1].id if found[name] else None,
+            "Type": lambda name: (
+                versions_by_subject[name][-1].content.kind if versions_by_subject[name] else None
+            ),
+            "#Versions": lambda name: len(versions_by_subject[name]),
+            "#Latest id": lambda name: (
+                versions_by_subject[name][-1].id if versions_by_subject[name] else None
+            ),
         },
     )
-    if not request.user.may_see(ResourceType.TOPIC, schemas.topic):
+    if not request.user.may_describe(ResourceType.TOPIC, schemas.topic):
         skipped = 0
-    values = {"page": page, "subjects": found, "aliases": aliases}
+    values = {"page": page, "subjects": versions_by_subject, "aliases": aliases}
     return View("schemas.html", {**values, "kinds": KIND_NAMES, "skipped": skipped})
 
 
@@ -58,14 +64,14 @@ def show_one(request: PageRequest) -> View | Download:
     """
     user, schemas, query = request.user, request.shared.schemas, request.query
     subject = query.get("subject", "")
-    wanted = number(query.get("version", ""), "the version")
+    version_number = number(query.get("version", ""), "the version")
     user.require(Operation.READ, ResourceType.SUBJECT, subject)
     require_all(user, schemas)
     with schemas.state() as state:
         aliases = _aliases(state)
-        if subject in aliases and state.version(subject, wanted or -1) is None:
+        if subject in aliases and state.version(subject, version_number or -1) is None:
             return View("alias.html", {"subject": subject, "target": aliases[subject]})
-    shown = find_version(user, schemas, subject, wanted)
+    shown = find_version(user, schemas, subject, version_number)
     text = readable(shown.content.kind, shown.content.text)
     if "download" in query:
         name = f"schema-{shown.id}.{_SUFFIXES.get(shown.content.kind, 'txt')}"
@@ -75,23 +81,25 @@ def show_one(request: PageRequest) -> View | Download:
         referrers = state.referrers(subject, shown.version)
         level = config_of(state, subject)["compatibilityLevel"]
     other_names = sorted(name for name, target in aliases.items() if target == subject)
-    related = [*other_names, *(one.subject for one in referrers)]
-    seen = {*user.permitted(Operation.DESCRIBE, ResourceType.SUBJECT, related)}
+    related = [*other_names, *(referrer.subject for referrer in referrers)]
+    visible_subjects = {*user.permitted(Operation.DESCRIBE, ResourceType.SUBJECT, related)}
     compared = None
-    lines = [Line("same", one) for one in text.split("\n")]
+    lines = [Line("same", line) for line in text.split("\n")]
     if (other := number(query.get("compare", ""), "the version")) is not None:
         pair = (find_version(user, schemas, subject, other), shown)
-        compared = sorted(pair, key=lambda one: one.version)
+        compared = sorted(pair, key=lambda version: version.version)
         lines = differences(*map(_lines, compared))
     values = {
         "shown": shown,
         "kinds": KIND_NAMES,
         "level": level,
         "target": aliases.get(subject),
-        "aliases": [name for name in other_names if name in seen][:REFERRERS_MAX],
+        "aliases": [name for name in other_names if name in visible_subjects][:REFERRERS_MAX],
         "page": request.slice_of(versions, size=20),
         "earlier": {a.version: b.version for a, b in pairwise(versions)},
-        "referrers": [one for one in referrers if one.subject in seen][:REFERRERS_MAX],
+        "referrers": [referrer for referrer in referrers if referrer.subject in visible_subjects][
+            :REFERRERS_MAX
+        ],
         "extras": _extras(shown),
         "compared": compared,
         "lines": lines[:LINES_MAX],
@@ -107,7 +115,7 @@ def _aliases(state: RegistryState) -> dict[str, str]:
 
 def _extras(version: Version) -> dict[str, str]:
     named = {"Metadata": version.content.metadata, "Rules": version.content.rule_set}
-    return {name: json.dumps(one, ensure_ascii=False) for name, one in named.items() if one}
+    return {name: json.dumps(value, ensure_ascii=False) for name, value in named.items() if value}
 
 
 def _lines(version: Version) -> list[str]:

@@ -1,4 +1,4 @@
-"""The settings of a topic: their page, and their fields in forms."""
+"""The console's page of a topic's settings, and the parsing of settings in its forms."""
 
 from __future__ import annotations
 
@@ -46,12 +46,16 @@ def _checked(name: str, text: str) -> str:
 
 
 def show(request: PageRequest) -> View:
-    user, wanted = request.user, request.query.get("q", "").strip().lower()
+    user, search_text = request.user, request.query.get("q", "").strip().lower()
     topic = user.topic(request.path["topic"])
     user.require(Operation.DESCRIBE_CONFIGS, ResourceType.TOPIC, topic.name)
     entries = sorted(
-        (one for one in topics.settings_of(user, topic.name) or () if wanted in one.name),
-        key=lambda one: (one.source != "topic", one.name not in AT_CREATION),
+        (
+            entry
+            for entry in topics.settings_of(user, topic.name) or ()
+            if search_text in entry.name
+        ),
+        key=lambda entry: (entry.source != "topic", entry.name not in AT_CREATION),
     )
     may_change = user.may(Operation.ALTER_CONFIGS, ResourceType.TOPIC, topic.name)
     return View("settings.html", {"topic": topic, "entries": entries, "may_change": may_change})
@@ -75,7 +79,9 @@ def _refuse_removal(request: PageRequest, name: str, text: str | None) -> None:
         return
     user, topic = request.user, request.path["topic"]
     topics.change_settings(user, topic, {name: text}, validate_only=True)
-    entry = next((one for one in topics.settings_of(user, topic) or () if one.name == name), None)
+    entry = next(
+        (setting for setting in topics.settings_of(user, topic) or () if setting.name == name), None
+    )
     if entry is None or entry.value is None:
         return
     if text is not None:

@@ -1,4 +1,4 @@
-"""The list of topics, the form for a new one, and the partitions of one."""
+"""The console's pages that list, create, describe, empty and delete topics."""
 
 from __future__ import annotations
 
@@ -20,24 +20,24 @@ _TOPIC: Final = ResourceType.TOPIC
 
 
 def show_all(request: PageRequest) -> View:
-    user, wanted = request.user, request.query.get("q", "").strip().lower()
-    found = [
-        one
-        for one in user.topics()
-        if wanted in one.name.lower() and (not one.internal or "internal" in request.query)
+    user, search_text = request.user, request.query.get("q", "").strip().lower()
+    matching = [
+        topic
+        for topic in user.topics()
+        if search_text in topic.name.lower() and (not topic.internal or "internal" in request.query)
     ]
     # The logs of all topics are needed only to sort by them.
     is_by_logs = request.query.get("sort") in ("offsets", "size")
-    facts = _sums(user, found) if is_by_logs else LogFacts()
+    facts = _sums(user, matching) if is_by_logs else LogFacts()
     page = request.slice_of(
-        found,
+        matching,
         sortable={
-            "Topic": lambda one: one.name,
-            "#Partitions": lambda one: one.partitions,
-            "#Replicas": lambda one: one.replication_factor,
-            "#Offsets": lambda one: facts.records.get(one.name),
-            "#Size": lambda one: facts.leader_bytes.get(one.name),
-            "State": lambda one: (-one.offline, -one.behind),
+            "Topic": lambda topic: topic.name,
+            "#Partitions": lambda topic: topic.partitions,
+            "#Replicas": lambda topic: topic.replication_factor,
+            "#Offsets": lambda topic: facts.records.get(topic.name),
+            "#Size": lambda topic: facts.leader_bytes.get(topic.name),
+            "State": lambda topic: (-topic.offline, -topic.behind),
         },
     )
     if not is_by_logs:
@@ -50,7 +50,7 @@ def show_all(request: PageRequest) -> View:
 
 
 def _sums(user: UserRequest, rows: Sequence[TopicRow]) -> LogFacts:
-    return user.logs({one.name: range(one.partitions) for one in rows}, details=False)
+    return user.logs({topic.name: range(topic.partitions) for topic in rows}, details=False)
 
 
 def create(request: PageRequest) -> Redirect:
@@ -72,19 +72,19 @@ def show_one(request: PageRequest) -> View:
     topic = user.topic(request.path["topic"])
     facts = user.logs({topic.name: range(len(topic.partitions))})
     partitions = [
-        replace(one, adding_replicas=facts.moving.get((topic.name, one.index), ()))
-        for one in topic.partitions
+        replace(partition, adding_replicas=facts.moving.get((topic.name, partition.index), ()))
+        for partition in topic.partitions
     ]
     rows: list[dict[str, Any]] = [
         {
-            "partition": one,
-            "bounds": facts.bounds_of(topic.name, one.index) or (None, None),
-            "is_moving": (topic.name, one.index) in facts.moving,
-            "size": facts.sizes.get(one.leader_id, {}).get((topic.name, one.index))
-            if one.leader_id is not None
+            "partition": partition,
+            "bounds": facts.bounds_of(topic.name, partition.index) or (None, None),
+            "is_moving": (topic.name, partition.index) in facts.moving,
+            "size": facts.sizes.get(partition.leader_id, {}).get((topic.name, partition.index))
+            if partition.leader_id is not None
             else None,
         }
-        for one in partitions
+        for partition in partitions
     ]
     page = request.slice_of(
         rows,
@@ -96,7 +96,7 @@ def show_one(request: PageRequest) -> View:
             "State": lambda row: -len(lagging_replicas(row["partition"])),
         },
     )
-    settings = {one.name: one.value for one in topics.settings_of(user, topic.name) or ()}
+    settings = {entry.name: entry.value for entry in topics.settings_of(user, topic.name) or ()}
     mirror = user.admin.mirror_of(topic.name) if settings else None
     values = {
         "mirror": mirror,
@@ -142,7 +142,7 @@ def empty(request: PageRequest) -> Redirect:
         raise Problem(422, f"to delete all records of the topic, type its name: {topic.name}")
     if reason := _why_not_empty(request, topic, None):  # the leaders check the policy
         raise Problem(422, reason)
-    ends = {(topic.name, one.index): OffsetSpec.LATEST for one in topic.partitions}
+    ends = {(topic.name, partition.index): OffsetSpec.LATEST for partition in topic.partitions}
     request.user.admin.delete_records(ends)
     return Redirect(request.link(done="emptied"))
 

@@ -1,4 +1,4 @@
-"""Transactional ids, those with an open transaction first."""
+"""The console's page that lists transactional ids, those with an open transaction first."""
 
 from __future__ import annotations
 
@@ -14,23 +14,31 @@ _OPEN: Final = ("Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence")
 
 
 def show(request: PageRequest) -> View:
-    admin, wanted = request.user.admin, request.query.get("q", "").strip().lower()
+    admin, search_text = request.user.admin, request.query.get("q", "").strip().lower()
     listed = admin.list_transactions(() if "all" in request.query else _OPEN)
-    found = [one for one in listed if wanted in one.transactional_id.lower()]
+    matching = [
+        transaction for transaction in listed if search_text in transaction.transactional_id.lower()
+    ]
     page = request.slice_of(
-        found,
+        matching,
         IDS_PER_PAGE,
         {
-            "State": lambda one: (one.state not in _OPEN, one.state, one.transactional_id),
-            "Transactional id": lambda one: one.transactional_id,
-            "#Producer": lambda one: one.producer_id,
+            "State": lambda transaction: (
+                transaction.state not in _OPEN,
+                transaction.state,
+                transaction.transactional_id,
+            ),
+            "Transactional id": lambda transaction: transaction.transactional_id,
+            "#Producer": lambda transaction: transaction.producer_id,
         },
     )
     details: dict[str, TransactionDescription] = {}
-    for one in page.rows:
+    for transaction in page.rows:
         try:
-            if one.state in _OPEN:
-                details[one.transactional_id] = admin.describe_transaction(one.transactional_id)
+            if transaction.state in _OPEN:
+                details[transaction.transactional_id] = admin.describe_transaction(
+                    transaction.transactional_id
+                )
         except ProtocolError as error:
             if error.code is not ErrorCode.TRANSACTIONAL_ID_NOT_FOUND:
                 raise

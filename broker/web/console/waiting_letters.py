@@ -25,7 +25,7 @@ from ottla.dead_letters.reader import read_progress
 from ottla.tools.search import Scan
 
 REQUEST_SECONDS: Final = 0.15
-"""After this time, a request begins no further topic."""
+"""A request stops counting further topics after this time."""
 TOPIC_SECONDS: Final = 1.0
 """How long the partitions of one topic are searched for a first letter."""
 KEPT_SECONDS: Final = 30.0
@@ -64,7 +64,7 @@ class WaitingLetters:
 
         Without `can_read`, earlier counts remain: a page must not wait for a silent broker.
         """
-        rows = {one.name: one for one in topics if source_topic(one.name)}
+        rows = {topic.name: topic for topic in topics if source_topic(topic.name)}
         if not rows:
             return []
         key = user.principal, user.groups
@@ -78,11 +78,13 @@ class WaitingLetters:
             self._by_user[key] = counts
             if len(self._by_user) > USERS_MAX:
                 del self._by_user[next(iter(self._by_user))]
-        return [one for one in counts.values() if one.offsets != 0]
+        return [count for count in counts.values() if count.offsets != 0]
 
 
 def _update(counts: dict[str, Count], user: UserRequest, topics: list[TopicRow]) -> None:
-    sizes = user.logs({one.name: range(one.partitions) for one in topics}, details=False).records
+    sizes = user.logs(
+        {topic.name: range(topic.partitions) for topic in topics}, details=False
+    ).records
     began_at = time.monotonic()
     due = []
     for name, offsets in sizes.items():
@@ -95,7 +97,7 @@ def _update(counts: dict[str, Count], user: UserRequest, topics: list[TopicRow])
         elif known.letters or began_at > known.counted_at + KEPT_SECONDS:
             due.append(name)
     for name in sorted(due, key=lambda name: counts[name].counted_at):
-        sees_retries = user.may_see(ResourceType.GROUP, retry_group(name))
+        sees_retries = user.may_describe(ResourceType.GROUP, retry_group(name))
         try:
             letters, has_more = _read(user, name, sees_retries=sees_retries)
         except EXPECTED:

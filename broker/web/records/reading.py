@@ -89,7 +89,9 @@ class Reader(TopicLog):
         """Return the offset of the next record in each assigned partition."""
         return {index: offset for (_, index), offset in self._fetcher.positions().items()}
 
-    def take(self, limit: int, ends: Mapping[int, int], wait_ms: int) -> list[ConsumerRecord]:
+    def read_records(
+        self, limit: int, ends: Mapping[int, int], wait_ms: int
+    ) -> list[ConsumerRecord]:
         """Return the next records: up to `limit`, RESULT_BYTES, or the offsets in `ends`.
 
         If there are none, wait up to `wait_ms` for new ones.
@@ -98,31 +100,33 @@ class Reader(TopicLog):
         size_bytes = 0
         begun_ms = self._fetching.now_ms()
         while len(records) < limit and size_bytes < RESULT_BYTES:
-            found = self._fetcher.poll(1, 0) if records else []
-            if not found:
+            polled = self._fetcher.poll(1, 0) if records else []
+            if not polled:
                 passed_ms = self._fetching.now_ms() - begun_ms
                 is_behind = any(offset < ends.get(i, 0) for i, offset in self.cursor().items())
                 if is_behind and passed_ms < (_WAIT_MS if records else OPERATION_MS_MAX):
-                    found = self._fetcher.poll(1, _WAIT_MS)
+                    polled = self._fetcher.poll(1, _WAIT_MS)
                 elif not records and passed_ms < wait_ms:
-                    found = self._fetcher.poll(1, min(wait_ms - passed_ms, 1_000))
+                    polled = self._fetcher.poll(1, min(wait_ms - passed_ms, 1_000))
                 else:
                     if is_behind and not records:
                         self._fetcher.check_readable()
                     break
-            records += found
-            size_bytes += sum(map(size_of, found))
+            records += polled
+            size_bytes += sum(map(size_of, polled))
         return records
 
     def find(self, wanted: Filter, limit: int, wait_ms: int) -> list[ConsumerRecord]:
-        """Return the next records that match `wanted`, as `take` does.
+        """Return the next records that match `wanted`, as `read_records` does.
 
         If the search stops before the end, `left` counts the remaining offsets.
         """
         deadline_ms = self._fetching.now_ms() + wait_ms
         while True:
             cursor = self.cursor()
-            ranges = {i: range(cursor[i], one.stop) for i, one in self.ranges([*cursor]).items()}
+            ranges = {
+                i: range(cursor[i], offsets.stop) for i, offsets in self.ranges([*cursor]).items()
+            }
             if any(ranges.values()):
                 wanted.refresh()
             scan = Scan(self, ranges, wanted)
@@ -130,7 +134,7 @@ class Reader(TopicLog):
             self.left = scan.left
             self.assign(scan.cursor)
             wait_ms = deadline_ms - self._fetching.now_ms()
-            if records or scan.left or wait_ms <= 0 or not self.take(1, {}, wait_ms):
+            if records or scan.left or wait_ms <= 0 or not self.read_records(1, {}, wait_ms):
                 return records
             self.assign(scan.cursor)
             self._fetching.pause(_WAIT_MS // 2)  # a busy topic is searched in portions

@@ -48,7 +48,7 @@ class UserSchemas(SchemaSource):
         return is_whole
 
     def readable(self, versions: Sequence[Version]) -> Version | None:
-        subjects = [one.subject for one in versions]
+        subjects = [version.subject for version in versions]
         if self._user.may(Operation.READ, ResourceType.TOPIC, self._topic):
             return versions[0]
         permitted = self._user.permitted(Operation.READ, ResourceType.SUBJECT, subjects)
@@ -59,10 +59,10 @@ def catch_up(user: UserRequest, schemas: Schemas) -> bool:
     """Get the new records from the node. Return whether that was all of them."""
     deadline = time.monotonic() + READ_SECONDS
     while True:
-        place = schemas.place
-        found = user.node.call(ReadSchemas(*place))
-        schemas.add(place, found.log_id, found.records, found.next_offset)
-        if not found.has_more and schemas.place[0] == found.log_id:
+        position = schemas.place
+        response = user.node.call(ReadSchemas(*position))
+        schemas.add(position, response.log_id, response.records, response.next_offset)
+        if not response.has_more and schemas.place[0] == response.log_id:
             return not schemas.is_full
         if time.monotonic() >= deadline:
             return False
@@ -96,25 +96,25 @@ def version_to_produce(
 
 def _loaded_version(schemas: Schemas, subject: str, number: int | None) -> Version:
     with schemas.state() as state:
-        found = state.version(subject, -1 if number is None else number)
-        if found is not None:
-            return found
+        version = state.version(subject, -1 if number is None else number)
+        if version is not None:
+            return version
         if subject in state.subjects and number is not None:
             raise Problem(404, f"subject '{subject}' has no version {number}")
     raise Problem(404, f"the schema registry has no subject '{subject}'")
 
 
 def encoder_for(user: UserRequest, schemas: Schemas, subject: str, number: int | None) -> Encoder:
-    found = version_to_produce(user, schemas, subject, number)
-    subject = found.subject
+    version = version_to_produce(user, schemas, subject, number)
+    subject = version.subject
     try:
-        referenced = tuple(schemas.referenced_texts(found.content).items())
-        schema = _parsed(found.content.kind, found.content.text, referenced)
+        referenced = tuple(schemas.referenced_texts(version.content).items())
+        schema = _parsed(version.content.kind, version.content.text, referenced)
     except formats.Undecided as error:
         raise Problem(503, f"the schema of subject '{subject}' is not loaded: {error}") from None
     except (LookupError, formats.InvalidSchema) as error:
         raise Problem(422, f"the schema of subject '{subject}' cannot be used: {error}") from None
-    return Encoder(subject, found.version, found.id, schema)
+    return Encoder(subject, version.version, version.id, schema)
 
 
 def encode(encoder: Encoder | None, text: bytes | None, what: str) -> bytes | None:

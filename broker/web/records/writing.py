@@ -1,4 +1,4 @@
-"""Appends the records of a request, once however often the request is repeated."""
+"""Produces the records of an HTTP request, without duplicates if the request is retried."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ class Writer:
 
     def __init__(self) -> None:
         self._spare: OrderedDict[tuple[Uuid, int], list[tuple[int, int]]] = OrderedDict()
-        """(producer id, next sequence) of ids that no request uses, by partition."""
+        """The idle producer ids of each partition, as (producer id, next sequence number)."""
         self._spare_count = 0
         self._lock = threading.Lock()
 
@@ -111,16 +111,18 @@ class Writer:
         if idempotency_key is not None:
             seed = _fingerprint(user.principal, idempotency_key, records)
         batches = _batches(topic, records, seed)
-        waiting = {index: deque(some) for index, some in batches.items()}
+        waiting = {index: deque(partition_batches) for index, partition_batches in batches.items()}
         errors: list[OttlaError] = []
 
         def attempt() -> None:
             while waiting:
-                firsts = {index: some[0] for index, some in waiting.items()}
-                for index, batch in firsts.items():
+                next_batches = {
+                    index: partition_batches[0] for index, partition_batches in waiting.items()
+                }
+                for index, batch in next_batches.items():
                     self._build((topic.topic_id, index), batch, seed)
-                failures = _send(user.cluster, topic, firsts)
-                for index, batch in firsts.items():
+                failures = _send(user.cluster, topic, next_batches)
+                for index, batch in next_batches.items():
                     if batch.base_offset is not None:
                         waiting[index].popleft()
                         if seed is None:
@@ -140,8 +142,8 @@ class Writer:
             errors.append(error)
         places = {
             number: (index, batch.base_offset + delta)
-            for index, some in batches.items()
-            for batch in some
+            for index, partition_batches in batches.items()
+            for batch in partition_batches
             if batch.base_offset is not None
             for delta, number in enumerate(batch.numbers)
         }
@@ -205,10 +207,12 @@ def _batches(
     """Cut the records into batches. With a seed, the same records always make the same batches."""
     count = len(topic.partitions)
     if seed is not None:
-        keyless = int.from_bytes(seed[-8:]) % count
+        keyless_partition = int.from_bytes(seed[-8:]) % count
     else:
         choices = random.choices(topic.partitions, k=4)
-        keyless = next((one for one in choices if one.leader_id is not None), choices[0]).index
+        keyless_partition = next(
+            (partition for partition in choices if partition.leader_id is not None), choices[0]
+        ).index
     timestamp_ms = time.time_ns() // 1_000_000
     batches: dict[int, list[_Batch]] = {}
     for number, record in enumerate(records):
@@ -222,14 +226,16 @@ def _batches(
                     code, f"topic '{topic.name}' has partitions 0 to {count - 1}, not {index}"
                 )
         else:
-            index = keyless if record.key is None else partition_for_key(record.key, count)
-        some, size_bytes = batches.setdefault(index, []), record.size_bytes
-        if not some or some[-1].size_bytes + size_bytes > BATCH_BYTES:
-            some.append(_Batch())
+            index = (
+                keyless_partition if record.key is None else partition_for_key(record.key, count)
+            )
+        partition_batches, size_bytes = batches.setdefault(index, []), record.size_bytes
+        if not partition_batches or partition_batches[-1].size_bytes + size_bytes > BATCH_BYTES:
+            partition_batches.append(_Batch())
         moment_ms = timestamp_ms if record.timestamp_ms is None else record.timestamp_ms
-        some[-1].builder.append(record.key, record.value, record.headers, moment_ms)
-        some[-1].numbers.append(number)
-        some[-1].size_bytes += size_bytes
+        partition_batches[-1].builder.append(record.key, record.value, record.headers, moment_ms)
+        partition_batches[-1].numbers.append(number)
+        partition_batches[-1].size_bytes += size_bytes
     return batches
 
 
@@ -272,13 +278,15 @@ def _send(
             leader.close()
             failures |= dict.fromkeys(indexes, error)
             continue
-        for one in response.responses[0].partition_responses:
-            if one.error_code:
-                subject = partition_subject(topic.name, one.index)
-                failures[one.index] = protocol_error(one.error_code, subject, one.error_message)
+        for result in response.responses[0].partition_responses:
+            if result.error_code:
+                subject = partition_subject(topic.name, result.index)
+                failures[result.index] = protocol_error(
+                    result.error_code, subject, result.error_message
+                )
             else:
-                batches[one.index].base_offset = one.base_offset
-                del failures[one.index]
+                batches[result.index].base_offset = result.base_offset
+                del failures[result.index]
     return failures
 
 

@@ -84,7 +84,7 @@ class Registry:
     def serve(self, exchange: Exchange) -> None:
         headers: Mapping[str, str] = {}
         try:
-            with self._users.of(exchange) as user:
+            with self._users.borrow(exchange) as user:
                 result = self._result(user)
             status, body = 200, result if isinstance(result, bytes) else encode(result).encode()
         except RegistryError as error:
@@ -181,7 +181,11 @@ class _Rights:
         with self._replica.unlocked():
             if len(subjects) > 1:
                 return self._user.permitted(operation, ResourceType.SUBJECT, subjects)
-            return [one for one in subjects if self._user.may(operation, ResourceType.SUBJECT, one)]
+            return [
+                subject
+                for subject in subjects
+                if self._user.may(operation, ResourceType.SUBJECT, subject)
+            ]
 
     def require(self, operation: Operation, subject: str | None) -> None:
         if self._user.node.request.has_all_rights:

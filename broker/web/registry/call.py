@@ -53,7 +53,7 @@ class Call:
     rights: Rights
     parser: Parser
     slowly: Callable[[], AbstractContextManager[object]]
-    """Encloses slow work, which must not use `state`. The state may change meanwhile."""
+    """Releases the state's lock around slow work. That work must not use `state`."""
     path: Mapping[str, str]
     query: Mapping[str, list[str]]
     data: bytes
@@ -131,9 +131,9 @@ class Call:
             for _ in range(EXTRAS_NESTING_MAX):
                 level = [
                     inner
-                    for one in level
-                    if isinstance(one, dict | list)
-                    for inner in (one.values() if isinstance(one, dict) else one)
+                    for value in level
+                    if isinstance(value, dict | list)
+                    for inner in (value.values() if isinstance(value, dict) else value)
                 ]
                 if not level:
                     return msgspec.convert(body, kind, strict=False)

@@ -35,7 +35,7 @@ def rules_of(rule_set: _Json | None) -> Iterator[tuple[str, _Json]]:
     """Yield each rule as a pair: the name of its list, and the rule."""
     for name in _MODES:
         if isinstance(rules := (rule_set or {}).get(name), list):
-            yield from ((name, one if isinstance(one, dict) else {}) for one in rules)
+            yield from ((name, rule if isinstance(rule, dict) else {}) for rule in rules)
 
 
 def completed(given: Content, latest: Version | None, config: _Json, number: int) -> Content:
@@ -58,19 +58,19 @@ def matches(given: Content, stored: Version, config: _Json) -> bool:
 
     A part that is None matches every version, because a serializer sends neither part.
     """
-    own = properties_of(stored.content.metadata).get(_VERSION)
+    stored_number = properties_of(stored.content.metadata).get(_VERSION)
     number = str(properties_of(given.metadata).get(_VERSION, 0))
-    if number not in ("0", "-1", str(own), str(stored.version)):
+    if number not in ("0", "-1", str(stored_number), str(stored.version)):
         return False
-    for part, ours, theirs in (
+    for part, given_part, stored_part in (
         ("Metadata", given.metadata, stored.content.metadata),
         ("RuleSet", given.rule_set, stored.content.rule_set),
     ):
-        if ours is None:
+        if given_part is None:
             continue
-        stored_essence = _essence(theirs)
-        accepted = (ours, _configured(ours, config, part))
-        if stored_essence not in map(_essence, accepted):
+        stored_normalized = _essence(stored_part)
+        accepted = (given_part, _configured(given_part, config, part))
+        if stored_normalized not in map(_essence, accepted):
             return False
     return True
 
@@ -117,8 +117,8 @@ def _top_level_fields(schema: Schema) -> set[str]:
     return set()
 
 
-def _configured(own: _Json | None, config: _Json, part: str) -> _Json:
-    return _merged(config.get(f"default{part}"), own, config.get(f"override{part}"))
+def _configured(value: _Json | None, config: _Json, part: str) -> _Json:
+    return _merged(config.get(f"default{part}"), value, config.get(f"override{part}"))
 
 
 def _merged(*layers: object) -> _Json:
@@ -134,7 +134,7 @@ def _merged(*layers: object) -> _Json:
                 merged[key] = old | new
             elif isinstance(old, list) and isinstance(new, list):
                 names = {*map(_name, new)}
-                merged[key] = [one for one in old if _name(one) not in names] + new
+                merged[key] = [item for item in old if _name(item) not in names] + new
             else:
                 merged[key] = old if new is None else new
     return merged
@@ -151,7 +151,9 @@ def _essence(value: Any) -> Any:
     if isinstance(value, list):
         return [*map(_essence, value)] or None
     if isinstance(value, dict):
-        fields = ((key, _essence(one)) for key, one in value.items() if key != _VERSION)
+        fields = ((key, _essence(item)) for key, item in value.items() if key != _VERSION)
         unset = ("disabled", False)
-        return {key: one for key, one in fields if one is not None and (key, one) != unset} or None
+        return {
+            key: item for key, item in fields if item is not None and (key, item) != unset
+        } or None
     return value

@@ -34,7 +34,7 @@ def delete_subject(call: Call) -> Outcome:
         records += state.config_records(subject, None)
     if subject in state.modes:
         records += state.mode_records(subject, None)
-    return Outcome([one.version for one in versions], records)
+    return Outcome([version.version for version in versions], records)
 
 
 def delete_version(call: Call) -> Outcome:
@@ -87,16 +87,20 @@ def _check_unused(call: Call, versions: list[Version]) -> None:
 
     Records may still use a soft-deleted schema, so its references must outlast it.
     """
-    leaving = {(one.subject, one.version) for one in versions}
+    leaving = {(version.subject, version.version) for version in versions}
     for version in versions:
         referrers = [
-            one
-            for one in call.state.referrers(version.subject, version.version)
-            if (one.subject, one.version) not in leaving and (version.deleted or not one.deleted)
+            referrer
+            for referrer in call.state.referrers(version.subject, version.version)
+            if (referrer.subject, referrer.version) not in leaving
+            and (version.deleted or not referrer.deleted)
         ]
         if referrers:
-            seen = visible(call, Operation.DESCRIBE, referrers)[:5]
-            names = ", ".join(f"version {one.version} of '{one.subject}'" for one in seen)
+            visible_referrers = visible(call, Operation.DESCRIBE, referrers)[:5]
+            names = ", ".join(
+                f"version {referrer.version} of '{referrer.subject}'"
+                for referrer in visible_referrers
+            )
             raise RegistryError(
                 Code.REFERENCE_EXISTS,
                 f"One or more references exist to version {version.version} of "

@@ -48,7 +48,7 @@ def subject_not_found(subject: str) -> RegistryError:
 
 
 NO_VERDICT = (Undecided, MissingLibrary)
-"""These errors are about the broker, not about the schema."""
+"""The errors that mean that the broker could not check a schema, which may still be valid."""
 
 
 def invalid_schema(reason: object, hint: str = "") -> RegistryError:

@@ -47,14 +47,16 @@ def list_types(call: Call) -> Outcome:
 def list_contexts(call: Call) -> Outcome:
     subjects = call.rights.permitted(Operation.DESCRIBE, [*call.state.subjects])
     names = sorted({DEFAULT_CONTEXT, *map(context_of, subjects)})
-    return Outcome(call.page([one for one in names if one.startswith(call.text("contextPrefix"))]))
+    return Outcome(
+        call.page([name for name in names if name.startswith(call.text("contextPrefix"))])
+    )
 
 
 def list_subjects(call: Call) -> Outcome:
     only_deleted, with_deleted = _deleted_only(call), call.flag("deleted")
     names = []
     for name in _with_prefix(call, call.state.subjects):
-        is_deleted = all(one.deleted for one in call.state.subjects[name].values())
+        is_deleted = all(version.deleted for version in call.state.subjects[name].values())
         if is_deleted if only_deleted else with_deleted or not is_deleted:
             names.append(name)
     return Outcome(call.page(call.rights.permitted(Operation.DESCRIBE, names)))
@@ -64,8 +66,10 @@ def list_versions(call: Call) -> Outcome:
     subject, only_deleted = call.subject(Operation.DESCRIBE), _deleted_only(call)
     versions = call.versions(subject, deleted=only_deleted or call.flag("deleted"))
     sign = -1 if call.flag("deletedAsNegative") else 1
-    listed = call.page([one for one in versions if one.deleted or not only_deleted])
-    return Outcome([sign * one.version if one.deleted else one.version for one in listed])
+    listed = call.page([version for version in versions if version.deleted or not only_deleted])
+    return Outcome(
+        [sign * version.version if version.deleted else version.version for version in listed]
+    )
 
 
 def list_schemas(call: Call) -> Outcome:
@@ -81,11 +85,11 @@ def list_schemas(call: Call) -> Outcome:
         found += versions[-1:] if call.flag("latestOnly") else versions
     if rule_type := call.text("ruleType"):
         found = [
-            one
-            for one in found
-            if any(rule.get("type") == rule_type for _, rule in rules_of(one.content.rule_set))
+            version
+            for version in found
+            if any(rule.get("type") == rule_type for _, rule in rules_of(version.content.rule_set))
         ]
-    listed = [described(call, one) for one in call.page(found)]
+    listed = [described(call, version) for version in call.page(found)]
     for fields in listed:
         if fields["subject"] in aliases:
             fields["aliases"] = aliases[fields["subject"]]
@@ -118,20 +122,22 @@ def get_by_metadata(call: Call) -> Outcome:
     if len(keys) != len(values):
         raise RegistryError(Code.BAD_REQUEST, "each key needs one value")
     wanted = [*zip(keys, values, strict=True)]
-    for one in reversed(call.versions(subject, deleted=call.flag("deleted"))):
-        has = properties_of(one.content.metadata)
+    for version in reversed(call.versions(subject, deleted=call.flag("deleted"))):
+        properties = properties_of(version.content.metadata)
         # confluent-kafka-python encodes the keys and values twice.
-        if all(has.get(k) == v or has.get(unquote(k)) == unquote(v) for k, v in wanted):
-            return Outcome(described(call, one))
+        if all(
+            properties.get(k) == v or properties.get(unquote(k)) == unquote(v) for k, v in wanted
+        ):
+            return Outcome(described(call, version))
     raise RegistryError(Code.SCHEMA_NOT_FOUND, "Schema not found")
 
 
 def list_referrers(call: Call) -> Outcome:
     version = call.version(call.subject(Operation.READ), deleted=True)
     referrers = call.state.referrers(version.subject, version.version)
-    listed = (one for one in referrers if call.flag("deleted") or not one.deleted)
+    listed = (referrer for referrer in referrers if call.flag("deleted") or not referrer.deleted)
     seen = visible(call, Operation.DESCRIBE, listed)
-    return Outcome(call.page(sorted({one.id for one in seen})))
+    return Outcome(call.page(sorted({referrer.id for referrer in seen})))
 
 
 def get_schema(call: Call) -> Outcome:
@@ -146,24 +152,24 @@ def get_schema_text(call: Call) -> Outcome:
 
 
 def list_subjects_of_id(call: Call) -> Outcome:
-    return Outcome(call.page(sorted({one.subject for one in _listed_holders(call)})))
+    return Outcome(call.page(sorted({version.subject for version in _listed_holders(call)})))
 
 
 def list_versions_of_id(call: Call) -> Outcome:
-    pairs = sorted((one.subject, one.version) for one in _listed_holders(call))
+    pairs = sorted((version.subject, version.version) for version in _listed_holders(call))
     return Outcome(call.page([{"subject": name, "version": number} for name, number in pairs]))
 
 
 def list_ids_of_guid(call: Call) -> Outcome:
-    pairs = sorted({(context_of(one.subject), one.id) for one in _holders(call)})
+    pairs = sorted({(context_of(version.subject), version.id) for version in _holders(call)})
     return Outcome([{"context": context, "id": number} for context, number in pairs])
 
 
 def visible(call: Call, operation: Operation, versions: Iterable[Version]) -> list[Version]:
     """Return the versions on whose subjects the user has the right `operation`."""
     versions = [*versions]
-    subjects = {*call.rights.permitted(operation, [*{one.subject for one in versions}])}
-    return [one for one in versions if one.subject in subjects]
+    subjects = {*call.rights.permitted(operation, [*{version.subject for version in versions}])}
+    return [version for version in versions if version.subject in subjects]
 
 
 def may_read_references(call: Call, contents: list[Content]) -> bool:
@@ -171,14 +177,14 @@ def may_read_references(call: Call, contents: list[Content]) -> bool:
 
     The messages of parsers and comparisons name the fields of indirect references too.
     """
-    waiting = [one for content in contents for one in content.references]
+    waiting = [reference for content in contents for reference in content.references]
     seen: set[Reference] = set()
     while waiting:
-        if (one := waiting.pop()) not in seen:
-            seen.add(one)
-            if target := call.state.version(one.subject, one.version):
+        if (reference := waiting.pop()) not in seen:
+            seen.add(reference)
+            if target := call.state.version(reference.subject, reference.version):
                 waiting += target.content.references
-    subjects = sorted({one.subject for one in seen})
+    subjects = sorted({reference.subject for reference in seen})
     return len(call.rights.permitted(Operation.READ, subjects)) == len(subjects)
 
 
@@ -194,25 +200,25 @@ def _holders(call: Call) -> list[Version]:
     """Return the versions that the user may read, and that have the id or GUID in the path."""
     name = call.path.get("guid") or call.path["id"]
     if "guid" in call.path:
-        holders = call.state.with_guid(name)
+        versions = call.state.with_guid(name)
     else:
         number = whole_number(name)
         context = context_of(call.text("subject"))
-        holders = [] if number is None else call.state.with_id(number, context)
-    if not holders:
+        versions = [] if number is None else call.state.with_id(number, context)
+    if not versions:
         raise RegistryError(Code.SCHEMA_NOT_FOUND, f"Schema {name} not found")
-    if readable := visible(call, Operation.READ, holders):
+    if readable := visible(call, Operation.READ, versions):
         return readable
     try:
-        call.rights.require(Operation.READ, holders[0].subject)  # for the audit log
+        call.rights.require(Operation.READ, versions[0].subject)  # for the audit log
     except OttlaError:  # its message names the subject
         message = f"You need the right 'read' on a subject that has schema {name}."
         raise RegistryError(Code.FORBIDDEN, message) from None
-    return holders[:1]
+    return versions[:1]
 
 
 def _listed_holders(call: Call) -> list[Version]:
-    return [one for one in _holders(call) if call.flag("deleted") or not one.deleted]
+    return [version for version in _holders(call) if call.flag("deleted") or not version.deleted]
 
 
 def _with_prefix(call: Call, names: Iterable[str]) -> list[str]:

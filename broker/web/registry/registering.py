@@ -65,7 +65,9 @@ class _Body(msgspec.Struct, rename="camel"):
     version: _Number | None = None
 
 
-_FIELDS: Final = {one.encode_name.lower(): one.encode_name for one in msgspec.structs.fields(_Body)}
+_FIELDS: Final = {
+    field.encode_name.lower(): field.encode_name for field in msgspec.structs.fields(_Body)
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,9 +99,9 @@ def register(call: Call) -> Outcome:
     offer = _offer(call, subject, body)
     schema_id, number = max(body.id or 0, 0), max(body.version or 0, 0)
     earlier = state.versions(subject)
-    wanted = earlier[-1:] if body.version == -1 and not schema_id else earlier
-    wanted = [v for v in wanted if schema_id in (0, v.id) and number in (0, v.version)]
-    if known := _find(call, offer, wanted):
+    candidates = earlier[-1:] if body.version == -1 and not schema_id else earlier
+    candidates = [v for v in candidates if schema_id in (0, v.id) and number in (0, v.version)]
+    if known := _find(call, offer, candidates):
         return Outcome(described(call, known))
     offer.schema()
     check_writable(state, subject)
@@ -138,7 +140,7 @@ def register(call: Call) -> Outcome:
 def look_up(call: Call) -> Outcome:
     subject, body = call.subject(Operation.READ), _body(call)
     versions = call.versions(subject, deleted=call.flag("deleted"))
-    versions.sort(key=lambda one: not one.deleted)
+    versions.sort(key=lambda version: not version.deleted)
     body.metadata, body.rule_set = body.metadata or None, body.rule_set or None
     offer = _offer(call, subject, body)
     if known := _find(call, offer, versions) or _find(call, offer, versions, any_references=True):
@@ -234,20 +236,20 @@ def _references(call: Call, parent: str, given: list[_Reference]) -> tuple[Refer
     if len(given) > REFERENCES_MAX:
         raise invalid_schema(f"it has more than {REFERENCES_MAX} references")
     found: dict[str, Reference] = {}
-    for one in given:
-        subject = full_name(one.subject, parent)
-        if not call.state.referrers(subject, one.version):  # else known schemas use this name
+    for sent in given:
+        subject = full_name(sent.subject, parent)
+        if not call.state.referrers(subject, sent.version):  # else schemas use this name
             subject = call.state.alias_target(subject) or subject
         call.rights.require(Operation.READ, subject)
-        target = call.state.version(subject, one.version)
+        target = call.state.version(subject, sent.version)
         if target is None:
             raise invalid_schema(
-                f"the reference '{one.name}' needs version {one.version} of subject "
+                f"the reference '{sent.name}' needs version {sent.version} of subject "
                 f"'{subject}', which does not exist; register that schema first"
             )
-        reference = Reference(one.name, subject, target.version)
-        if found.setdefault(one.name, reference) != reference:
-            raise invalid_schema(f"two references have the name '{one.name}'")
+        reference = Reference(sent.name, subject, target.version)
+        if found.setdefault(sent.name, reference) != reference:
+            raise invalid_schema(f"two references have the name '{sent.name}'")
     return tuple(found.values())
 
 
@@ -262,42 +264,42 @@ def _find(
     new = offer.content
     is_avro = new.kind == "AVRO"
     candidates = []
-    for one in reversed(versions):
-        if one.content.kind == new.kind and contracts.matches(new, one, offer.config):
-            has_same_references = {*one.content.references} == {*new.references}
-            if has_same_references and one.content.text == new.text:
-                return one
+    for version in reversed(versions):
+        if version.content.kind == new.kind and contracts.matches(new, version, offer.config):
+            has_same_references = {*version.content.references} == {*new.references}
+            if has_same_references and version.content.text == new.text:
+                return version
             if has_same_references or any_references or (is_avro and not new.references):
-                candidates.append((one, source_of(call.state, one.content)))
+                candidates.append((version, source_of(call.state, version.content)))
     try:
         with call.slowly():
-            for one, source in candidates:
+            for version, source in candidates:
                 stored = call.parser.identity(source)
-                is_foreign = one.timestamp_ms is None or not stored.is_canonical
+                is_foreign = version.timestamp_ms is None or not stored.is_canonical
                 if (
                     is_avro or offer.normalize or is_foreign or source.text == new.text
                 ) and stored.digest == call.parser.identity(offer.source).digest:
-                    return one
+                    return version
     except NO_VERDICT as error:
         raise invalid_schema(error) from None
     return None
 
 
 def _check_new(call: Call, offer: _Offer) -> None:
-    """Apply the rules that a stored or imported schema need not meet."""
+    """Validate a schema that is new. Stored and imported schemas skip these checks."""
     schema, is_strict = offer.schema(), offer.config.get("validateNewSchemas") is not False
     texts = dict(source_of(call.state, offer.content).references)
-    for one in offer.content.references:
-        target = call.state.version(one.subject, one.version)
+    for reference in offer.content.references:
+        target = call.state.version(reference.subject, reference.version)
         if target is None or target.deleted:
             raise invalid_schema(
-                f"the reference '{one.name}' needs version {one.version} of subject "
-                f"'{one.subject}', which is deleted; refer to another version"
+                f"the reference '{reference.name}' needs version {reference.version} of subject "
+                f"'{reference.subject}', which is deleted; refer to another version"
             )
-        if is_strict and texts.get(one.name, target.content.text) != target.content.text:
+        if is_strict and texts.get(reference.name, target.content.text) != target.content.text:
             raise invalid_schema(
-                f"the reference '{one.name}' has no effect, because an earlier reference uses "
-                "another schema under that name; refer to the same version in both",
+                f"the reference '{reference.name}' has no effect, because an earlier reference "
+                "uses another schema under that name; refer to the same version in both",
                 _UNLESS_STRICT,
             )
     if offer.config.get("validateRules") is True:
@@ -338,16 +340,16 @@ def _check_import(call: Call, subject: str, offer: _Offer, schema_id: int, numbe
             "delete it permanently, or import another version.",
         )
     context = context_of(subject)
-    holders = call.state.with_id(schema_id, context)
-    if not holders or context_of(holders[0].subject) != context:
+    versions_with_id = call.state.with_id(schema_id, context)
+    if not versions_with_id or context_of(versions_with_id[0].subject) != context:
         given = offer.content
         return replace(given, metadata=given.metadata or None, rule_set=given.rule_set or None)
-    if _find(call, offer, holders[:1]) is None:
+    if _find(call, offer, versions_with_id[:1]) is None:
         raise RegistryError(
             Code.NOT_PERMITTED,
             f"Overwrite new schema with id {schema_id} is not permitted: it names another schema.",
         )
-    return holders[0].content
+    return versions_with_id[0].content
 
 
 def _incompatibilities(
@@ -360,18 +362,20 @@ def _incompatibilities(
     if direction == "NONE":
         earlier = []
     if isinstance(group := config.get("compatibilityGroup"), str):
-        ours = properties_of(offer.content.metadata).get(group)
-        if ours is not None:
-            earlier = [v for v in earlier if properties_of(v.content.metadata).get(group) == ours]
+        group_value = properties_of(offer.content.metadata).get(group)
+        if group_value is not None:
+            earlier = [
+                v for v in earlier if properties_of(v.content.metadata).get(group) == group_value
+            ]
     compared = earlier[::-1] if transitive else earlier[-1:]
-    sources = [source_of(call.state, one.content) for one in compared]
+    sources = [source_of(call.state, version.content) for version in compared]
     reasons: list[str] = []
     compare = partial(_compare, lenient=str(config.get("compatibilityPolicy")).upper() == "LENIENT")
     with call.slowly():
         if config.get("validateFields") is True:
             reasons += contracts.reserved_field_faults(schema, offer.content, latest)
-        for one, source in zip(compared, sources, strict=True):
-            name = f"version {one.version}"
+        for version, source in zip(compared, sources, strict=True):
+            name = f"version {version.version}"
             try:
                 old = call.parser.parse(source)
                 if direction != "FORWARD":
@@ -391,7 +395,7 @@ def _incompatibilities(
                 break
     if reasons and not (
         call.rights.permitted(Operation.READ, [subject])
-        and may_read_references(call, [one.content for one in compared])
+        and may_read_references(call, [version.content for version in compared])
     ):
         return ["the reasons need the right 'read' on the subject and on those that it refers to"]
     return reasons[:REASONS_MAX]

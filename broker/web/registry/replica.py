@@ -53,8 +53,8 @@ class Replica:
         is_new_log = end is not None and end[0] != self.position[0]
         with self._loading if is_new_log else contextlib.nullcontext():
             while True:
-                asked = self._filled
-                if self._replay(asked, node.call(ReadSchemas(*asked))):
+                requested = self._filled
+                if self._replay(requested, node.call(ReadSchemas(*requested))):
                     return
 
     def append(self, node: Exchange, at: Position, records: Sequence[Record]) -> bool:
@@ -67,7 +67,7 @@ class Replica:
             self._read_to_end(node)
         return result.is_appended
 
-    def _replay(self, asked: Position, result: SchemaRecords) -> bool:
+    def _replay(self, requested: Position, result: SchemaRecords) -> bool:
         """Replay the node's records.
 
         Returns whether the state is at least as new as the log was during the call.
@@ -75,10 +75,10 @@ class Replica:
         with self.lock:
             state, (log_id, next_offset) = self._filling, self._filled
             if log_id != result.log_id:
-                if log_id != asked[0]:
+                if log_id != requested[0]:
                     return False  # another thread has found another log; either may be newer
                 state, next_offset = RegistryState(), 0
-            elif log_id == asked[0] and next_offset < asked[1]:
+            elif log_id == requested[0] and next_offset < requested[1]:
                 return False
             for offset, key, value in result.records:
                 if offset >= next_offset:

@@ -21,7 +21,11 @@ from ottla.schemas.state import (
 
 LEVELS: Final = (
     "NONE",
-    *(f"{one}{end}" for one in ("BACKWARD", "FORWARD", "FULL") for end in ("", "_TRANSITIVE")),
+    *(
+        f"{direction}{end}"
+        for direction in ("BACKWARD", "FORWARD", "FULL")
+        for end in ("", "_TRANSITIVE")
+    ),
 )
 MODES: Final = ("READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT")
 POLICIES: Final = ("STRICT", "LENIENT")
@@ -75,8 +79,8 @@ def mode_of(state: RegistryState, subject: str | None) -> str:
 
 
 def _scope_of_mode(state: RegistryState, subject: str | None) -> str | None:
-    scopes = [one for one in scopes_of(subject) if one in state.modes]
-    overriding = [one for one in scopes if state.modes[one] == "READONLY_OVERRIDE"]
+    scopes = [scope for scope in scopes_of(subject) if scope in state.modes]
+    overriding = [scope for scope in scopes if state.modes[scope] == "READONLY_OVERRIDE"]
     return (overriding or scopes or [subject])[0]
 
 
@@ -125,8 +129,8 @@ def put_config(call: Call) -> Outcome:
     if given.get("alias"):
         _check_alias(call, subject, given["alias"])
     check_writable(call.state, subject)
-    own = _own_config(call.state, subject)
-    config = {name: value for name, value in own.items() if name not in removed} | given
+    scope_config = _own_config(call.state, subject)
+    config = {name: value for name, value in scope_config.items() if name not in removed} | given
     if level is not None:
         config["compatibilityLevel"] = given["compatibility"] = level.upper()
     elif "compatibilityLevel" not in config:
@@ -153,12 +157,14 @@ def _check_alias(call: Call, subject: str | None, alias: str) -> None:
         message = f"Subject '{target}' is an alias itself; name '{further}' instead."
         raise RegistryError(Code.INVALID_SUBJECT, message)
     # Clients fetch a reference by its subject and version, so they would follow the alias.
-    for one in state.versions(subject, deleted=True):
-        other = state.version(target, one.version)
-        if state.referrers(subject, one.version) and not (other and other.content == one.content):
+    for version in state.versions(subject, deleted=True):
+        other = state.version(target, version.version)
+        if state.referrers(subject, version.version) and not (
+            other and other.content == version.content
+        ):
             raise RegistryError(
                 Code.REFERENCE_EXISTS,
-                f"One or more references exist to version {one.version} of '{subject}'; "
+                f"One or more references exist to version {version.version} of '{subject}'; "
                 f"'{target}' needs the same schema under that version.",
             )
 
@@ -190,8 +196,10 @@ def put_mode(call: Call) -> Outcome:
     if mode not in MODES:
         raise RegistryError(Code.INVALID_MODE, f"Invalid mode. Use one of {', '.join(MODES)}.")
     if mode == "IMPORT" and mode_of(state, subject) != mode and not call.flag("force"):
-        versions = (one for one in state.all_versions() if subject in scopes_of(one.subject))
-        if any(not one.deleted for one in versions):
+        versions = (
+            version for version in state.all_versions() if subject in scopes_of(version.subject)
+        )
+        if any(not version.deleted for version in versions):
             raise RegistryError(
                 Code.NOT_PERMITTED,
                 "Cannot import since found existing subjects; add ?force=true to import anyway.",

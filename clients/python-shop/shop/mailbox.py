@@ -14,5 +14,5 @@ def deliver(recipient: str, text: str) -> None:
 
 
 def mails_to(recipient: str) -> list[str]:
-    """In the order of delivery."""
+    """Return the texts of the mails to `recipient`, in the order of delivery."""
     return [text for name, text in delivered.copy() if name == recipient]

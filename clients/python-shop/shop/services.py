@@ -11,7 +11,7 @@ app = App("shop")
 
 
 async def place(order: Order) -> Sent:
-    """Return when every in-sync replica has the order."""
+    """Send the order, and return when every in-sync replica has it."""
     return await app.send("shop-orders", order, key=order.customer)
 
 
@@ -24,7 +24,7 @@ async def place(order: Order) -> Sent:
     dead_letters="shop-orders-dlt",
 )
 async def reserve(order: Order) -> None:
-    """Both records and the offset of the order are committed together, or not at all."""
+    """Reserve the goods. Both records and the order's offset are committed in one transaction."""
     reservation = warehouse.reserve(order)
     await app.send("reservations", reservation, key=order.customer)
     await app.send("stock-movements", warehouse.movement_of(reservation), key=order.item)
@@ -37,10 +37,11 @@ async def reserve(order: Order) -> None:
     retry=RETRY_SECONDS,
     dead_letters="reservations-dlt",
 )
-def notify(one: Reservation) -> None:
-    """At least once. A plain function runs on a thread, so it may wait for a mail server."""
-    text = f"order {one.order_id}: {one.quantity} x {one.item} reserved, shelf {one.shelf}"
-    mailbox.deliver(one.customer, text)
+def notify(reservation: Reservation) -> None:
+    """Mail the customer at least once. A plain function runs on a thread, so it may block."""
+    goods = f"{reservation.quantity} x {reservation.item}"
+    text = f"order {reservation.order_id}: {goods} reserved, shelf {reservation.shelf}"
+    mailbox.deliver(reservation.customer, text)
 
 
 @app.listener("shop-orders-dlt", "reservations-dlt", group="dead-letters")

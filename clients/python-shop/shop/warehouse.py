@@ -6,7 +6,7 @@ SHELVES = {"pen": "A1", "ink": "A2", "paper": "B1", "stamp": "C4"}
 
 
 def reserve(order: Order) -> Reservation:
-    """ValueError: the item does not exist, or the quantity is below one."""
+    """Reserve the goods. Raises ValueError for an unknown item or a quantity below one."""
     if order.item not in SHELVES:
         raise ValueError(f"there is no {order.item}")
     if order.quantity < 1:

@@ -24,16 +24,18 @@ def add_to_path() -> None:
     """Make the server's packages importable in this process, before all others of their names."""
     require_posix("the server")
     if _PACKAGES.is_dir():
-        folder, place = _PACKAGES, 0
+        folder, position = _PACKAGES, 0
     elif (_CHECKOUT / "broker" / "main.py").is_file():
         # Insert the folder as late as possible: a user's file in the checkout may have the name of
         # a library.
-        rivals = (place for place, entry in enumerate(sys.path) if _has_server_name(entry))
-        folder, place = _CHECKOUT, next(rivals, len(sys.path))
+        conflicting_positions = (
+            position for position, entry in enumerate(sys.path) if _has_server_name(entry)
+        )
+        folder, position = _CHECKOUT, next(conflicting_positions, len(sys.path))
     else:
         return
-    if str(folder) not in sys.path[: place + 1]:
-        sys.path.insert(place, str(folder))
+    if str(folder) not in sys.path[: position + 1]:
+        sys.path.insert(position, str(folder))
 
 
 def _has_server_name(folder: str) -> bool:

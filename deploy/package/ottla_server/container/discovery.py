@@ -1,4 +1,4 @@
-"""Gives a quorum to a broker that has only `zookeeper.connect`.
+"""Derives the controller quorum of a broker whose settings have only `zookeeper.connect`.
 
 Only a broker without data asks ZooKeeper. It saves the outcome beside its metadata, and later
 starts read that file. A broker with data but no such file stays a cluster of its own.
@@ -54,18 +54,20 @@ def with_quorum(
         identity = {"cluster.id": saved.cluster_id, "node.id": str(saved.node_id)} if saved else {}
         return convert({**properties, **identity})
     zookeeper = ZooKeeper(connect)
-    own = _own_voter(properties, zookeeper, saved)
+    own_voter = _own_voter(properties, zookeeper, saved)
     data = (folders["metadata.log.dir"], *folders["log.dirs"].split(","))
     is_new = saved is None and not any(map(os.path.exists, data))
     if saved:
-        member = replace(saved, voters=saved.voters | {saved.node_id: own} if own else {})
-        if own is None and len(saved.voters) > 1:
+        member = replace(
+            saved, voters=saved.voters | {saved.node_id: own_voter} if own_voter else {}
+        )
+        if own_voter is None and len(saved.voters) > 1:
             raise ConfigError(
                 "this broker is one of several, but its listener between brokers now has loopback, "
                 "TLS or SASL; undo that, or give all brokers certificates with 'ottla certs'"
             )
     else:
-        member = new_member(node_id, own if is_new else None, [])
+        member = new_member(node_id, own_voter if is_new else None, [])
     as_member = partial(_convert, properties, convert, is_saved=saved is not None)
     conversion = as_member(member)  # reports wrong settings before any wait
     if not joins:
@@ -73,7 +75,7 @@ def with_quorum(
     if is_new:
         sys.stderr.write(f"note: looking for other brokers in ZooKeeper at {connect}\n")
         try:
-            member = zookeeper.join(partial(new_member, node_id, own), node_id)
+            member = zookeeper.join(partial(new_member, node_id, own_voter), node_id)
         except Unavailable as error:
             sys.stderr.write(f"note: ZooKeeper at {connect} is not used: {error}\n")
             member = replace(member, voters={})
@@ -128,18 +130,18 @@ def _own_voter(
     That is the case if open ports between nodes would bypass what protects Kafka's listener.
     """
     listeners = convert_listeners(Draft(dict(properties)), None)
-    between = listeners.inter_broker
+    inter_broker = listeners.inter_broker
     needs_tls = listeners.protects_nodes or properties.get("allow.plaintext", "").lower() == "false"
     lacks_tls = needs_tls and "internal.ssl.certificate.location" not in properties
-    if between is None or lacks_tls or is_loopback(between.address.host):
+    if inter_broker is None or lacks_tls or is_loopback(inter_broker.address.host):
         return None
-    earlier = saved.voters.get(saved.node_id) if saved else None
-    preferred = [earlier.host] if earlier else []
-    host = own_host([*preferred, listeners.advertised_hosts[between.name]], zookeeper.servers)
-    if earlier:
-        return replace(earlier, host=host)
+    saved_voter = saved.voters.get(saved.node_id) if saved else None
+    preferred = [saved_voter.host] if saved_voter else []
+    host = own_host([*preferred, listeners.advertised_hosts[inter_broker.name]], zookeeper.servers)
+    if saved_voter:
+        return replace(saved_voter, host=host)
     used = {listener.address.port for listener in listeners.clients}
-    first = between.address.port + (500 if between.address.port < 60_000 else -5000)
+    first = inter_broker.address.port + (500 if inter_broker.address.port < 60_000 else -5000)
     ports = (port for port in itertools.count(first, 100) if port not in used)
     return Voter(host, internal_port=next(ports), raft_port=next(ports))
 

@@ -59,28 +59,30 @@ class Member:
     def decode(cls, data: bytes) -> Member:
         """Decode a member from JSON. Raises ValueError if `data` is damaged."""
         try:
-            found = json.loads(data)
-            voters = {int(node_id): Voter(**one) for node_id, one in found["voters"].items()}
-            return cls(str(found["cluster_id"]), int(found["node_id"]), voters)
+            fields = json.loads(data)
+            voters = {int(node_id): Voter(**voter) for node_id, voter in fields["voters"].items()}
+            return cls(str(fields["cluster_id"]), int(fields["node_id"]), voters)
         except (AttributeError, KeyError, TypeError) as error:
             raise ValueError(error) from None
 
     def knowing(self, members: list[Member]) -> Member:
         """Add the voters of the same cluster. Each broker knows its own address best."""
-        peers = [one for one in (*members, self) if one.cluster_id == self.cluster_id]
-        heard = {node_id: voter for one in peers for node_id, voter in one.voters.items()}
-        own = {one.node_id: one.voters[one.node_id] for one in peers if one.voters}
-        return replace(self, voters=heard | own)
+        peers = [member for member in (*members, self) if member.cluster_id == self.cluster_id]
+        reported_by_peers = {
+            node_id: voter for peer in peers for node_id, voter in peer.voters.items()
+        }
+        self_reported = {peer.node_id: peer.voters[peer.node_id] for peer in peers if peer.voters}
+        return replace(self, voters=reported_by_peers | self_reported)
 
     def settings(self) -> dict[str, str]:
-        own, voters = self.voters[self.node_id], sorted(self.voters.items())
-        everywhere = "::" if ":" in own.host else "0.0.0.0"
+        own_voter, voters = self.voters[self.node_id], sorted(self.voters.items())
+        wildcard_host = "::" if ":" in own_voter.host else "0.0.0.0"
         return {
             "cluster.id": self.cluster_id,
             "process.roles": "broker,controller",
-            "internal.listener": str(Address(everywhere, own.internal_port)),
-            "advertised.internal.listener": str(own.internal),
-            "raft.listener": str(Address(everywhere, own.raft_port)),
+            "internal.listener": str(Address(wildcard_host, own_voter.internal_port)),
+            "advertised.internal.listener": str(own_voter.internal),
+            "raft.listener": str(Address(wildcard_host, own_voter.raft_port)),
             "controller.quorum.voters": ",".join(f"{n}@{voter.raft}" for n, voter in voters),
             "controller.quorum.bootstrap.servers": ",".join(str(v.internal) for _, v in voters),
         }
@@ -88,32 +90,34 @@ class Member:
 
 def new_member(node_id: int | None, own: Voter | None, members: list[Member]) -> Member:
     """Return a broker without data, in the cluster of the running `members` or in a new one."""
-    known = members[0].knowing(members).voters if members else {}
+    known_voters = members[0].knowing(members).voters if members else {}
     if node_id is None:  # a recreated container replaces itself
-        unused = max(FIRST_GENERATED_ID - 1, *known, 0) + 1
-        node_id = next((one for one, voter in known.items() if voter == own), unused)
+        unused = max(FIRST_GENERATED_ID - 1, *known_voters, 0) + 1
+        node_id = next(
+            (voter_id for voter_id, voter in known_voters.items() if voter == own), unused
+        )
     voters = {node_id: own} if own else {}
     if not members:
         return Member(uuid_text(random_uuid(random.SystemRandom())), node_id, voters)
-    if any(one.node_id == node_id for one in members):
+    if any(member.node_id == node_id for member in members):
         raise Obstacle(f"a running broker has the id {node_id} too; change broker.id")
-    if len({one.cluster_id for one in members}) > 1:
+    if len({member.cluster_id for member in members}) > 1:
         raise Obstacle("the brokers there are several clusters; stop all clusters but one")
-    if own is None or not known:
+    if own is None or not known_voters:
         raise Obstacle(
             f"broker {members[0].node_id} runs there, but it or this broker accepts no other nodes "
             "(it began without ZooKeeper, listens on loopback, or needs TLS or SASL between "
             f"brokers); {_ADVICE}"
         )
-    if len(known | voters) > VOTERS_MAX:
+    if len(known_voters | voters) > VOTERS_MAX:
         raise Obstacle(f"at most {VOTERS_MAX} brokers can find each other there; {_ADVICE}")
-    addresses = [known[one.node_id].internal for one in members]
+    addresses = [known_voters[member.node_id].internal for member in members]
     if not any(map(accepts_connections, addresses)):
         raise Obstacle(
             f"the brokers there do not respond at {', '.join(map(str, addresses))}; put all "
             f"brokers into one network, or {_ADVICE}"
         )
-    return Member(members[0].cluster_id, node_id, known | voters)
+    return Member(members[0].cluster_id, node_id, known_voters | voters)
 
 
 def awaited_brokers(recorded: Member, empty_ids: list[int | None]) -> list[int]:

@@ -42,7 +42,7 @@ class ToolParser(argparse.ArgumentParser):
     def parse(self, arguments: Sequence[str]) -> argparse.Namespace:
         """Like Kafka's tools, accept -topic for --topic, and PLAINTEXT:// before an address."""
         options, unknown = self.parse_known_args(
-            [re.sub(r"^-(?=[a-z]{3})", "--", one) for one in arguments]
+            [re.sub(r"^-(?=[a-z]{3})", "--", argument) for argument in arguments]
         )
         if unknown:  # a value may be a secret
             self.error(f"{unknown[0].partition('=')[0]} is not supported")
@@ -68,11 +68,11 @@ def connect(options: argparse.Namespace, brokers: int = 1, seconds: float | None
 
     def attempt() -> None:
         try:
-            found = len(admin.cluster.metadata([]).brokers)
+            ready_count = len(admin.cluster.metadata([]).brokers)
         except NoClusterError as error:
             raise ConnectionLostError(error.problem) from None
-        if found < brokers:
-            raise ConnectionLostError(f"{found} of {brokers} brokers are ready")
+        if ready_count < brokers:
+            raise ConnectionLostError(f"{ready_count} of {brokers} brokers are ready")
 
     try:
         admin.cluster.retry("waiting for the cluster", attempt)

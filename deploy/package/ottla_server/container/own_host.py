@@ -59,8 +59,8 @@ def _name_in_docker(address: str) -> str:
         if _DOCKER_DNS in Path("/etc/resolv.conf").read_text("utf-8").split():
             dns.settimeout(2)
             dns.sendto(query, (_DOCKER_DNS, 53))
-            answer = dns.recv(512)[len(query) :]
-            rest = answer.partition(bytes.fromhex("000c 0001"))[2][6:]  # after TTL and length
+            response = dns.recv(512)[len(query) :]
+            rest = response.partition(bytes.fromhex("000c 0001"))[2][6:]  # after TTL and length
             parts = []
             while rest and rest[0]:
                 parts.append(rest[1 : 1 + rest[0]].decode())

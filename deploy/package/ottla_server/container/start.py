@@ -110,8 +110,10 @@ def converted(
     """
     environment = with_command_results(environment)
     file = file or _mounted("server.properties")
-    of_file = parse_properties(read_text_file(file, "latin-1")) if file else {}
-    properties = properties_of(environment, of_file) | parse_properties("\n".join(overrides))
+    file_properties = parse_properties(read_text_file(file, "latin-1")) if file else {}
+    properties = properties_of(environment, file_properties) | parse_properties(
+        "\n".join(overrides)
+    )
     _read_store_passwords(properties)
     _find_bitnami_stores(properties)
     # Without any setting, apache/kafka advertises localhost.
@@ -129,8 +131,8 @@ def converted(
 
     def checked(properties: Mapping[str, str]) -> Conversion:
         conversion = convert(properties, hostname=hostname, defaults=_DEFAULTS, overrides=folders)
-        if found := dict.fromkeys([*problems, *conversion.problems]):
-            raise ConfigError("\n- ".join([_HEADING, *found]))
+        if all_problems := dict.fromkeys([*problems, *conversion.problems]):
+            raise ConfigError("\n- ".join([_HEADING, *all_problems]))
         return conversion
 
     if not folders:
@@ -174,8 +176,8 @@ def _mounted(name: str) -> str | None:
 def _server_logins(environment: Mapping[str, str]) -> str:
     """Return the KafkaServer sections of the JAAS file, without comments."""
     options = environment.get("KAFKA_OPTS", "")
-    named = re.search(r"java\.security\.auth\.login\.config=+([^\s\"']+)", options)
-    file = named[1] if named else _mounted("kafka_jaas.conf")
+    match = re.search(r"java\.security\.auth\.login\.config=+([^\s\"']+)", options)
+    file = match[1] if match else _mounted("kafka_jaas.conf")
     if file is None:
         return ""
     quoted = r'"(?:[^"\\]|\\.)*"'

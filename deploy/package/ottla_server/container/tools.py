@@ -93,10 +93,10 @@ def _matching(admin: Admin, options: argparse.Namespace) -> list[TopicDescriptio
         pattern = re.compile(text.replace(",", "|"))
     except re.error as error:
         raise ConfigError(f"--topic is no regular expression: {error}") from None
-    found = [one for one in topics if pattern.fullmatch(one.name)]
-    if not (found or options.list or options.if_exists):
+    matching = [topic for topic in topics if pattern.fullmatch(topic.name)]
+    if not (matching or options.list or options.if_exists):
         raise ClientError(f"topic '{options.topic}' does not exist")
-    return found
+    return matching
 
 
 def _describe(admin: Admin, topic: TopicDescription) -> None:
@@ -104,13 +104,16 @@ def _describe(admin: Admin, topic: TopicDescription) -> None:
     print(
         f"Topic: {topic.name}\tTopicId: {uuid_text(topic.topic_id)}",
         f"PartitionCount: {len(topic.partitions)}\tReplicationFactor: {topic.replication_factor}",
-        "Configs: " + ",".join(f"{one.name}={one.value}" for one in entries if not one.is_default),
+        "Configs: "
+        + ",".join(f"{entry.name}={entry.value}" for entry in entries if not entry.is_default),
         sep="\t",
     )
-    for one in topic.partitions:
+    for partition in topic.partitions:
         print(
-            f"\tTopic: {topic.name}\tPartition: {one.index}\tLeader: {str(one.leader_id).lower()}",
-            f"Replicas: {','.join(map(str, one.replicas))}\tIsr: {','.join(map(str, one.isr))}",
+            f"\tTopic: {topic.name}\tPartition: {partition.index}",
+            f"Leader: {str(partition.leader_id).lower()}",
+            f"Replicas: {','.join(map(str, partition.replicas))}",
+            f"Isr: {','.join(map(str, partition.isr))}",
             sep="\t",
         )
 
@@ -118,8 +121,9 @@ def _describe(admin: Admin, topic: TopicDescription) -> None:
 def _api_versions(arguments: Sequence[str]) -> None:
     """List the brokers, without their versions."""
     with connect(ToolParser("kafka-broker-api-versions", "ottla status").parse(arguments)) as admin:
-        for one in admin.describe_cluster().brokers:
-            print(f"{one.host}:{one.port} (id: {one.broker_id} rack: {one.rack or 'null'})")
+        for broker in admin.describe_cluster().brokers:
+            rack = broker.rack or "null"
+            print(f"{broker.host}:{broker.port} (id: {broker.broker_id} rack: {rack})")
 
 
 def _cluster(arguments: Sequence[str]) -> None:
@@ -140,7 +144,7 @@ def _quorum(arguments: Sequence[str]) -> None:
         print(f"LeaderId:               {quorum.leader_id}")
         print(f"LeaderEpoch:            {quorum.leader_epoch}")
         print(f"HighWatermark:          {quorum.high_watermark}")
-        print(f"CurrentVoters:          {[one.node_id for one in quorum.voters]}")
+        print(f"CurrentVoters:          {[voter.node_id for voter in quorum.voters]}")
 
 
 def _groups(arguments: Sequence[str]) -> None:
@@ -197,7 +201,9 @@ def _storage(arguments: Sequence[str]) -> None:
     match arguments:
         case ["random-uuid"]:
             print(uuid_text(random_uuid(random.SystemRandom())))
-        case ["format", *rest] if not any(one.startswith(("--add-scram", "-S")) for one in rest):
+        case ["format", *rest] if not any(
+            argument.startswith(("--add-scram", "-S")) for argument in rest
+        ):
             print("Nothing to format: Ottla prepares its folders at the first start.")
         case _:
             raise ConfigError(
@@ -225,4 +231,5 @@ REPLACED: Final = {
     "kafka-acls": "'ottla acl'",
     "kafka-configs": "'ottla config set', 'ottla quota set' or 'ottla user add'",
     "kafka-console-consumer": "'ottla consume'",
-}
+    }
+    """The tools of Kafka that the image lacks, each with the commands of Ottla to use instead."""

@@ -31,15 +31,15 @@ def folder_settings(properties: Mapping[str, str]) -> dict[str, str]:
     Writes nothing. Raises ConfigError if a volume has Kafka's data, or if this user cannot write to
     it.
     """
-    named = _paths(properties.get("log.dirs") or properties.get("log.dir", ""))
-    named_metadata = _paths(properties.get("metadata.log.dir", ""))
+    configured = _paths(properties.get("log.dirs") or properties.get("log.dir", ""))
+    configured_metadata = _paths(properties.get("metadata.log.dir", ""))
     # wurstmeister/kafka appends the container's name to its folder.
-    by_container = [found for one in USUAL_FOLDERS for found in one.glob("kafka-logs-*")]
-    for folder in (*named, *named_metadata, *USUAL_FOLDERS, *by_container):
+    by_container = [path for usual in USUAL_FOLDERS for path in usual.glob("kafka-logs-*")]
+    for folder in (*configured, *configured_metadata, *USUAL_FOLDERS, *by_container):
         refuse_kafka_data("log.dirs", str(folder))
-    logs = _log_folders(named)
-    choices = [one / "ottla" for one in named_metadata if _volume_type(one)] + logs
-    metadata = next((one for one in choices if os.path.exists(one / "metadata")), choices[0])
+    logs = _log_folders(configured)
+    choices = [path / "ottla" for path in configured_metadata if _volume_type(path)] + logs
+    metadata = next((path for path in choices if os.path.exists(path / "metadata")), choices[0])
     for folder in (*logs, metadata):
         _require_writable(folder)
     return {
@@ -48,13 +48,13 @@ def folder_settings(properties: Mapping[str, str]) -> dict[str, str]:
     }
 
 
-def _log_folders(named: list[Path]) -> list[Path]:
-    mounted = [one / "ottla" for one in named if _volume_type(one)]
+def _log_folders(configured: list[Path]) -> list[Path]:
+    mounted = [path / "ottla" for path in configured if _volume_type(path)]
     # Many services mount a usual folder, although their log.dirs names another one.
-    usual = [one / "ottla" for one in USUAL_FOLDERS if _volume_type(one) not in (None, "tmpfs")]
+    usual = [path / "ottla" for path in USUAL_FOLDERS if _volume_type(path) not in (None, "tmpfs")]
     choices = [mounted, *([folder] for folder in usual), [OWN_VOLUME]]
     for folders in choices:  # a further mount must not hide the data
-        if any(os.path.exists(one / part) for one in folders for part in ("log", "metadata")):
+        if any(os.path.exists(path / part) for path in folders for part in ("log", "metadata")):
             return folders
     if mounted or usual:
         return mounted or usual[:1]
@@ -63,11 +63,11 @@ def _log_folders(named: list[Path]) -> list[Path]:
 
 
 def _paths(text: str) -> list[Path]:
-    return [Path(one.strip()).absolute() for one in text.split(",") if one.strip()]
+    return [Path(part.strip()).absolute() for part in text.split(",") if part.strip()]
 
 
 def _nearest_existing(folder: Path) -> Path:
-    return next(one for one in (folder, *folder.parents) if os.path.exists(one))
+    return next(path for path in (folder, *folder.parents) if os.path.exists(path))
 
 
 def _volume_type(folder: Path) -> str | None:

@@ -35,10 +35,10 @@ def declared_topics(environment: Mapping[str, str]) -> tuple[list[NewTopic], lis
     separators = environment.get("KAFKA_CREATE_TOPICS_SEPARATOR") or ","
     topics, notes = [], []
     for entry in re.findall(rf"[^{re.escape(separators)}\s]+", text):
-        if found := _TOPIC.fullmatch(entry):
-            partitions, replicas = int(found["partitions"] or -1), int(found["replicas"] or -1)
-            configs = {"cleanup.policy": found["policy"]} if found["policy"] else {}
-            topics.append(NewTopic(found["name"], partitions, replicas, configs=configs))
+        if match := _TOPIC.fullmatch(entry):
+            partitions, replicas = int(match["partitions"] or -1), int(match["replicas"] or -1)
+            configs = {"cleanup.policy": match["policy"]} if match["policy"] else {}
+            topics.append(NewTopic(match["name"], partitions, replicas, configs=configs))
         else:
             notes.append(
                 f"KAFKA_CREATE_TOPICS: {entry!r} is not created; write name:partitions:replicas, "
@@ -55,12 +55,12 @@ def with_command_results(environment: Mapping[str, str]) -> dict[str, str]:
     result = dict(environment)
     for command, variable in _COMMANDS.items():
         placeholder = f"_{{{command}}}"
-        users = [name for name, value in environment.items() if placeholder in value]
+        dependent_variables = [name for name, value in environment.items() if placeholder in value]
         is_default = not environment.get(variable) and not _is_superseded(variable, environment)
-        if not (environment.get(command) and (users or is_default)):
+        if not (environment.get(command) and (dependent_variables or is_default)):
             continue
         output = _output(command, environment)
-        result |= {name: result[name].replace(placeholder, output) for name in users}
+        result |= {name: result[name].replace(placeholder, output) for name in dependent_variables}
         if is_default:
             result[variable] = output
     return result

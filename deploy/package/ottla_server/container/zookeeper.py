@@ -93,43 +93,45 @@ class ZooKeeper:
         All waits are bounded. Raises ConfigError if an obstacle lasts, or if ZooKeeper fails after
         it has listed other brokers.
         """
-        began, connected, obstacle = time.monotonic(), None, None
-        recorded, stopped, report_at = None, None, began
+        began_at, connected_at, obstacle = time.monotonic(), None, None
+        recorded, stopped_ids, report_at = None, None, began_at
         while True:
             try:
                 with self._session():
-                    connected = connected or time.monotonic()
+                    connected_at = connected_at or time.monotonic()
                     self._refuse_kafka()
                     listing = self._list()
                     recorded, delay = listing.recorded or recorded, FOUNDING_DELAY_SECONDS
-                    stopped = None
+                    stopped_ids = None
                     if recorded and not listing.members:
                         others = self._other_empty_brokers(node_id)
-                        stopped = awaited_brokers(recorded, [node_id, *others])
+                        stopped_ids = awaited_brokers(recorded, [node_id, *others])
                         # A broker that has just restarted is listed twice until its session ends.
                         delay += SESSION_SECONDS if others else 0
                     member = choose(listing.members)
-                    may_found = not stopped and time.monotonic() >= connected + delay
-                    if (listing.members or may_found) and self._register(member, listing):
+                    may_create_cluster = (
+                        not stopped_ids and time.monotonic() >= connected_at + delay
+                    )
+                    if (listing.members or may_create_cluster) and self._register(member, listing):
                         return member
             except Obstacle as error:
                 obstacle = error
             except Unavailable:
-                if not connected and time.monotonic() >= began + self._patience_seconds():
+                if not connected_at and time.monotonic() >= began_at + self._patience_seconds():
                     raise
-            if stopped:
-                connected = time.monotonic()
+            if stopped_ids:
+                connected_at = time.monotonic()
                 obstacle = Obstacle(
-                    f"this broker has no data, and the stopped brokers {stopped} may have its "
+                    f"this broker has no data, and the stopped brokers {stopped_ids} may have its "
                     "cluster's records; start them. If their data is gone for good, restart all "
                     "brokers with an empty ZooKeeper, or with a new path, as in zookeeper:2181/new"
                 )
-                if connected >= began + STOPPED_SECONDS_MAX:
+                if connected_at >= began_at + STOPPED_SECONDS_MAX:
                     raise ConfigError(f"zookeeper.connect: {obstacle}")
-                if connected >= report_at:
-                    report_at = connected + REPORT_SECONDS
+                if connected_at >= report_at:
+                    report_at = connected_at + REPORT_SECONDS
                     sys.stderr.write(f"note: waiting, because {obstacle}\n")
-            elif connected and time.monotonic() >= connected + WAIT_SECONDS_MAX:
+            elif connected_at and time.monotonic() >= connected_at + WAIT_SECONDS_MAX:
                 if obstacle is None:
                     raise Unavailable("it refuses requests, or the connection is unstable")
                 raise ConfigError(f"zookeeper.connect: {obstacle}")
@@ -140,32 +142,34 @@ class ZooKeeper:
         threading.Thread(target=self._watch, args=(member, learn), daemon=True).start()
 
     def _watch(self, member: Member, learn: Callable[[list[Member]], Member]) -> None:
-        responded = agreed = time.monotonic()
+        responded_at = single_cluster_at = time.monotonic()
         while True:
             with contextlib.suppress(Unavailable), self._session():
                 listing = self._list()
                 members = listing.members
                 if (learned := learn(members)) != member and self._own_node:
                     _result(self._client.set_async(self._own_node, learned.encode()))
-                member, responded = learned, time.monotonic()
+                member, responded_at = learned, time.monotonic()
                 if self._own_node is None:
                     self._register(member, listing)
                 elif (record := listing.record_with(member)) and record != listing.recorded:
                     change = self._client.transaction()
                     change.set_data(self._folder, record.encode(), listing.version)
                     _result(change.commit_async())  # after a conflict, the next round repeats it
-                others = [one.node_id for one in members if one.cluster_id != member.cluster_id]
-                if not others:
-                    agreed = responded
-                elif responded >= agreed + REPORT_SECONDS:
-                    agreed = responded
+                foreign_ids = [
+                    peer.node_id for peer in members if peer.cluster_id != member.cluster_id
+                ]
+                if not foreign_ids:
+                    single_cluster_at = responded_at
+                elif responded_at >= single_cluster_at + REPORT_SECONDS:
+                    single_cluster_at = responded_at
                     logger.error(
                         "the brokers %s use the same ZooKeeper, but are ANOTHER CLUSTER with other "
                         "records; copy what you need from one cluster, and start its brokers with "
                         "empty volumes while the other one runs",
-                        sorted(others),
+                        sorted(foreign_ids),
                     )
-            is_gone = time.monotonic() > responded + 3 * WAIT_SECONDS_MAX
+            is_gone = time.monotonic() > responded_at + 3 * WAIT_SECONDS_MAX
             time.sleep(REPORT_SECONDS if is_gone else 2 * PAUSE_SECONDS)
 
     def _patience_seconds(self) -> float:

@@ -33,10 +33,10 @@ class Api:
         self._secrets_read: dict[str, Any] = {}
 
     def secret(self, name: str) -> dict[str, bytes] | None:
-        found = self._secrets_read[name] = self._request("GET", _path(f"secrets/{name}"))
-        if found is None:
+        secret = self._secrets_read[name] = self._request("GET", _path(f"secrets/{name}"))
+        if secret is None:
             return None
-        return {key: base64.b64decode(value) for key, value in found.get("data", {}).items()}
+        return {key: base64.b64decode(value) for key, value in secret.get("data", {}).items()}
 
     def store_secret(self, name: str, data: Mapping[str, bytes], release: str) -> None:
         """Set these keys of a secret. Fails if the secret has changed since `secret` read it."""
@@ -58,8 +58,8 @@ class Api:
         return [claim["metadata"]["name"] for claim in claims]
 
     def machine_labels(self, name: str) -> dict[str, str]:
-        found = self._request("GET", f"/api/v1/nodes/{name}")
-        return found["metadata"]["labels"] if found else {}
+        node = self._request("GET", f"/api/v1/nodes/{name}")
+        return node["metadata"]["labels"] if node else {}
 
     def _request(self, method: str, path: str, body: object = None) -> Any:
         for attempt in range(_ATTEMPTS_MAX):

@@ -30,11 +30,11 @@ _REMEDY: Final = "restore the secrets from a copy, or set certificates.source=ex
 
 def issue(api: Api, release: Release, now: datetime) -> None:
     """Issue each certificate that is missing, lacks a name, or is in the last third of its life."""
-    for authority_name, wanted in release.certificates.items():
-        stored = {name: data for name in wanted if (data := api.secret(name))}
+    for authority_name, hosts_by_secret in release.certificates.items():
+        stored = {name: data for name in hosts_by_secret if (data := api.secret(name))}
         authority = _authority(api, release, authority_name, list(stored), now)
         trusted = authority.certificate.public_bytes(_PEM)
-        for name, hosts in wanted.items():
+        for name, hosts in hosts_by_secret.items():
             if name in stored:
                 old, key = _parse(name, stored[name])
                 _check_issuer(name, old, authority_name, authority)
@@ -71,9 +71,11 @@ def _authority(
     return authority
 
 
-def _check_issuer(name: str, found: x509.Certificate, issuer: str, authority: Authority) -> None:
+def _check_issuer(
+    name: str, certificate: x509.Certificate, issuer: str, authority: Authority
+) -> None:
     try:
-        found.verify_directly_issued_by(authority.certificate)
+        certificate.verify_directly_issued_by(authority.certificate)
     except (ValueError, TypeError, InvalidSignature):
         raise ConfigError(f"the secret {name} is not signed by {issuer}; {_REMEDY}") from None
 

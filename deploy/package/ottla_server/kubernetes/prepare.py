@@ -24,7 +24,12 @@ def _ask_for_brokers_with_replicas() -> set[int]:
 
     with admin(None, timeout=60) as client:
         topics = client.list_topics(internal=True)
-    return {one for topic in topics for partition in topic.partitions for one in partition.replicas}
+    return {
+        broker_id
+        for topic in topics
+        for partition in topic.partitions
+        for broker_id in partition.replicas
+    }
 
 
 def prepare(
@@ -36,14 +41,14 @@ def prepare(
     """Create the missing secrets. Raises ConfigError if the change would harm the cluster."""
     own_claim = re.compile(rf"data-{re.escape(release.name)}-(broker|controller)-\d+")
     claims = [name for name in api.claim_names() if own_claim.fullmatch(name)]
-    sets = {role: api.stateful_set(f"{release.name}-{role}") for role in release.storage}
+    stateful_sets = {role: api.stateful_set(f"{release.name}-{role}") for role in release.storage}
     defaults = _check_settings(release)
     if claims and not release.allow_data_loss:
         _check_retention(api, release, defaults)
-    for role, found in sets.items():
-        if found is not None:
-            _check_storage(release, role, found["spec"]["volumeClaimTemplates"][0]["spec"])
-    running_count = sets["broker"]["spec"]["replicas"] if sets["broker"] else 0
+    for role, stateful_set in stateful_sets.items():
+        if stateful_set is not None:
+            _check_storage(release, role, stateful_set["spec"]["volumeClaimTemplates"][0]["spec"])
+    running_count = stateful_sets["broker"]["spec"]["replicas"] if stateful_sets["broker"] else 0
     if running_count > release.broker_count:
         _check_drained(release, brokers_with_replicas)
     elif running_count == 0:
@@ -68,7 +73,7 @@ def _check_settings(release: Release) -> dict[str, str]:
     required = {"OTTLA_NODE_ID": "1", "OTTLA_CLUSTER_ID": "any"}
     loaded = load_node_settings("", {**required, **release.variables})
     if loaded.unknown_variables:
-        names = ", ".join(one.removeprefix("OTTLA_") for one in loaded.unknown_variables)
+        names = ", ".join(variable.removeprefix("OTTLA_") for variable in loaded.unknown_variables)
         problem = f"unknown names in the value settings: {names.lower().replace('_', '.')}"
         raise ConfigError("; ".join([problem, *loaded.settings.remarks]))
     return dict(loaded.settings.control.topic_defaults)
@@ -105,10 +110,10 @@ def _bytes(quantity: str) -> int | None:
 
     Sizes cannot be compared as text, because Kubernetes stores 1024Gi as 1Ti.
     """
-    found = re.fullmatch(r"(\d+)([MGTP])(i?)", quantity)
-    if found is None:
+    match = re.fullmatch(r"(\d+)([MGTP])(i?)", quantity)
+    if match is None:
         return None
-    return int(int(found[1]) * (1024 if found[3] else 1000) ** (2 + "MGTP".index(found[2])))
+    return int(int(match[1]) * (1024 if match[3] else 1000) ** (2 + "MGTP".index(match[2])))
 
 
 def _check_drained(release: Release, brokers_with_replicas: Callable[[], set[int]]) -> None:
@@ -132,7 +137,9 @@ def _check_no_volume_is_left_out(release: Release, claims: Sequence[str]) -> Non
     Only the claims can be checked, since no broker runs that could report where the replicas are.
     """
     prefix = f"data-{release.name}-broker-"
-    last = max((int(one[len(prefix) :]) for one in claims if one.startswith(prefix)), default=0)
+    last = max(
+        (int(claim[len(prefix) :]) for claim in claims if claim.startswith(prefix)), default=0
+    )
     if last > release.broker_count:
         raise ConfigError(
             f"the volume claim {prefix}{last} may contain replicas; set brokers.replicas to "
