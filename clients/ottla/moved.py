@@ -245,7 +245,7 @@ NAMES: Final = {
 
 
 def old_module_spec(name: str) -> ModuleSpec | None:
-    """None if no release had a module of this name."""
+    """Return the import spec of a moved module, or None if no release had a module of this name."""
     old = name.removeprefix("ottla.")
     if _successor(old) is None:
         return None
@@ -253,7 +253,7 @@ def old_module_spec(name: str) -> ModuleSpec | None:
 
 
 def _successor(old: str) -> str | None:
-    package = next((one for one in PACKAGES if f"{old}.".startswith(f"{one}.")), None)
+    package = next((name for name in PACKAGES if f"{old}.".startswith(f"{name}.")), None)
     if old in MODULES or package is None:
         return MODULES.get(old)
     new = PACKAGES[package] + old.removeprefix(package)
@@ -306,7 +306,7 @@ def unfilled_buffer(size: int) -> bytearray:
 
 def fields_and_specs(settings_type: type) -> list[tuple[dataclasses.Field[Any], Any]]:
     fields = dataclasses.fields(settings_type)
-    return [(one, spec) for one in fields if (spec := one.metadata.get("ottla.setting"))]
+    return [(field, spec) for field in fields if (spec := field.metadata.get("ottla.setting"))]
 
 
 def specs(settings_type: type) -> list[Any]:
@@ -314,5 +314,5 @@ def specs(settings_type: type) -> list[Any]:
 
 
 def settings_table(table: Mapping[str, FindFault]) -> Any:
-    """A field that stays empty: `load` reads only the settings that fields declare."""
+    """Return a dataclass field that stays empty. It exists only for code of earlier releases."""
     return dataclasses.field(default_factory=dict)

@@ -1,10 +1,10 @@
-"""The checked mode, in which a node verifies the state that it has resolved in advance.
+"""The checked mode, in which a node verifies its cached state on every use.
 
-Logs, partitions and connections keep the answers to questions that rarely change, such as "may this
-client write here?". A missed invalidation would leave a stale answer. With the environment variable
-CHECK_OTTLA_STATE=1, each use computes the answer anew and compares.
+Logs, partitions and connections cache results that rarely change, such as whether a client may
+write to a topic. A missed invalidation would leave a stale result. With the environment variable
+CHECK_OTTLA_STATE=1, each use computes the result again and compares it with the cache.
 
-The mode only adds assertions. It never changes which branch runs, and never renews the kept state.
+The mode only adds assertions. It never changes which branch runs, and never refreshes the cache.
 Otherwise the tests would not run the code that users run (tests/unit/test_checked_mode.py).
 """
 
@@ -22,5 +22,5 @@ is_on = os.environ.get(VARIABLE) == "1"
 
 
 def compare(subject: object, kept: object, computed: object) -> None:
-    """Raise InvariantError if the state that `subject` has kept is stale."""
+    """Raise InvariantError if the cached value `kept` differs from the newly `computed` value."""
     check(kept == computed, "stale state", subject=subject, kept=kept, computed=computed)

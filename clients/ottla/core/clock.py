@@ -1,4 +1,4 @@
-"""The only access to time.
+"""The clocks through which all code reads the time.
 
 Monotonic time is called `now_ms` and measures intervals. Wall time is called `timestamp_ms`, and
 records contain it. The two are never mixed: a lease must not depend on a wall clock, which can be
@@ -6,8 +6,8 @@ set back.
 
 A node does not trust the wall clock of its machine (`ClusterClock`). The purpose selects the time:
 
-    clock.timestamp_ms()         to stamp what ages; in doubt the later time
-    expiry_timestamp_ms(clock)   to decide what is old enough to delete; in doubt the earlier time
+    clock.timestamp_ms()         for timestamps on data; if clocks disagree, the later time
+    expiry_timestamp_ms(clock)   for retention and expiry; if they disagree, the earlier time
     client_timestamp_ms(clock)   the best estimate of the true time
 """
 
@@ -76,7 +76,7 @@ class ManualClock:
 
 
 class ClusterTime(NamedTuple):
-    """The time that the active controller vouches for (controller/active/timekeeper.py)."""
+    """The cluster's wall time, which controller/active/timekeeper.py decides."""
 
     timestamp_ms: int
     has_majority: bool = False
@@ -97,13 +97,15 @@ class _Received(NamedTuple):
 
 
 class ClusterClock:
-    """The clock of a node: its machine's, as long as that agrees with the cluster's time.
+    """A node's clock, which uses the machine's wall time while that agrees with the cluster's.
 
-    The cluster's time advances with the monotonic clock, also while the node is cut off. If the two
-    differ, a majority's time overrules the machine. Any other time is just a second opinion.
+    The cluster's time advances with the monotonic clock, also while the node is disconnected. If
+    the two times differ, the cluster's time overrules the machine only if a majority of controllers
+    confirms it.
 
-    A machine that jumps ahead by up to 100 days may have slept, and its clients with it. It stamps
-    by its own clock until a majority has contradicted it for a second. Any thread may read it.
+    If the machine's clock jumps ahead by up to 100 days, the machine and its clients may have been
+    suspended. The node then uses the machine's time until a majority has contradicted it for a
+    second. Any thread may read this clock.
     """
 
     __slots__ = ("_agreeing_ms", "_received", "machine")
@@ -119,6 +121,7 @@ class ClusterClock:
         return self.machine.now_ms()
 
     def set_time(self, time: ClusterTime) -> None:
+        """Record the cluster's time that this node has just received from the controller."""
         now_ms, before, since_ms = self.now_ms(), self._received, None
         if abs(self.machine.timestamp_ms() - time.timestamp_ms) > TOLERANCE_MS:
             since_ms = now_ms - _CONTRADICTED_MS if before is None else before.differs_since_ms
@@ -141,34 +144,36 @@ class ClusterClock:
         return 0 if received is None else self.machine.timestamp_ms() - self._cluster_ms(received)
 
     def timestamp_ms(self) -> int:
-        own_ms = self.machine.timestamp_ms()
-        if own_ms - self.machine.now_ms() in self._agreeing_ms:
-            return own_ms
-        return self._timestamp_in_doubt(own_ms)
+        machine_ms = self.machine.timestamp_ms()
+        if machine_ms - self.machine.now_ms() in self._agreeing_ms:
+            return machine_ms
+        return self._timestamp_in_doubt(machine_ms)
 
-    def _timestamp_in_doubt(self, own_ms: int) -> int:
+    def _timestamp_in_doubt(self, machine_ms: int) -> int:
         received = self._received
         assert received is not None
         cluster_ms = self._cluster_ms(received)
-        if own_ms < cluster_ms - TOLERANCE_MS:
+        if machine_ms < cluster_ms - TOLERANCE_MS:
             return cluster_ms + max(received.time.jump_ms, 0)
-        is_implausible = own_ms > cluster_ms + _SLEEP_MS_MAX and received.time.has_majority
-        return cluster_ms if received.is_overruled or is_implausible else own_ms
+        is_implausible = machine_ms > cluster_ms + _SLEEP_MS_MAX and received.time.has_majority
+        return cluster_ms if received.is_overruled or is_implausible else machine_ms
 
     def estimate_ms(self) -> int:
+        """Return the best estimate of the true wall time."""
         received = self._received
         if received and received.time.has_majority and self.now_ms() - received.now_ms < _RECENT_MS:
             return self.expiry_ms()
         return self.timestamp_ms()
 
     def expiry_ms(self) -> int:
-        own_ms, received = self.machine.timestamp_ms(), self._received
+        """Return the wall time for retention and expiry, or 0 until the cluster's time is known."""
+        machine_ms, received = self.machine.timestamp_ms(), self._received
         if received is None:
             return 0
         cluster_ms = self._cluster_ms(received) + min(received.time.jump_ms, 0)
-        if abs(own_ms - cluster_ms) <= TOLERANCE_MS:
-            return own_ms
-        return cluster_ms if received.time.has_majority else min(own_ms, cluster_ms)
+        if abs(machine_ms - cluster_ms) <= TOLERANCE_MS:
+            return machine_ms
+        return cluster_ms if received.time.has_majority else min(machine_ms, cluster_ms)
 
     def _cluster_ms(self, received: _Received) -> int:
         return received.time.timestamp_ms + self.machine.now_ms() - received.now_ms
@@ -232,7 +237,7 @@ def expiry_timestamp_ms(clock: Clock) -> int:
 
 
 def cluster_clock_of(clock: Clock) -> ClusterClock | None:
-    """Return the part of a node's clock that receives the cluster's time."""
+    """Return the `ClusterClock` inside `clock`, or None if it has none."""
     real = clock.real if isinstance(clock, MovedClock) else clock
     return real if isinstance(real, ClusterClock) else None
 

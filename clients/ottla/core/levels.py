@@ -29,8 +29,11 @@ class Level:
     FEATURE_LEVELS: Final = 26
     """The features whose levels follow metadata.version are enabled."""
     KAFKA_SETTINGS: Final = 26
-    """Kafka's other settings at values that ask for nothing that Ottla lacks, the settings of share
-    and streams groups, and an empty cleanup.policy."""
+    """The cluster accepts more of Kafka's settings.
+
+    These are the settings of share and streams groups, an empty cleanup.policy, and other settings
+    at values that need no feature that Ottla lacks.
+    """
     SHARE_GROUPS: Final = 26
     STREAMS_GROUPS: Final = 26
     UNREGISTERED_CONTROLLERS: Final = 26
@@ -58,9 +61,9 @@ class Level:
     SHARED_SESSIONS: Final = 27
     """Brokers share the sessions of the console."""
     UNMATCHED_REPLICAS: Final = 27
-    """An election that accepts a loss notes the replicas that may have the lost records."""
+    """An unclean election records the replicas that may still have the lost records."""
     USER_GROUPS: Final = 27
-    """Groups of users, and cut-offs."""
+    """Users can belong to groups, and an administrator can cut off a user's access."""
 
     # 0.4.0
     AGREED_COMPACTION: Final = 28
@@ -73,7 +76,7 @@ class Level:
     """Healing, drained brokers, and the filling of new brokers."""
     MIRRORS: Final = 28
     PRODUCER_ID_RANGES: Final = 28
-    """Every controller can raise the counter of producer ids to a drawn range."""
+    """Every controller can raise the producer id counter to a randomly chosen range."""
     REPAIRS: Final = 28
     """Replicas repair each other's batches."""
 
@@ -84,15 +87,15 @@ class Level:
     """Leader epochs continue those of a deleted topic of the same name."""
     EVEN_PLACEMENT: Final = 29
     GOALS: Final = 29
-    """Goals of operators, and moves with their own rate."""
+    """Operators can set placement goals, and each reassignment can have its own rate limit."""
     LAST_LEADER: Final = 29
     """A partition without a leader remembers its last one."""
     MANIFESTS: Final = 29
     """Each log has a manifest instead of marker files."""
     PROOFS: Final = 29
-    """A replica leaves only on proof that the others have its records."""
+    """A replica is removed only after the other replicas have proved that they have its records."""
     READER_REPORTS: Final = 29
-    """Followers report their readers to the leader."""
+    """Followers report the consumers that read from them to the leader."""
     TRAILING_FIELDS: Final = 29
     """Every broker ignores the bytes of a replication frame after the fields that it knows."""
     UNREADABLE_LOGS: Final = 29
@@ -122,7 +125,7 @@ class Level:
     CORDONED_DIRECTORIES: Final = 31
     """The setting cordoned.log.dirs (KIP-1066)."""
     PAUSING_THROTTLES: Final = 31
-    """A throttle can be 0."""
+    """A replication throttle can be 0, which pauses the copying."""
     OFFLINE_MOUNTS: Final = 31
     """The controller remembers the mount point of a log directory while that is offline."""
 

@@ -46,8 +46,10 @@ def read_failure(headers: Sequence[Header]) -> Failure:
         return _spring(names.PREFIX, last, last, _before_latest_failure(headers))
     if "kafka_original-topic" in last:
         # The record has passed through retry topics. Only the first origin is the listener's topic.
-        own = tuple(one for one in headers if not one[0].startswith((names.PREFIX, *_RETRYABLE)))
-        return _spring("kafka_", dict(reversed(headers)), last, own)
+        record_headers = tuple(
+            header for header in headers if not header[0].startswith((names.PREFIX, *_RETRYABLE))
+        )
+        return _spring("kafka_", dict(reversed(headers)), last, record_headers)
     if _SHARE + "topic" in last:
         return Failure(
             topic=_text(last[_SHARE + "topic"]),
@@ -65,7 +67,7 @@ def _spring(
     prefix: str,
     origin: dict[str, bytes | None],
     last: dict[str, bytes | None],
-    own: tuple[Header, ...],
+    record_headers: tuple[Header, ...],
 ) -> Failure:
     def about_exception(name: str) -> str | None:
         of_key = last.get(f"{prefix}key-exception-{name}")
@@ -79,7 +81,7 @@ def _spring(
         partition=_big_endian(origin.get(prefix + "original-partition"), 4),
         offset=_big_endian(origin.get(prefix + "original-offset"), 8),
         timestamp_ms=_big_endian(origin.get(prefix + "original-timestamp"), 8),
-        headers=own,
+        headers=record_headers,
         group=_text(origin.get(names.ORIGINAL_GROUP)),
         exception=exception,
         message=about_exception("message"),

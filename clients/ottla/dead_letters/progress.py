@@ -1,4 +1,4 @@
-"""Which letters of a partition are retried. Pure logic.
+"""Tracks which dead letters of a partition have been retried. Pure logic.
 
 All letters below the committed offset of the retry group are done. Letters that were chosen ahead
 of waiting ones are in the metadata of the same commit, so they share its transaction:
@@ -44,22 +44,22 @@ class Progress:
 
     @property
     def metadata(self) -> str:
-        stops = (self.offset, *(one.stop for one in self.ahead))
+        stops = (self.offset, *(done.stop for done in self.ahead))
         pairs = zip(stops, self.ahead, strict=False)
-        text = ",".join(f"{one.start - stop}+{len(one)}" for stop, one in pairs)
+        text = ",".join(f"{done.start - stop}+{len(done)}" for stop, done in pairs)
         return _PREFIX + text if text else ""
 
     def is_done(self, offset: int) -> bool:
-        after = bisect_right(self.ahead, offset, key=lambda one: one.start)
+        after = bisect_right(self.ahead, offset, key=lambda done: done.start)
         return offset < self.offset or (after > 0 and offset in self.ahead[after - 1])
 
     def with_done(self, offsets: range) -> Self:
         if not offsets:
             return self
         merged = [range(self.offset)]
-        for one in sorted((*self.ahead, offsets), key=lambda one: one.start):
-            if one.start <= merged[-1].stop:
-                merged[-1] = range(merged[-1].start, max(merged[-1].stop, one.stop))
+        for done in sorted((*self.ahead, offsets), key=lambda done: done.start):
+            if done.start <= merged[-1].stop:
+                merged[-1] = range(merged[-1].start, max(merged[-1].stop, done.stop))
             else:
-                merged.append(one)
+                merged.append(done)
         return type(self)(merged[0].stop, tuple(merged[1:]))

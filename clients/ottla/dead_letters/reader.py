@@ -44,7 +44,10 @@ class Reader(ClientContext):
 
         Raises ProtocolError if the topic does not exist, and never creates the topic.
         """
-        return [(topic, one.index) for one in self._cluster.topic(topic, wait_ms=0).partitions]
+        return [
+            (topic, partition.index)
+            for partition in self._cluster.topic(topic, wait_ms=0).partitions
+        ]
 
     def ranges(self, topic: str, partition: int | None = None) -> dict[TopicPartition, range]:
         """Return the offsets from the log start offset to the last stable offset.
@@ -68,7 +71,7 @@ class Reader(ClientContext):
         Partitions without a retry are absent.
         """
         found = self.progress(topic, require_stable=require_stable)
-        return {key: one.offset for key, one in found.items()}
+        return {key: progress.offset for key, progress in found.items()}
 
     def progress(
         self, topic: str, *, require_stable: bool = False
@@ -108,7 +111,7 @@ def read_progress(
     cluster: Cluster, topic: str, *, require_stable: bool = False
 ) -> dict[TopicPartition, Progress]:
     """Return which letters are retried or skipped. Partitions without a retry are absent."""
-    keys = [(topic, one.index) for one in cluster.topic(topic, wait_ms=0).partitions]
+    keys = [(topic, partition.index) for partition in cluster.topic(topic, wait_ms=0).partitions]
     link = GroupCoordinatorLink(cluster, retry_group(topic))
     try:
         commits = cluster.retry(

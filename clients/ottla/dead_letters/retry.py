@@ -49,6 +49,8 @@ class UnsendableError(OttlaError):
 
 @dataclass(frozen=True, slots=True)
 class Original:
+    """The original record of a dead letter, and the partition to which a retry sends it."""
+
     destination: TopicPartition
     offset: int | None
     key: bytes | None
@@ -147,13 +149,14 @@ class Selection:
     matches: Callable[[ConsumerRecord], bool] | None = None
 
     def has(self, letter: ConsumerRecord) -> bool:
+        """Return whether this selection includes the dead letter."""
         is_chosen = self.offsets is None or letter.offset in self.offsets.get(letter.partition, ())
         return is_chosen and (self.matches is None or self.matches(letter))
 
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """An unsendable letter."""
+    """A dead letter whose record cannot be sent again, and the reason."""
 
     partition: int
     offset: int
@@ -195,8 +198,8 @@ def retry(
         ranges = reader.ranges(selection.topic, selection.partition)
         if (chosen := selection.offsets) is not None:
             ranges = {
-                (topic, index): range(one.start, min(one.stop, max(chosen[index]) + 1))
-                for (topic, index), one in ranges.items()
+                (topic, index): range(offsets.start, min(offsets.stop, max(chosen[index]) + 1))
+                for (topic, index), offsets in ranges.items()
                 if chosen.get(index)
             }
         group = retry_group(selection.topic)
@@ -295,7 +298,7 @@ def _steps(
 
 
 def _remember(seen: OrderedDict[bytes, None], record: Original) -> bool:
-    """Return whether the record is new.
+    """Add the record to `seen`, and return whether it is new.
 
     If two groups fail on a record, it has two letters. Sending both would double the letters with
     every retry, because both groups receive both copies.
@@ -336,14 +339,16 @@ def _commit(producer: TransactionalProducer, group: str, steps: list[_Step]) -> 
         # Offsets first: a missing right on the group then leaves no aborted records behind.
         latest = {step.key: step.progress for step in steps}
         producer.send_offsets_to_transaction(
-            {key: one.offset for key, one in latest.items()},
+            {key: progress.offset for key, progress in latest.items()},
             GroupMetadata(group),
-            {key: one.metadata for key, one in latest.items()},
+            {key: progress.metadata for key, progress in latest.items()},
         )
         for step in steps:
-            if one := step.record:
-                topic, partition = one.destination
-                producer.send(topic, one.value, one.key, partition=partition, headers=one.headers)
+            if record := step.record:
+                topic, partition = record.destination
+                producer.send(
+                    topic, record.value, record.key, partition=partition, headers=record.headers
+                )
         producer.commit()
     except ProducerFencedError as error:
         raise OttlaError(

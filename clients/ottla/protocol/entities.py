@@ -112,11 +112,11 @@ def _split(
     else:
         kept, rejected = [], []
         for item in value:
-            one, other = _split_item(item, tuple(rest), keeps)
-            if one is not None:
-                kept.append(one)
-            if other is not None:
-                rejected.append(other)
+            kept_item, rejected_item = _split_item(item, tuple(rest), keeps)
+            if kept_item is not None:
+                kept.append(kept_item)
+            if rejected_item is not None:
+                rejected.append(rejected_item)
     if not rejected:
         return holder, None
     return _with(holder, name, kept) if kept else None, _with(holder, name, rejected)

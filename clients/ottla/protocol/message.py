@@ -30,15 +30,15 @@ class Pacer(Protocol):
     """
 
     def reading(self, items: list[Any], count: int) -> Iterable[object]:
-        """Return `count` turns for a loop, each of which appends one element to `items`."""
+        """Return `count` iterations for a loop that appends one element to `items` each time."""
         ...
 
     def reading_in_bulk(self, items: list[Any], count: int) -> Iterable[int]:
-        """Return how many of the `count` elements each turn of a loop appends to `items`."""
+        """Return how many of the `count` elements each iteration of a loop appends to `items`."""
         ...
 
     def tags(self, count: int) -> Iterable[object]:
-        """Return `count` turns for a loop, each of which reads one tagged field."""
+        """Return `count` iterations for a loop that reads one tagged field each time."""
         ...
 
     def before_text(self, size: int) -> None:

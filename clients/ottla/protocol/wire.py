@@ -153,7 +153,7 @@ def _read_paced(
 
 def _number_array_reader(code: str) -> _ArrayReader[int]:
     size = struct.calcsize(">" + code)
-    short = [each.unpack_from for each in _structs(code)]
+    short = [array_struct.unpack_from for array_struct in _structs(code)]
 
     def read(
         data: Buffer, position: int, count: int, pacer: Pacer | None = None
@@ -171,7 +171,7 @@ def _number_array_reader(code: str) -> _ArrayReader[int]:
 
 
 def _number_array_writer(code: str) -> Callable[[bytearray, Sequence[int]], None]:
-    short = [each.pack for each in _structs(code)]
+    short = [array_struct.pack for array_struct in _structs(code)]
 
     def write(out: bytearray, values: Sequence[int]) -> None:
         count = len(values)

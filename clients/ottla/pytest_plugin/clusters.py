@@ -226,7 +226,11 @@ class Clusters:
         return self._second
 
     def _open_clusters(self) -> list[Cluster]:
-        return [one for one in (self._main, self._second) if one and one._local is not None]
+        return [
+            cluster
+            for cluster in (self._main, self._second)
+            if cluster and cluster._local is not None
+        ]
 
     def _warn(self, text: str) -> None:
         """Add a line to pytest's summary. Unlike `warnings.warn`, this cannot fail a test."""

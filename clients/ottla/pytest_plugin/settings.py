@@ -53,7 +53,7 @@ def variable_templates(config: pytest.Config) -> dict[str, str]:
         if _SECOND_VARIABLE.search(template):
             raise ConfigError(f"ottla_env: put {name} and the next variable on separate lines")
         for unknown in set(_PLACEHOLDER.findall(template)) - set(_PLACEHOLDERS):
-            known = ", ".join(f"{{{one}}}" for one in _PLACEHOLDERS)
+            known = ", ".join(f"{{{placeholder}}}" for placeholder in _PLACEHOLDERS)
             raise ConfigError(f"ottla_env: there is no {{{unknown}}} for {name}; use {known}")
     return templates
 

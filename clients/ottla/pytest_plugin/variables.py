@@ -69,8 +69,8 @@ class Variables:
         patched = set().union(*self._patched.values())
         return [
             name
-            for name, ours in self._watched.items()
-            if os.environ.get(name) != ours and name not in patched
+            for name, expected in self._watched.items()
+            if os.environ.get(name) != expected and name not in patched
         ]
 
 
@@ -87,7 +87,7 @@ def _patches_environment(fixture: Any, request: pytest.FixtureRequest) -> bool:
         functions += [getattr(owner, name, None) for name in _SET_UP_HOOKS]
     for function in functions:
         if code := getattr(inspect.unwrap(function), "__code__", None):
-            texts = [one for one in code.co_consts if one == "os.environ"]
+            texts = [constant for constant in code.co_consts if constant == "os.environ"]
             names = " ".join([*code.co_names, *code.co_varnames, *texts]).lower()
             if "setenv" in names or ("patch" in names and "environ" in names):
                 return True

@@ -135,8 +135,9 @@ class BatchHeader:
 
     @property
     def last_sequence(self) -> int:
-        """The sequence number of the last record, or -1 if there is none. It wraps to 0 after 2^31
-        - 1.
+        """The sequence number of the last record, or -1 if there is none.
+
+        It wraps to 0 after 2^31 - 1.
         """
         if self.base_sequence == NO_SEQUENCE:
             return NO_SEQUENCE

@@ -166,11 +166,12 @@ def _headers(headers: object) -> tuple[tuple[str, bytes | None], ...]:
     if headers is None:
         return ()
     if not isinstance(headers, list) or not all(
-        isinstance(one, dict) and one.keys() <= _HEADER_FIELDS for one in headers
+        isinstance(header, dict) and header.keys() <= _HEADER_FIELDS for header in headers
     ):
         raise ConfigError('has headers that are not a list such as [{"name": "a", "value": "b"}]')
     return tuple(
-        (_utf8(one.get("name"), "header name").decode(), _bytes(one, "value")) for one in headers
+        (_utf8(header.get("name"), "header name").decode(), _bytes(header, "value"))
+        for header in headers
     )
 
 
@@ -187,14 +188,14 @@ def _raw_field(text: str, name: str) -> bytes:
     Parsing the field and writing it again would change numbers such as 1.10.
     """
     tokens: list[tuple[Any, str]] = []
-    at = 0
-    while text[at] != "}":
+    position = 0
+    while text[position] != "}":
         # The only brace to skip is the first: later ones begin values.
-        if _BETWEEN_TOKENS.match(text, at) and (text[at] != "{" or not tokens):
-            at += 1
+        if _BETWEEN_TOKENS.match(text, position) and (text[position] != "{" or not tokens):
+            position += 1
             continue
-        token, end = _DECODER.raw_decode(text, at)
-        tokens.append((token, text[at:end]))
-        at = end
+        token, end = _DECODER.raw_decode(text, position)
+        tokens.append((token, text[position:end]))
+        position = end
     pairs = zip(tokens[::2], tokens[1::2], strict=True)
     return {key: raw for (key, _), (_, raw) in pairs}[name].encode()

@@ -52,27 +52,28 @@ class AvroSchema(Schema):
         return text_of(self._root, (), normalize=False, resolved=True)
 
     def check(self, *, defaults: bool = True) -> None:
-        _refuse_repeats((one.full_name for one in self._defined), "the schema defines")
+        _refuse_repeats((named.full_name for named in self._defined), "the schema defines")
         _check_unions(self._root, "the schema")
         encoder = Encoder() if defaults else None
-        for one in self._defined:
-            _refuse_repeats((field.name for field in one.fields), f"{one} has the field")
-            _check_definition(one)
-            for field in one.fields:
-                _check_field(field, f"{one.name}.{field.name[:200]}", encoder)
+        for named in self._defined:
+            _refuse_repeats((field.name for field in named.fields), f"{named} has the field")
+            _check_definition(named)
+            for field in named.fields:
+                _check_field(field, f"{named.name}.{field.name[:200]}", encoder)
         if defaults:
             self._check_for_all_clients()
 
     def _check_for_all_clients(self) -> None:
+        """Reject what some Avro libraries accept and others do not."""
         if self._misplaced:
             raise InvalidSchema(self._misplaced[0])
         _check_decimals(self._root, "the schema")
-        for one in self._defined:
-            for part in one.full_name.split(".")[:-1]:
+        for named in self._defined:
+            for part in named.full_name.split(".")[:-1]:
                 if not _NAME.fullmatch(part):
-                    raise _bad_name(part, f"the namespace of {one}")
-            for field in one.fields:
-                _check_decimals(field.type, f"{one.name}.{field.name[:200]}")
+                    raise _bad_name(part, f"the namespace of {named}")
+            for field in named.fields:
+                _check_decimals(field.type, f"{named.name}.{field.name[:200]}")
 
     def incompatibilities(self, writer: Schema) -> list[Incompatibility]:
         if not isinstance(writer, AvroSchema):
@@ -144,12 +145,12 @@ def _check_field(field: Field, where: str, encoder: Encoder | None) -> None:
 
 def _check_unions(node: Type, where: str) -> None:
     if node.kind == "union":
-        if any(one.kind == "union" for one in node.parts):
+        if any(branch.kind == "union" for branch in node.parts):
             raise InvalidSchema(f"{where}: a union contains a union; list all branches in one")
-        names = (one.full_name or one.kind for one in node.parts)
+        names = (branch.full_name or branch.kind for branch in node.parts)
         _refuse_repeats(names, f"{where}: the union has")
-    for one in node.parts:
-        _check_unions(one, where)
+    for part in node.parts:
+        _check_unions(part, where)
 
 
 def _check_decimals(node: Type, where: str) -> None:
@@ -157,8 +158,8 @@ def _check_decimals(node: Type, where: str) -> None:
 
     Java ignores such a decimal and returns its bytes, but fastavro rejects the schema.
     """
-    for one in node.parts:
-        _check_decimals(one, where)
+    for part in node.parts:
+        _check_decimals(part, where)
     if node.source.get("logicalType") != "decimal" or node.kind not in ("bytes", "fixed"):
         return
     precision, scale = node.source.get("precision"), node.source.get("scale", 0)

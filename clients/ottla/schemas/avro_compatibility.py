@@ -27,7 +27,7 @@ def incompatibilities(reader: Type, writer: Type) -> list[Incompatibility]:
         found = _Comparison().compare(reader, writer)
     except (RecursionError, OverflowError):
         return [TOO_COMPLEX]
-    return [one.inside(reader.name or reader.kind) for one in found]
+    return [problem.inside(reader.name or reader.kind) for problem in found]
 
 
 class _Comparison:
@@ -74,14 +74,14 @@ class _Comparison:
             yield from self._named(reader, writer)
 
     def _inside(self, step: str, reader: Type, writer: Type) -> Iterator[Incompatibility]:
-        return (one.inside(step) for one in self.compare(reader, writer))
+        return (problem.inside(step) for problem in self.compare(reader, writer))
 
     def _union(self, reader: Type, writer: Type) -> list[Incompatibility]:
         if reader not in self._branches:
             self._branches[reader] = {}
-            for one in reader.parts:
-                for key in (str(one), *one.aliases):
-                    self._branches[reader].setdefault(key, []).append(one)
+            for part in reader.parts:
+                for key in (str(part), *part.aliases):
+                    self._branches[reader].setdefault(key, []).append(part)
         keys = (str(writer), writer.full_name, *_PROMOTIONS.get(writer.kind, ()))
         closest = None
         for key in keys:
@@ -117,7 +117,7 @@ class _Comparison:
                 "keep the size, or add a new field with a default",
                 "FIXED_SIZE_MISMATCH",
             )
-        missing = [one for one in writer.symbols if one not in reader.symbols]
+        missing = [symbol for symbol in writer.symbols if symbol not in reader.symbols]
         default = reader.source.get("default")
         if missing and not (isinstance(default, str) and default in reader.symbols):
             listed = ", ".join(missing[:10])[:300] + ", …" * (len(missing) > 10)
@@ -129,11 +129,13 @@ class _Comparison:
                 f'first register a version in which the enum has a "default", then add {listed}',
             )
         self._steps += len(writer.fields) + len(reader.fields) + len(writer.symbols) // 10
-        written = {one.name: one for one in writer.fields}
+        writer_fields = {field.name: field for field in writer.fields}
         for field in reader.fields:
-            names = [name for name in (field.name, *field.aliases) if name in written]
+            names = [name for name in (field.name, *field.aliases) if name in writer_fields]
             if names:
-                yield from self._inside(f".{field.name[:200]}", field.type, written[names[0]].type)
+                yield from self._inside(
+                    f".{field.name[:200]}", field.type, writer_fields[names[0]].type
+                )
             elif "default" not in field.source:
                 yield _without_default(field)
 

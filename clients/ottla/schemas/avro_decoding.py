@@ -52,7 +52,7 @@ class _Input:
         self.has_branch = False
         self.at = self.values = self.names = 0
 
-    def long(self) -> int:
+    def read_long(self) -> int:
         value = shift = 0
         while True:
             byte = self.data[self.at]
@@ -64,32 +64,32 @@ class _Input:
             if shift > 63:
                 raise InvalidValue("a number in the Avro value has more than 64 bits")
 
-    def int32(self) -> int:
-        if not -(2**31) <= (value := self.long()) < 2**31:
+    def read_int(self) -> int:
+        if not -(2**31) <= (value := self.read_long()) < 2**31:
             raise IndexError("an int has more than 32 bits")
         return value
 
-    def take(self, size: int) -> bytes:
+    def read_bytes(self, size: int) -> bytes:
         if not 0 <= size <= len(self.data) - self.at:
             raise IndexError("it ends too early")
         self.at += size
         return self.data[self.at - size : self.at]
 
-    def string(self) -> str:
-        return self.take(self.long()).decode()
+    def read_string(self) -> str:
+        return self.read_bytes(self.read_long()).decode()
 
     def choice(self, options: list[Any]) -> Any:
-        index = self.long()
+        index = self.read_long()
         if not 0 <= index < len(options):
             raise IndexError(f"a union or enum has no entry {index}")
         return options[index]
 
     def symbol(self, symbols: list[str]) -> str:
         symbol: str = self.choice(symbols)
-        self.count(0, len(symbol))
+        self.add_to_counts(0, len(symbol))
         return symbol
 
-    def count(self, values: int, names: int = 0) -> None:
+    def add_to_counts(self, values: int, names: int = 0) -> None:
         self.values += values
         self.names += names
         if self.values > VALUES_MAX or self.names > NAMES_CHARACTERS_MAX:
@@ -98,10 +98,10 @@ class _Input:
     def items(self, read: Reader) -> list[Any]:
         """Read the items from all blocks of an array or a map."""
         items = []
-        while count := self.long():
+        while count := self.read_long():
             if count < 0:
-                self.long()  # the size of the block
-            self.count(abs(count))
+                self.read_long()  # the size of the block
+            self.add_to_counts(abs(count))
             items += [read(self) for _ in range(abs(count))]
         return items
 
@@ -149,7 +149,7 @@ def _read(source: _Input, read: Reader) -> Any:
 
 def compile_reader(node: Type, records: dict[Type, Reader] | None = None) -> Reader:
     records = {} if records is None else records
-    parts = [compile_reader(one, records) for one in node.parts]
+    parts = [compile_reader(part, records) for part in node.parts]
     match node.kind:
         case "union" if has_similar_branches(node):
             return _union(node, parts)
@@ -158,13 +158,15 @@ def compile_reader(node: Type, records: dict[Type, Reader] | None = None) -> Rea
         case "array":
             return lambda source: source.items(parts[0])
         case "map":
-            return lambda source: dict(source.items(lambda one: (one.string(), parts[0](one))))
+            return lambda source: dict(
+                source.items(lambda entry: (entry.read_string(), parts[0](entry)))
+            )
         case "bytes" if node.source.get("logicalType") == "big-decimal":
-            return lambda source: _big_decimal(source.take(source.long()))
+            return lambda source: _big_decimal(source.read_bytes(source.read_long()))
         case "bytes":
-            return lambda source: _binary(source.take(source.long()), node.source)
+            return lambda source: _binary(source.read_bytes(source.read_long()), node.source)
         case "fixed":
-            return lambda source: _binary(source.take(node.source["size"]), node.source)
+            return lambda source: _binary(source.read_bytes(node.source["size"]), node.source)
         case "enum":
             return lambda source: source.symbol(node.source["symbols"])
         case "record":
@@ -180,25 +182,29 @@ def _union(node: Type, parts: list[Reader]) -> Reader:
         value = read(source)
         if source.encoder is None or source.encoder.chooses(node, index, value):
             return value
-        source.count(0, len(label))
+        source.add_to_counts(0, len(label))
         source.has_branch = True
         return {label: value}
 
-    names = Counter(one.name or one.kind for one in node.parts)
+    names = Counter(branch.name or branch.kind for branch in node.parts)
     branches = [
-        (index, parts[index], (one.name if names[one.name] == 1 else one.full_name) or one.kind)
-        for index, one in enumerate(node.parts)
+        (
+            index,
+            parts[index],
+            (branch.name if names[branch.name] == 1 else branch.full_name) or branch.kind,
+        )
+        for index, branch in enumerate(node.parts)
     ]
     return read_union
 
 
 def _record(node: Type, records: dict[Type, Reader]) -> Reader:
     def read_record(source: _Input) -> Any:
-        source.count(len(fields), characters)
+        source.add_to_counts(len(fields), characters)
         return {name: read(source) for name, read in fields}
 
     records[node] = read_record  # first, because its fields may refer to it
-    fields = [(one.name, compile_reader(one.type, records)) for one in node.fields]
+    fields = [(field.name, compile_reader(field.type, records)) for field in node.fields]
     characters = sum(len(name) for name, _ in fields)
     return read_record
 
@@ -219,7 +225,7 @@ def _big_decimal(data: bytes) -> str:
     """
     content = _Input(data)
     with suppress(IndexError, ValueError):
-        unscaled, scale = content.take(content.long()), content.int32()
+        unscaled, scale = content.read_bytes(content.read_long()), content.read_int()
         if content.at == len(data) and 0 < len(unscaled) <= 1_000 and abs(scale) < 10**8:
             return str(Decimal(f"{int.from_bytes(unscaled, signed=True)}E{-scale}"))
     return f"0x{data.hex()}"
@@ -250,10 +256,10 @@ def _real(data: bytes) -> float | str:
 
 _PRIMITIVES: Final[dict[str, Reader]] = {
     "null": lambda source: None,
-    "boolean": lambda source: (False, True)[source.take(1)[0]],
-    "int": _Input.int32,
-    "long": _Input.long,
-    "float": lambda source: _real(source.take(4)),
-    "double": lambda source: _real(source.take(8)),
-    "string": _Input.string,
+    "boolean": lambda source: (False, True)[source.read_bytes(1)[0]],
+    "int": _Input.read_int,
+    "long": _Input.read_long,
+    "float": lambda source: _real(source.read_bytes(4)),
+    "double": lambda source: _real(source.read_bytes(8)),
+    "string": _Input.read_string,
 }

@@ -188,30 +188,30 @@ class Encoder:
 
     def _record(self, node: Type, value: dict[str, Any], is_default: bool) -> None:
         self._steps += len(node.fields) // 16
-        names = {one.name for one in node.fields}
+        names = {field.name for field in node.fields}
         for name in () if is_default else value:
             if name not in names:
                 raise _Mismatch(f"{node} has no field {excerpt(name)}")
-        for one in node.fields:
-            if one.name in value:
-                self._inner(f".{one.name}", one.type, value[one.name], is_default)
-            elif "default" in one.source:
-                self._inner(f".{one.name}", one.type, one.source["default"], True)
+        for field in node.fields:
+            if field.name in value:
+                self._inner(f".{field.name}", field.type, value[field.name], is_default)
+            elif "default" in field.source:
+                self._inner(f".{field.name}", field.type, field.source["default"], True)
             else:
-                raise _Mismatch(f"the field {excerpt(one.name)} is missing, and has no default")
+                raise _Mismatch(f"the field {excerpt(field.name)} is missing, and has no default")
 
     def _union(self, node: Type, value: Any, is_default: bool) -> None:
         self._steps += len(node.parts) // 16
         start = len(self._out)
         closest = None
-        for index, one, candidate in _attempts(node, value, is_default):
+        for index, branch, candidate in _attempts(node, value, is_default):
             try:
                 self._long(index)
-                return self._write(one, candidate, is_default)
+                return self._write(branch, candidate, is_default)
             except _Mismatch as error:
                 del self._out[start:]
-                is_close = error.path or (one.kind == "record" and isinstance(candidate, dict))
-                is_close = is_close or ("logicalType" in one.source and candidate is not None)
+                is_close = error.path or (branch.kind == "record" and isinstance(candidate, dict))
+                is_close = is_close or ("logicalType" in branch.source and candidate is not None)
                 is_deeper = closest is None or len(error.path) > len(closest.path)
                 if (is_close or error.is_close) and is_deeper:
                     closest = error
@@ -250,23 +250,31 @@ class Encoder:
 
 def has_similar_branches(union: Type) -> bool:
     """Whether two branches may have the same JSON."""
-    kinds = [one.kind for one in union.parts if one.kind not in ("null", "boolean", "array")]
+    kinds = [
+        branch.kind for branch in union.parts if branch.kind not in ("null", "boolean", "array")
+    ]
     objects = sum(kind in ("record", "map") for kind in kinds)
     return objects > 1 or len(kinds) - objects > 1
 
 
 def _attempts(union: Type, value: Any, is_default: bool) -> list[tuple[int, Type, Any]]:
     """Return each branch with its index and its value, in the order in which they are tried."""
-    plain = [(index, one, value) for index, one in enumerate(union.parts)]
+    plain = [(index, branch, value) for index, branch in enumerate(union.parts)]
     if is_default:
         return plain
     if ranks := _PREFERRED.get(float if isinstance(value, Decimal) else type(value)):
-        plain.sort(key=lambda one: ranks.get(one[1].kind, 0))
+        plain.sort(key=lambda attempt: ranks.get(attempt[1].kind, 0))
     if not isinstance(value, dict) or len(value) != 1:
         return plain
     [(label, inner)] = value.items()
-    named = [(index, one, inner) for index, one, _ in plain if label == (one.full_name or one.kind)]
-    named = named or [(index, one, inner) for index, one, _ in plain if label == one.name != ""]
+    named = [
+        (index, branch, inner)
+        for index, branch, _ in plain
+        if label == (branch.full_name or branch.kind)
+    ]
+    named = named or [
+        (index, branch, inner) for index, branch, _ in plain if label == branch.name != ""
+    ]
     # Where the decoder may name a branch, no map or record may mistake that name for a key.
     return named + plain if named and has_similar_branches(union) else plain + named
 

@@ -29,6 +29,8 @@ _JSON_NAMES: Final = {str: "a string", list: "an array", int: "an integer"}
 
 @dataclass(slots=True, eq=False, repr=False)
 class Type:
+    """One Avro type, with its references to named types resolved."""
+
     kind: str
     """The name of a primitive, or `record`, `enum`, `fixed`, `array`, `map` or `union`."""
     source: dict[str, Any]
@@ -48,7 +50,7 @@ class Type:
 
     def __str__(self) -> str:
         if self.kind == "union":
-            names = [one.name or one.kind for one in self.parts[:8]]
+            names = [branch.name or branch.kind for branch in self.parts[:8]]
             return f"[{', '.join(names)}{', …' * (len(self.parts) > 8)}]"
         return f"{self.kind} {self.name}".rstrip()
 
@@ -72,9 +74,9 @@ class Resolved(NamedTuple):
 def resolve(text: str, referenced: Iterable[str] = ()) -> Resolved:
     """Parse a schema, and resolve its names with the `referenced` schemas. Raises InvalidSchema."""
     resolver = _Resolver()
-    for one in (*referenced, text):
+    for source in (*referenced, text):
         resolver.defined, resolver.misplaced = [], []
-        root = resolver.type(load(one, comments=True), "", "the schema")
+        root = resolver.type(load(source, comments=True), "", "the schema")
     return Resolved(root, resolver.defined, resolver.misplaced)
 
 
@@ -86,7 +88,9 @@ class _Resolver:
 
     def type(self, node: Any, namespace: str, where: str) -> Type:
         if isinstance(node, list):
-            found = Type("union", {}, parts=[self.type(one, namespace, where) for one in node])
+            found = Type(
+                "union", {}, parts=[self.type(branch, namespace, where) for branch in node]
+            )
         else:
             node = {"type": node} if isinstance(node, str) else node
             if isinstance(node, dict) and isinstance(node.get("type"), dict | list):
@@ -108,8 +112,8 @@ class _Resolver:
                     f"{where}: there is no type {excerpt(kind)}; "
                     "define it before its first use, or add a reference to its subject"
                 )
-        inner = [*found.parts, *(one.type for one in found.fields)]
-        found.depth = 1 + max((one.depth for one in inner), default=0)
+        inner = [*found.parts, *(member.type for member in found.fields)]
+        found.depth = 1 + max((part.depth for part in inner), default=0)
         if found.depth > NESTING_MAX:
             raise InvalidSchema(f"{where}: types are nested more than {NESTING_MAX} levels deep")
         return found
@@ -128,7 +132,9 @@ class _Resolver:
             namespace = _attribute(node, "namespace", str, where)
         found = Type(kind, node, _qualified(name, namespace))
         namespace, _, where = found.full_name.rpartition(".")
-        found.aliases = tuple(_qualified(one, namespace) for one in _names(node, "aliases", where))
+        found.aliases = tuple(
+            _qualified(alias, namespace) for alias in _names(node, "aliases", where)
+        )
         self.named[found.full_name] = found  # first, because its fields may refer to it
         self.defined.append(found)
         content = _attribute(node, _CONTENT[kind], int if kind == "fixed" else list, where)
@@ -136,11 +142,13 @@ class _Resolver:
             symbols = _names(node, "symbols", where)
             found.symbols = {symbol: index for index, symbol in enumerate(symbols)}
         elif kind == "record":
-            for one in content:
-                name = _attribute(one, "name", str, f"a field of {where}")
+            for field_source in content:
+                name = _attribute(field_source, "name", str, f"a field of {where}")
                 path = f"{where}.{name}"
-                inner = self.type(_attribute(one, "type", object, path), namespace, path)
-                found.fields.append(Field(name, inner, _names(one, "aliases", path), one))
+                inner = self.type(_attribute(field_source, "type", object, path), namespace, path)
+                found.fields.append(
+                    Field(name, inner, _names(field_source, "aliases", path), field_source)
+                )
         return found
 
 
@@ -157,7 +165,7 @@ def _attribute(node: Any, name: str, expected: type, where: str) -> Any:
 
 def _names(node: dict[str, Any], name: str, where: str) -> tuple[str, ...]:
     names = node.get(name) or []
-    if not isinstance(names, list) or not all(isinstance(one, str) for one in names):
+    if not isinstance(names, list) or not all(isinstance(entry, str) for entry in names):
         raise InvalidSchema(f'{where}: "{name}" must be an array of strings')
     return tuple(names)
 
@@ -176,10 +184,10 @@ def text_of(root: Type, defined: Iterable[Type], *, normalize: bool, resolved: b
 
     The text defines the types in `defined`, or with `resolved` all types that it uses.
     """
-    own = set(defined)
+    defined_types = set(defined)
     written: set[Type] = set()
 
-    def others(source: dict[str, Any], *reserved: str) -> dict[str, Any]:
+    def other_attributes(source: dict[str, Any], *reserved: str) -> dict[str, Any]:
         rest = {key: value for key, value in source.items() if key not in reserved}
         return json.loads(dump(rest, sort=True)) if normalize and rest else rest
 
@@ -190,40 +198,40 @@ def text_of(root: Type, defined: Iterable[Type], *, normalize: bool, resolved: b
     def doc(source: dict[str, Any]) -> dict[str, Any]:
         return {} if source.get("doc") is None else {"doc": source["doc"]}
 
-    def of_field(one: Field, namespace: str) -> dict[str, Any]:
-        node = {"name": one.name, "type": of_type(one.type, namespace)} | doc(one.source)
-        if "default" in one.source:
-            node |= others({"default": one.source["default"]})
-        if one.source.get("order", "ascending") != "ascending":
-            node["order"] = one.source["order"]
-        rest = others(one.source, "name", "type", "doc", "default", "order", "aliases")
-        return node | aliases(one.aliases) | rest
+    def field_json(member: Field, namespace: str) -> dict[str, Any]:
+        node = {"name": member.name, "type": type_json(member.type, namespace)} | doc(member.source)
+        if "default" in member.source:
+            node |= other_attributes({"default": member.source["default"]})
+        if member.source.get("order", "ascending") != "ascending":
+            node["order"] = member.source["order"]
+        rest = other_attributes(member.source, "name", "type", "doc", "default", "order", "aliases")
+        return node | aliases(member.aliases) | rest
 
-    def of_type(one: Type, outer: str) -> Any:
-        if one.kind == "union":
-            return [of_type(part, outer) for part in one.parts]
-        node: dict[str, Any] = {"type": one.source["type"]}
-        if not one.full_name:
-            if one.parts:
-                node[_ITEM[one.kind]] = of_type(one.parts[0], outer)
-            node |= others(one.source, *node)
-            return node if len(node) > 1 else one.kind
-        namespace = one.full_name.rpartition(".")[0]
-        if one in written or not (resolved or one in own):
-            return one.name if namespace == outer else one.full_name
-        written.add(one)
-        node["name"] = one.name
+    def type_json(avro_type: Type, outer: str) -> Any:
+        if avro_type.kind == "union":
+            return [type_json(part, outer) for part in avro_type.parts]
+        node: dict[str, Any] = {"type": avro_type.source["type"]}
+        if not avro_type.full_name:
+            if avro_type.parts:
+                node[_ITEM[avro_type.kind]] = type_json(avro_type.parts[0], outer)
+            node |= other_attributes(avro_type.source, *node)
+            return node if len(node) > 1 else avro_type.kind
+        namespace = avro_type.full_name.rpartition(".")[0]
+        if avro_type in written or not (resolved or avro_type in defined_types):
+            return avro_type.name if namespace == outer else avro_type.full_name
+        written.add(avro_type)
+        node["name"] = avro_type.name
         if namespace != outer:
             node["namespace"] = namespace
-        node |= doc(one.source)
-        if one.kind == "record":
-            node["fields"] = [of_field(each, namespace) for each in one.fields]
+        node |= doc(avro_type.source)
+        if avro_type.kind == "record":
+            node["fields"] = [field_json(member, namespace) for member in avro_type.fields]
         else:
-            node[_CONTENT[one.kind]] = one.source[_CONTENT[one.kind]]
-        node |= others(one.source, *node, "namespace", "doc", "aliases")
-        return node | aliases(_relative(alias, namespace) for alias in one.aliases)
+            node[_CONTENT[avro_type.kind]] = avro_type.source[_CONTENT[avro_type.kind]]
+        node |= other_attributes(avro_type.source, *node, "namespace", "doc", "aliases")
+        return node | aliases(_relative(alias, namespace) for alias in avro_type.aliases)
 
-    return dump(of_type(root, ""))
+    return dump(type_json(root, ""))
 
 
 def _relative(full_name: str, namespace: str) -> str:

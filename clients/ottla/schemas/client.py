@@ -134,9 +134,11 @@ class RegistryClient:
                 raise self._no_registry()
             # Karapace ignores the offset, and returns everything each time.
             new = [
-                one for one in map(self._registered, page) if (one.subject, one.version) not in seen
+                schema
+                for schema in map(self._registered, page)
+                if (schema.subject, schema.version) not in seen
             ]
-            seen.update((one.subject, one.version) for one in new)
+            seen.update((schema.subject, schema.version) for schema in new)
             yield from new
             if not new or len(page) != PAGE_SCHEMAS:
                 return
@@ -146,11 +148,11 @@ class RegistryClient:
         texts: dict[str, str] = {}
         seen: set[str] = set()
 
-        def add(one: Registered) -> None:
-            for name, subject, version in one.references:
+        def add(referrer: Registered) -> None:
+            for name, subject, version in referrer.references:
                 if name not in seen and len(seen) <= REFERENCES_MAX:
                     seen.add(name)
-                    add(found := self.version(full_name(subject, one.subject), version))
+                    add(found := self.version(full_name(subject, referrer.subject), version))
                     texts[name] = found.text
 
         add(schema)
@@ -175,7 +177,7 @@ class RegistryClient:
             for name, value in query.items()
             if value is not None and value is not False
         }
-        segments = (quote(str(one), safe="", errors="surrogateescape") for one in path)
+        segments = (quote(str(segment), safe="", errors="surrogateescape") for segment in path)
         target = "/".join((quote(self._base, safe="/%"), *segments))
         target += "?" + urlencode(options) if options else ""
         data = None if body is None else json.dumps(body).encode()
@@ -226,8 +228,8 @@ class RegistryClient:
     def _registered(self, found: Any) -> Registered:
         try:
             references = tuple(
-                (str(one["name"]), str(one["subject"]), int(one["version"]))
-                for one in found.get("references") or ()
+                (str(reference["name"]), str(reference["subject"]), int(reference["version"]))
+                for reference in found.get("references") or ()
             )
             place = str(found["subject"]), int(found["version"]), int(found["id"])
             kind = str(found.get("schemaType") or "AVRO")

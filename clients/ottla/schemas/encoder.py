@@ -15,6 +15,8 @@ from ottla.schemas.wire import frame
 
 @dataclass(frozen=True, slots=True)
 class Encoder:
+    """Serializes JSON text with one registered schema version, in Confluent's wire format."""
+
     subject: str
     version: int
     id: int

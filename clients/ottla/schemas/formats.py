@@ -51,14 +51,14 @@ class MissingLibrary(InvalidSchema):
 
 
 class Undecided(InvalidSchema):
-    """A time limit or a fault of this machine ended the work. The schema may well be valid.
+    """A timeout or a local failure interrupted the check, so the schema may still be valid.
 
-    A caller must neither remember this error nor report it as a verdict.
+    A caller must neither cache this error nor report the schema as invalid.
     """
 
 
 class UndecidedValue(Undecided, InvalidValue):
-    """The check of a value did not finish. The value may well be valid."""
+    """The validation of a value did not finish, so the value may still be valid."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,7 +192,7 @@ def parse(kind: str, text: str, references: Mapping[str, str] | None = None) -> 
         raise InvalidSchema(f"there is no schema type {kind[:40]!r}; use {', '.join(KINDS)}")
     if len(references) > REFERENCES_MAX:
         raise InvalidSchema(f"the schema has more than {REFERENCES_MAX} references")
-    sizes = [len(one) for one in (text, *references.values())]
+    sizes = [len(source) for source in (text, *references.values())]
     if max(sizes) > SCHEMA_CHARACTERS_MAX:
         raise InvalidSchema(
             f"the schema has more than {SCHEMA_CHARACTERS_MAX:,} characters; "
@@ -205,7 +205,7 @@ def parse(kind: str, text: str, references: Mapping[str, str] | None = None) -> 
     text = text.removeprefix("\ufeff")
     if not text.strip():
         raise InvalidSchema("the schema is empty")
-    references = {name: one.removeprefix("\ufeff") for name, one in references.items()}
+    references = {name: source.removeprefix("\ufeff") for name, source in references.items()}
     try:
         with needing_libraries(kind):
             module = importlib.import_module(f"ottla.schemas.{_MODULES[kind]}")

@@ -38,7 +38,9 @@ JSON allows such a half, but the validator cannot read it.
 
 
 def parse(text: str, references: Mapping[str, str]) -> JsonSchema:
-    return JsonSchema(_document(text), {name: _document(one) for name, one in references.items()})
+    return JsonSchema(
+        _document(text), {name: _document(source) for name, source in references.items()}
+    )
 
 
 class JsonSchema(Schema):

@@ -18,13 +18,13 @@ from typing import Any, Final, cast
 
 from ottla.schemas.formats import INCOMPATIBILITIES_MAX, TOO_COMPLEX, Incompatibility, Undecided
 from ottla.schemas.json_schema_graph import (
-    LISTED_SCHEMAS,
-    NAMED_SCHEMAS,
-    ONE_SCHEMA,
+    SCHEMA_LIST_KEYWORDS,
+    SCHEMA_MAP_KEYWORDS,
+    SINGLE_SCHEMA_KEYWORDS,
     Node,
     Subschema,
     identity,
-    in_place,
+    same_value_nodes,
 )
 from ottla.schemas.json_schema_patterns import Deadline, Patterns
 from ottla.schemas.json_schema_validation import is_multiple
@@ -42,7 +42,7 @@ _Found = Iterator[Incompatibility]
 _NOTHING: Final = Node(type=[])
 _TYPES: Final = ("null", "boolean", "object", "array", "string", "integer", "number")
 """The JSON types. In a set of types, `number` stands for the numbers that are not integers."""
-_OF_TYPE: Final = {one: Node(type=[one]) for one in _TYPES}
+_OF_TYPE: Final = {kind: Node(type=[kind]) for kind in _TYPES}
 _PYTHON_TYPES: Final = dict(zip((type(None), bool, dict, list, str, int), _TYPES, strict=False))
 _SIZES: Final = {"string": "Length", "array": "Items", "object": "Properties"}
 _KEPT: Final[dict[str, list[tuple[str, ...]]]] = {
@@ -69,7 +69,7 @@ def incompatibilities(
             f"comparing two schemas took more than {SECONDS:g} seconds; "
             f"if that happens again, {TOO_COMPLEX.remedy}"
         ) from None
-    return [one.inside("$") for one in found]
+    return [problem.inside("$") for problem in found]
 
 
 class _Comparison:
@@ -134,19 +134,19 @@ class _Comparison:
         They may depend on an assumption that has just failed.
         """
         later = [self._results.popitem() for _ in range(len(self._results) - count)]
-        self._results.update(one for one in later if one[1])
+        self._results.update(entry for entry in later if entry[1])
 
     def _alternatives(self, reader: Node, writer: _Parts) -> list[Incompatibility]:
         """Compare a pair. If needed, compare each of the writer's alternatives separately."""
-        if not _types(writer) or any(self._same(reader, one) for one in writer):
+        if not _types(writer) or any(self._same(reader, part) for part in writer):
             return []
-        choice = next((one for one in writer if _branches(one)), None)
+        choice = next((part for part in writer if _branches(part)), None)
         # A lenient comparison would skip the properties that only a branch declares.
         if choice is None or not (self._lenient or _branches(reader)):
             found = list(islice(self._keywords(reader, writer), INCOMPATIBILITIES_MAX))
             if choice is None or not found:
                 return found
-        rest = [one for one in writer if one is not choice]
+        rest = [part for part in writer if part is not choice]
         return self._cases(reader, rest, _branches(choice))
 
     def _cases(
@@ -158,7 +158,7 @@ class _Comparison:
         return found[:INCOMPATIBILITIES_MAX]
 
     def _same(self, first: Node, second: Node) -> bool:
-        """Whether two nodes are written alike, down to all that they refer to."""
+        """Return whether two nodes are structurally equal, including all that they refer to."""
         parents: dict[tuple[Node, Node], Any] = {(first, second): None}
         waiting = deque(parents)
         while waiting:
@@ -193,13 +193,15 @@ class _Comparison:
             if kind in types:
                 yield from _bound(reader, writer, f"min{size}")
                 yield from _bound(reader, writer, f"max{size}")
-        for group in (one for kind in ("", *sorted(types)) for one in _KEPT.get(kind, ())):
+        for group in (
+            keywords for kind in ("", *sorted(types)) for keywords in _KEPT.get(kind, ())
+        ):
             if group[0] in reader and not any(
-                self._same(_only(reader, group), _only(one, group)) for one in writer
+                self._same(_only(reader, group), _only(part, group)) for part in writer
             ):
                 yield _stricter(reader, writer, group[0])
         if "not" in reader and all(
-            self.compare([one.get("not", False)], [reader["not"]]) for one in writer or [Node()]
+            self.compare([part.get("not", False)], [reader["not"]]) for part in writer or [Node()]
         ):
             yield _stricter(reader, writer, "not")
         if "array" in types:
@@ -219,9 +221,9 @@ class _Comparison:
         if types == {"object"}:
             tags = self._tags_of(writer)
             branches = [
-                one
-                for one in branches
-                if all(tags.get(k, v) & v for k, v in self._tags_of(_parts([one])).items())
+                branch
+                for branch in branches
+                if all(tags.get(k, v) & v for k, v in self._tags_of(_parts([branch])).items())
             ]
         for branch in branches:
             if types & _types(_parts([branch])):
@@ -250,9 +252,9 @@ class _Comparison:
         return self._cases(reader, writer, cases)
 
     def _tags_of(self, parts: _Parts) -> dict[str, set[str]]:
-        """Return the properties that list their values.
+        """Return the properties that have an `enum`, with their values.
 
-        These usually distinguish kinds of events.
+        Such properties usually distinguish kinds of events.
         """
         for node in parts:
             if node not in self._tags:
@@ -261,25 +263,25 @@ class _Comparison:
         return {name: values for node in parts for name, values in self._tags[node].items()}
 
     def _inside(self, step: str, readers: list[Subschema], writers: list[Subschema]) -> _Found:
-        return (one.inside(step) for one in self.compare(readers, writers))
+        return (problem.inside(step) for problem in self.compare(readers, writers))
 
     def _array(self, reader: Node, writer: _Parts) -> _Found:
-        if reader.get("uniqueItems") and not any(one.get("uniqueItems") for one in writer):
+        if reader.get("uniqueItems") and not any(part.get("uniqueItems") for part in writer):
             yield _stricter(reader, writer, "uniqueItems")
-        everyone = _everyone(reader, writer, "unevaluatedItems")
-        count = max(len(one.get("prefixItems", ())) for one in everyone)
-        longest = min((one.get("maxItems", count + 1) for one in writer), default=count + 1)
+        nodes = _everyone(reader, writer, "unevaluatedItems")
+        count = max(len(node.get("prefixItems", ())) for node in nodes)
+        longest = min((part.get("maxItems", count + 1) for part in writer), default=count + 1)
         for index in range(int(min(count + 1, longest))):
             step = f"[{index}]" if index < count else "[]"
-            items = [_item(one, index) for one in writer]
+            items = [_item(part, index) for part in writer]
             yield from self._inside(step, [_item(reader, index, is_reader=True)], items)
 
     def _object(self, reader: Node, writer: _Parts) -> _Found:
-        everyone = _everyone(reader, writer, "unevaluatedProperties")
-        required = {name for one in writer for name in one.get("required", ())}
+        nodes = _everyone(reader, writer, "unevaluatedProperties")
+        required = {name for part in writer for name in part.get("required", ())}
         for name in reader.get("required", ()):
             declared = _parts([reader.get("properties", {}).get(name, True)], with_empty=True)
-            if name not in required and not any(one.has_default for one in declared):
+            if name not in required and not any(node.has_default for node in declared):
                 yield Incompatibility(
                     f".{name[:200]}",
                     "the reader's schema requires the property, but the writer's schema does not",
@@ -287,32 +289,32 @@ class _Comparison:
                     "REQUIRED_ATTRIBUTE_ADDED",
                     'keep it in "required", or first register a version that gives it a "default"',
                 )
-        names = dict.fromkeys(name for one in everyone for name in one.get("properties", ()))
+        names = dict.fromkeys(name for node in nodes for name in node.get("properties", ()))
         for name in names:
             self._deadline.check()
             if self._lenient and not (
-                self._declared(reader, name) and any(self._declared(one, name) for one in writer)
+                self._declared(reader, name) and any(self._declared(part, name) for part in writer)
             ):
                 continue
             readers = self._property(reader, name, is_reader=True)
-            writers = [each for one in writer for each in self._property(one, name)]
+            writers = [subschema for part in writer for subschema in self._property(part, name)]
             found = list(self._inside(f".{name[:200]}", readers, writers))
             if found and False in readers:
                 yield _removed_from_closed(name)
-            elif found and not any(name in one.get("properties", ()) for one in writer):
+            elif found and not any(name in part.get("properties", ()) for part in writer):
                 yield _added_to_open(name)
             else:
                 yield from found
         yield from self._undeclared(reader, writer)
         if "propertyNames" in reader:
-            writers = [_OF_TYPE["string"], *(one.get("propertyNames", True) for one in writer)]
+            writers = [_OF_TYPE["string"], *(part.get("propertyNames", True) for part in writer)]
             yield from self._inside(".(names)", [reader["propertyNames"]], writers)
         for name, needed in reader.get("dependentRequired", {}).items():
-            given = (one.get("dependentRequired", {}).get(name, ()) for one in writer)
+            given = (part.get("dependentRequired", {}).get(name, ()) for part in writer)
             if set(needed).difference(required, *given):
                 yield _stricter(reader, writer, "dependentRequired").inside(f".{name}")
         for name, schema in reader.get("dependentSchemas", {}).items():
-            writers = [one.get("dependentSchemas", {}).get(name, True) for one in writer]
+            writers = [part.get("dependentSchemas", {}).get(name, True) for part in writer]
             yield from self.compare([schema], [*writer, *writers, _OF_TYPE["object"]])
 
     def _property(self, node: Node, name: str, *, is_reader: bool = False) -> list[Subschema]:
@@ -320,14 +322,17 @@ class _Comparison:
         if declared := self._declared(node, name):
             return declared
         if "additionalProperties" not in node and any(
-            self._declared(one, name) for one in _evaluators(node, "unevaluatedProperties")
+            self._declared(evaluator, name)
+            for evaluator in _evaluators(node, "unevaluatedProperties")
         ):
             return []
         return [_other_properties(node, is_reader=is_reader)]
 
     def _declared(self, node: Node, name: str) -> list[Subschema]:
         patterns = node.get("patternProperties", {}).items()
-        found = [one for key, one in patterns if self._patterns.matches(key, name, self._deadline)]
+        found = [
+            schema for key, schema in patterns if self._patterns.matches(key, name, self._deadline)
+        ]
         return [*found, node["properties"][name]] if name in node.get("properties", ()) else found
 
     def _undeclared(self, reader: Node, writer: _Parts) -> _Found:
@@ -336,12 +341,12 @@ class _Comparison:
         Two different patterns count as disjoint.
         """
         rest = _other_properties(reader, is_reader=True)
-        patterns = (key for one in (reader, *writer) for key in one.get("patternProperties", ()))
+        patterns = (key for node in (reader, *writer) for key in node.get("patternProperties", ()))
         for pattern in (*dict.fromkeys(patterns), None):
             wanted = reader.get("patternProperties", {}).get(pattern, rest)
             given = [
-                one.get("patternProperties", {}).get(pattern, _other_properties(one))
-                for one in writer
+                part.get("patternProperties", {}).get(pattern, _other_properties(part))
+                for part in writer
             ]
             if self._lenient and (wanted is False or not _parts(given)):
                 continue
@@ -363,12 +368,12 @@ def _parts(schemas: Iterable[Subschema], *, with_empty: bool = False) -> _Parts:
     seen: dict[Node, None] = {}
     waiting = list(schemas)[::-1]
     while waiting:
-        one = waiting.pop()
-        node = _NOTHING if one is False else one
+        schema = waiting.pop()
+        node = _NOTHING if schema is False else schema
         if isinstance(node, Node) and node not in seen:
             seen[node] = None
             waiting += node.get("allOf", [])[::-1]
-    return tuple(one for one in seen if with_empty or one.keys() - {"allOf"})
+    return tuple(part for part in seen if with_empty or part.keys() - {"allOf"})
 
 
 def _children(first: Node, second: Node) -> list[tuple[Node, Node]] | None:
@@ -377,16 +382,16 @@ def _children(first: Node, second: Node) -> list[tuple[Node, Node]] | None:
         return None
     pairs = []
     for key, value in first.items():
-        if key in ONE_SCHEMA:
+        if key in SINGLE_SCHEMA_KEYWORDS:
             pairs.append((value, second[key]))
-        elif key in NAMED_SCHEMAS and value.keys() == second[key].keys():
+        elif key in SCHEMA_MAP_KEYWORDS and value.keys() == second[key].keys():
             pairs += [(value[name], second[key][name]) for name in value]
-        elif key in LISTED_SCHEMAS and len(value) == len(second[key]):
+        elif key in SCHEMA_LIST_KEYWORDS and len(value) == len(second[key]):
             pairs += zip(value, second[key], strict=True)
         elif value != second[key]:
             return None
-    pairs = [(one, other) for one, other in pairs if one is not other]
-    return pairs if all(isinstance(one, Node) for pair in pairs for one in pair) else None
+    pairs = [(left, right) for left, right in pairs if left is not right]
+    return pairs if all(isinstance(schema, Node) for pair in pairs for schema in pair) else None
 
 
 def _tagged(tags: dict[str, set[str]]) -> str:
@@ -413,32 +418,42 @@ def _evaluators(node: Node, keyword: str, *, certain: bool = False) -> _Parts:
         return _parts(node.get("allOf", ()))
     found = [node]
     seen = {node}
-    for one in found:
-        fresh = [each for each in in_place(one) if each not in seen and each is not one.get("not")]
+    for current in found:
+        fresh = [
+            child
+            for child in same_value_nodes(current)
+            if child not in seen and child is not current.get("not")
+        ]
         seen.update(fresh)
         found += dict.fromkeys(fresh)
     return tuple(found[1:])
 
 
 def _everyone(reader: Node, writer: _Parts, keyword: str) -> _Parts:
-    return (reader, *writer, *(each for one in writer for each in _evaluators(one, keyword)))
+    return (
+        reader,
+        *writer,
+        *(evaluator for part in writer for evaluator in _evaluators(part, keyword)),
+    )
 
 
 def _other_properties(node: Node, *, is_reader: bool = False) -> Subschema:
     found: Subschema = node.get("unevaluatedProperties", True)
-    for one in _evaluators(node, "unevaluatedProperties", certain=is_reader):
-        if "additionalProperties" in one or "unevaluatedProperties" in one:
+    for evaluator in _evaluators(node, "unevaluatedProperties", certain=is_reader):
+        if "additionalProperties" in evaluator or "unevaluatedProperties" in evaluator:
             found = True
     return cast(Subschema, node.get("additionalProperties", found))
 
 
 def _item(node: Node, index: int, *, is_reader: bool = False) -> Subschema:
     found: Subschema = node.get("unevaluatedItems", True)
-    for one in (node, *_evaluators(node, "unevaluatedItems", certain=is_reader)):
-        takes_all = "items" in one or (one is not node and "unevaluatedItems" in one)
-        if takes_all or index < len(one.get("prefixItems", ())):
+    for evaluator in (node, *_evaluators(node, "unevaluatedItems", certain=is_reader)):
+        takes_all = "items" in evaluator or (
+            evaluator is not node and "unevaluatedItems" in evaluator
+        )
+        if takes_all or index < len(evaluator.get("prefixItems", ())):
             found = True
-        if "contains" in one and not is_reader:
+        if "contains" in evaluator and not is_reader:
             found = True
     prefix = node.get("prefixItems", ())
     return cast(Subschema, prefix[index] if index < len(prefix) else node.get("items", found))
@@ -446,10 +461,10 @@ def _item(node: Node, index: int, *, is_reader: bool = False) -> Subschema:
 
 def _values(parts: Iterable[Node]) -> dict[str, Any] | None:
     """Return the values that every `enum` allows, or None if there is no `enum`."""
-    enums = sorted((one["enum"] for one in parts if "enum" in one), key=len)
+    enums = sorted((part["enum"] for part in parts if "enum" in part), key=len)
     if not enums:
         return None
-    return {key: value for key, value in enums[0].items() if all(key in one for one in enums)}
+    return {key: value for key, value in enums[0].items() if all(key in enum for enum in enums)}
 
 
 def _type_of(value: Any) -> str:
@@ -458,10 +473,10 @@ def _type_of(value: Any) -> str:
 
 def _types(parts: Iterable[Node]) -> set[str]:
     types = set(_TYPES)
-    for one in parts:
-        if "type" in one:
-            allowed = set(one["type"])
-            if "number" in one["type"]:
+    for part in parts:
+        if "type" in part:
+            allowed = set(part["type"])
+            if "number" in part["type"]:
                 allowed.add("integer")
             types &= allowed
     values = _values(parts)
@@ -474,7 +489,7 @@ def _words(types: set[str]) -> str:
     if len(types) == len(_TYPES):
         return "any type"
     shown = types - {"integer"} if "number" in types else types
-    return " or ".join(one for one in _TYPES if one in shown) or "nothing"
+    return " or ".join(kind for kind in _TYPES if kind in shown) or "nothing"
 
 
 def _lost_types(written: set[str], lost: set[str], allowed: set[str]) -> Incompatibility:
@@ -490,7 +505,7 @@ def _lost_types(written: set[str], lost: set[str], allowed: set[str]) -> Incompa
 def _enum(reader: Node, writer: _Parts, types: set[str]) -> _Found:
     values = _values(writer)
     if values is None and types <= {"null", "boolean"}:
-        values = {identity(one): one for one in (None, True, False)}
+        values = {identity(value): value for value in (None, True, False)}
     if values is None:
         yield _stricter(reader, writer, "enum")
         return
@@ -513,7 +528,7 @@ def _numbers(reader: Node, writer: _Parts, types: set[str]) -> _Found:
     ):
         # Of two equal bounds, the exclusive one is tighter and sorts first.
         keys = (exclusive, inclusive)
-        given = [(sign * one[k], k == inclusive) for one in writer for k in keys if k in one]
+        given = [(sign * part[k], k == inclusive) for part in writer for k in keys if k in part]
         if "number" not in types:
             given = [
                 (bound // 1 if closed else -(-bound // 1) - 1, True) for bound, closed in given
@@ -524,18 +539,18 @@ def _numbers(reader: Node, writer: _Parts, types: set[str]) -> _Found:
             ):
                 yield _stricter(reader, writer, key)
     if "multipleOf" in reader:
-        factors = [one["multipleOf"] for one in writer if "multipleOf" in one]
+        factors = [part["multipleOf"] for part in writer if "multipleOf" in part]
         factors += [] if "number" in types else [1]
-        if not any(is_multiple(one, reader["multipleOf"]) for one in factors):
+        if not any(is_multiple(factor, reader["multipleOf"]) for factor in factors):
             yield _stricter(reader, writer, "multipleOf")
 
 
 def _bound(reader: Node, writer: _Parts, key: str) -> _Found:
     sign = 1 if key.startswith("max") else -1
-    given = [one[key] for one in writer if key in one]
+    given = [part[key] for part in writer if key in part]
     if sign < 0:
         given.append(0)  # every size has the implicit minimum 0
-    if key in reader and not any(sign * one <= sign * reader[key] for one in given):
+    if key in reader and not any(sign * bound <= sign * reader[key] for bound in given):
         yield _stricter(reader, writer, key)
 
 
@@ -543,8 +558,8 @@ def _stricter(reader: Node, writer: _Parts, key: str) -> Incompatibility:
     def shown(value: Any) -> str:
         return f'"{key}"' + ("" if isinstance(value, dict) else f": {excerpt(value)}")
 
-    code = "".join(f"_{one}" if one.isupper() else one for one in key).upper()
-    given = [one[key] for one in writer if key in one]
+    code = "".join(f"_{letter}" if letter.isupper() else letter for letter in key).upper()
+    given = [part[key] for part in writer if key in part]
     if not given:
         reason = f"the reader's schema has {shown(reader[key])}, but the writer's schema does not"
         return Incompatibility(

@@ -46,12 +46,12 @@ _COPIED: Final = (
     *("minLength", "maxLength", "minItems", "maxItems", "minProperties", "maxProperties"),
     *("pattern", "uniqueItems", "minContains", "maxContains", "dependentRequired"),
 )
-ONE_SCHEMA: Final = (
+SINGLE_SCHEMA_KEYWORDS: Final = (
     *("not", "if", "then", "else", "items", "contains", "unevaluatedItems"),
     *("additionalProperties", "propertyNames", "unevaluatedProperties"),
 )
-NAMED_SCHEMAS: Final = ("properties", "patternProperties", "dependentSchemas")
-LISTED_SCHEMAS: Final = ("allOf", "anyOf", "oneOf", "prefixItems")
+SCHEMA_MAP_KEYWORDS: Final = ("properties", "patternProperties", "dependentSchemas")
+SCHEMA_LIST_KEYWORDS: Final = ("allOf", "anyOf", "oneOf", "prefixItems")
 _FIRST_DRAFT: Final = {
     **dict.fromkeys(("const", "contains", "propertyNames"), 6),
     **dict.fromkeys(("if", "then", "else"), 7),
@@ -114,12 +114,12 @@ def link(
         raise InvalidSchema(f"an $id or a $ref is not valid: {str(error)[:200]}") from None
 
 
-def in_place(node: Node) -> Iterator[Node]:
+def same_value_nodes(node: Node) -> Iterator[Node]:
     """Return the nodes that apply to the same value as `node`."""
     found = [node.get(keyword) for keyword in ("not", "if", "then", "else")]
-    found += [one for keyword in ("allOf", "anyOf", "oneOf") for one in node.get(keyword, ())]
+    found += [schema for keyword in ("allOf", "anyOf", "oneOf") for schema in node.get(keyword, ())]
     found += node.get("dependentSchemas", {}).values()
-    return (one for one in found if isinstance(one, Node))
+    return (schema for schema in found if isinstance(schema, Node))
 
 
 class _Linker:
@@ -129,8 +129,8 @@ class _Linker:
         self._references = references
         default = _draft_of(document, _DEFAULT_DRAFT)
         self._drafts = {
-            id(one): _draft_of(one, 0) or _later_draft(one) or default
-            for one in (document, *references.values())
+            id(source): _draft_of(source, 0) or _later_draft(source) or default
+            for source in (document, *references.values())
         }
         self._draft = self._drafts[id(document)]
         self._deadline = Deadline(LINK_SECONDS)
@@ -145,9 +145,9 @@ class _Linker:
             self._fill(*self._waiting.pop())
         order: graphlib.TopologicalSorter[Node] = graphlib.TopologicalSorter()
         for node in self._nodes.values():
-            for one in (node, *node.get("allOf", ())):
-                if isinstance(one, Node) and (one is node or "anyOf" in one or "oneOf" in one):
-                    order.add(one, *in_place(one))
+            for part in (node, *node.get("allOf", ())):
+                if isinstance(part, Node) and (part is node or "anyOf" in part or "oneOf" in part):
+                    order.add(part, *same_value_nodes(part))
         try:
             order.prepare()
         except graphlib.CycleError:
@@ -160,8 +160,8 @@ class _Linker:
     def _resolver(self) -> Any:
         base = _id_of(self._document, self._draft)
         resources = {}
-        for name, one in self._references.items():
-            resource = _resource(one, self._drafts[id(one)])
+        for name, document in self._references.items():
+            resource = _resource(document, self._drafts[id(document)])
             resources[name] = resources[urljoin(base, name)] = resource
         resources[base] = _resource(self._document, self._draft)
         by_end = {"/" + name.lstrip("./"): resources[name] for name in self._references}
@@ -206,21 +206,25 @@ class _Linker:
         return self._node(found.contents, found.resolver, draft)
 
     def _fill(self, source: dict[str, Any], resolver: Any, draft: int) -> None:
-        def child(one: Any) -> Subschema:
-            inner = resolver.in_subresource(_resource(one, draft)) if _id_of(one, draft) else None
-            return self._node(one, inner or resolver, draft)
+        def child(subschema: Any) -> Subschema:
+            inner = (
+                resolver.in_subresource(_resource(subschema, draft))
+                if _id_of(subschema, draft)
+                else None
+            )
+            return self._node(subschema, inner or resolver, draft)
 
         node = self._nodes[id(source)]
         node.has_default = "default" in source
         source = _modern(source, draft)
         node |= {key: source[key] for key in _COPIED if key in source}
-        node |= {key: child(source[key]) for key in ONE_SCHEMA if key in source}
-        for key in NAMED_SCHEMAS:
+        node |= {key: child(source[key]) for key in SINGLE_SCHEMA_KEYWORDS if key in source}
+        for key in SCHEMA_MAP_KEYWORDS:
             if source.get(key):
-                node[key] = {name: child(one) for name, one in source[key].items()}
-        for key in LISTED_SCHEMAS:
+                node[key] = {name: child(subschema) for name, subschema in source[key].items()}
+        for key in SCHEMA_LIST_KEYWORDS:
             if key in source:
-                node[key] = [child(one) for one in source[key]]
+                node[key] = [child(subschema) for subschema in source[key]]
         parts: list[Subschema] = [
             Node({key: node.pop(key)}) for key in ("anyOf", "oneOf") if key in node
         ]
@@ -232,7 +236,7 @@ class _Linker:
         if "type" in source:
             node["type"] = [source["type"]] if isinstance(source["type"], str) else source["type"]
         if "enum" in source:
-            node["enum"] = {identity(one): one for one in source["enum"]}
+            node["enum"] = {identity(value): value for value in source["enum"]}
         if "const" in source:
             key = identity(source["const"])
             node["enum"] = {key: source["const"]} if key in node.get("enum", [key]) else {}
@@ -245,7 +249,7 @@ class _Linker:
 def _modern(source: dict[str, Any], draft: int) -> dict[str, Any]:
     if draft <= 7 and "$ref" in source:
         return {"$ref": source["$ref"]}
-    source = {key: one for key, one in source.items() if _FIRST_DRAFT.get(key, 0) <= draft}
+    source = {key: value for key, value in source.items() if _FIRST_DRAFT.get(key, 0) <= draft}
     if isinstance(source.get("items"), list):
         source["prefixItems"] = source.pop("items")
         if "additionalItems" in source:
@@ -253,9 +257,9 @@ def _modern(source: dict[str, Any], draft: int) -> dict[str, Any]:
     for inclusive, exclusive in (("minimum", "exclusiveMinimum"), ("maximum", "exclusiveMaximum")):
         if draft == 4 and source.pop(exclusive, False):
             source[exclusive] = source.pop(inclusive)
-    for name, one in source.get("dependencies", {}).items() if draft <= 7 else ():
-        key = "dependentRequired" if isinstance(one, list) else "dependentSchemas"
-        source.setdefault(key, {})[name] = one
+    for name, dependency in source.get("dependencies", {}).items() if draft <= 7 else ():
+        key = "dependentRequired" if isinstance(dependency, list) else "dependentSchemas"
+        source.setdefault(key, {})[name] = dependency
     return source
 
 
@@ -272,13 +276,17 @@ def _later_draft(document: Any) -> int | None:
     keywords: set[str] = set()
     waiting = [document]
     while waiting:
-        if isinstance(one := waiting.pop(), list):
-            waiting += one
-        elif isinstance(one, dict):
-            keywords.update(one)
-            waiting += (one[key] for key in (*ONE_SCHEMA, *LISTED_SCHEMAS) if key in one)
-            for key in (*NAMED_SCHEMAS, "definitions", "$defs"):
-                waiting += one[key].values() if isinstance(one.get(key), dict) else ()
+        if isinstance(schema := waiting.pop(), list):
+            waiting += schema
+        elif isinstance(schema, dict):
+            keywords.update(schema)
+            waiting += (
+                schema[key]
+                for key in (*SINGLE_SCHEMA_KEYWORDS, *SCHEMA_LIST_KEYWORDS)
+                if key in schema
+            )
+            for key in (*SCHEMA_MAP_KEYWORDS, "definitions", "$defs"):
+                waiting += schema[key].values() if isinstance(schema.get(key), dict) else ()
     is_later = "$defs" in keywords or any(_FIRST_DRAFT.get(key, 0) > 7 for key in keywords)
     if not is_later or "dependencies" in keywords:  # later drafts would ignore `dependencies`
         return None
@@ -311,3 +319,9 @@ def _check(document: Any, draft: int, what: str) -> None:
         path = "".join(f"/{step}" for step in error.instance_path)
         reason = error.message if len(error.message) < 200 else f"… {error.message[-150:]}"
         raise InvalidSchema(f"{what} breaks draft {draft} at #{path[-200:]}: {reason}") from None
+
+
+in_place = same_value_nodes  # its name in earlier releases
+ONE_SCHEMA = SINGLE_SCHEMA_KEYWORDS  # its name in earlier releases
+NAMED_SCHEMAS = SCHEMA_MAP_KEYWORDS  # its name in earlier releases
+LISTED_SCHEMAS = SCHEMA_LIST_KEYWORDS  # its name in earlier releases

@@ -115,7 +115,7 @@ def _translate(pattern: str) -> tuple[str, int]:
             break
         if token[0] == "[" and token not in _TRANSLATED:
             inner = _IN_CLASS.sub(
-                lambda one: _ASCII_CLASSES.get(one[0]) or _escape(one[0]), token[1:]
+                lambda escape: _ASCII_CLASSES.get(escape[0]) or _escape(escape[0]), token[1:]
             )
             pieces.append("[" + inner)
         else:

@@ -22,9 +22,9 @@ import jsonschema_rs
 from ottla.schemas.formats import InvalidValue, UndecidedValue
 from ottla.schemas.json_numbers import normalized
 from ottla.schemas.json_schema_graph import (
-    LISTED_SCHEMAS,
-    NAMED_SCHEMAS,
-    ONE_SCHEMA,
+    SCHEMA_LIST_KEYWORDS,
+    SCHEMA_MAP_KEYWORDS,
+    SINGLE_SCHEMA_KEYWORDS,
     Node,
     Subschema,
 )
@@ -47,7 +47,9 @@ _OWN_KEYWORDS: Final = frozenset(
         "uniqueItems",
     }
 )
-_APPLICATORS: Final = frozenset((*ONE_SCHEMA, *NAMED_SCHEMAS, *LISTED_SCHEMAS))
+_APPLICATORS: Final = frozenset(
+    (*SINGLE_SCHEMA_KEYWORDS, *SCHEMA_MAP_KEYWORDS, *SCHEMA_LIST_KEYWORDS)
+)
 _LOOPS: Final = ("items", "contains", "additionalProperties")
 
 _Path = tuple[str | int, ...]
@@ -90,7 +92,9 @@ class Validator:
         finally:
             _current.reset(token)
         if fault is not None:
-            path = "".join(f"[{one}]" if isinstance(one, int) else f".{one}" for one in fault.path)
+            path = "".join(
+                f"[{step}]" if isinstance(step, int) else f".{step}" for step in fault.path
+            )
             reason = fault.reason
             if len(reason) > 200:
                 reason = f"{reason[:80]} … {reason[-120:]}"
@@ -107,19 +111,19 @@ class Validator:
         return found
 
     def _export(self, node: Node, depth: int, size_left: list[int]) -> dict[str, Any]:
-        def child(one: Subschema, *, is_in_loop: bool = False) -> Any:
-            if isinstance(one, Node) and len(one) == len(one.get("allOf", ())) == 1:
-                one = one["allOf"][0]  # a bare $ref needs no call of its own
-            if isinstance(one, bool):
-                return one
-            size = sum(len(part) if type(part) in (list, dict) else 1 for part in one.values())
-            is_leaf = size < 20 and _APPLICATORS.isdisjoint(one)
-            is_repeated = is_in_loop or id(one) in self.nodes
+        def child(schema: Subschema, *, is_in_loop: bool = False) -> Any:
+            if isinstance(schema, Node) and len(schema) == len(schema.get("allOf", ())) == 1:
+                schema = schema["allOf"][0]  # a bare $ref needs no call of its own
+            if isinstance(schema, bool):
+                return schema
+            size = sum(len(part) if type(part) in (list, dict) else 1 for part in schema.values())
+            is_leaf = size < 20 and _APPLICATORS.isdisjoint(schema)
+            is_repeated = is_in_loop or id(schema) in self.nodes
             if depth and size <= size_left[0] and (is_leaf or not is_repeated):
                 size_left[0] -= size
-                return self._export(one, depth - 1, size_left)
-            self.nodes[id(one)] = one
-            return {"nextTree": id(one)}
+                return self._export(schema, depth - 1, size_left)
+            self.nodes[id(schema)] = schema
+            return {"nextTree": id(schema)}
 
         self.nodes[id(node)] = node
         tree: dict[str, Any] = {}
@@ -128,12 +132,12 @@ class Validator:
                 key == "additionalProperties" and "patternProperties" in node
             ):
                 tree["ownKeywords"] = id(node)
-            elif key in ONE_SCHEMA:
+            elif key in SINGLE_SCHEMA_KEYWORDS:
                 tree[key] = child(part, is_in_loop=key in _LOOPS)
-            elif key in NAMED_SCHEMAS:
-                tree[key] = {name: child(one) for name, one in part.items()}
-            elif key in LISTED_SCHEMAS:
-                tree[key] = [child(one) for one in part]
+            elif key in SCHEMA_MAP_KEYWORDS:
+                tree[key] = {name: child(schema) for name, schema in part.items()}
+            elif key in SCHEMA_LIST_KEYWORDS:
+                tree[key] = [child(schema) for schema in part]
             else:
                 tree[key] = list(part.values()) if key == "enum" else part
         return tree
@@ -165,10 +169,10 @@ class _Check:
             return _Fault(path, "the schema allows no value here")
         if branches := schema.get("anyOf") or schema.get("oneOf"):
             return self._closest(branches, value, path)
-        if own := next(self.own_faults(schema, value), None):
-            if isinstance(own, str):
-                return _Fault(path, own)
-            return self.explain(own[1], value[own[0]], (*path, own[0]))
+        if custom_fault := next(self.own_faults(schema, value), None):
+            if isinstance(custom_fault, str):
+                return _Fault(path, custom_fault)
+            return self.explain(custom_fault[1], value[custom_fault[0]], (*path, custom_fault[0]))
         if "not" in schema and self.fits(schema["not"], value):
             return _Fault(path, f'{excerpt(value)} fits the schema of "not"')
         try:
@@ -182,7 +186,7 @@ class _Check:
             if member is not value:
                 # The library's path drops an empty name, and turns "07" into 7.
                 members = value.items() if isinstance(value, dict) else enumerate(value)
-                keys = [key for key, one in members if one is member]
+                keys = [key for key, item in members if item is member]
                 reported = "".join(map(str, error.instance_path))
                 path += (next((key for key in keys if str(key) == reported), keys[0]),)
             return self.explain(node, member, path)
@@ -192,10 +196,14 @@ class _Check:
 
     def _closest(self, branches: list[Subschema], value: Any, path: _Path) -> _Fault:
         """Return the fault in the alternative that the value was probably meant for."""
-        if any(self.fits(one, value) for one in branches):
+        if any(self.fits(branch, value) for branch in branches):
             return _Fault(path, f'{excerpt(value)} fits several alternatives of "oneOf"')
-        faults = {self.explain(one, value, path) for one in branches if self._has_tags(one, value)}
-        ranked = sorted(faults, key=lambda one: -len(one.path))
+        faults = {
+            self.explain(branch, value, path)
+            for branch in branches
+            if self._has_tags(branch, value)
+        }
+        ranked = sorted(faults, key=lambda fault: -len(fault.path))
         if len(ranked) == 1 or (ranked and len(ranked[0].path) > len(ranked[1].path)):
             return ranked[0]
         return _Fault(path, f"{excerpt(value)} fits none of the {len(branches)} alternatives")
@@ -205,10 +213,10 @@ class _Check:
         self.deadline.check()
         if isinstance(schema, bool) or not isinstance(value, dict):
             return True
-        return all(self._has_tags(one, value) for one in schema.get("allOf", ())) and all(
-            self.fits(one, value[name])
-            for name, one in schema.get("properties", {}).items()
-            if name in value and isinstance(one, Node) and len(one.get("enum", ())) == 1
+        return all(self._has_tags(part, value) for part in schema.get("allOf", ())) and all(
+            self.fits(subschema, value[name])
+            for name, subschema in schema.get("properties", {}).items()
+            if name in value and isinstance(subschema, Node) and len(subschema.get("enum", ())) == 1
         )
 
     def own_faults(self, node: Node, value: Any) -> Iterator[str | tuple[str | int, Subschema]]:
@@ -232,7 +240,9 @@ class _Check:
                 schemas = self._by_pattern(node, name)
                 if not schemas and name not in node.get("properties", ()):
                     schemas = [node.get("additionalProperties", True)]
-                yield from ((name, one) for one in schemas if not self.fits(one, value[name]))
+                yield from (
+                    (name, schema) for schema in schemas if not self.fits(schema, value[name])
+                )
             yield from self._unevaluated(node, value, "unevaluatedProperties")
 
     def _unevaluated(self, node: Node, value: Any, keyword: str) -> Iterator[tuple[Any, Subschema]]:
@@ -246,26 +256,26 @@ class _Check:
         """Return the names or indexes among `keys` that `node` does not evaluate."""
         if ("additionalProperties" if isinstance(value, dict) else "items") in node:
             return []
-        applied = [one for key in ("allOf", "anyOf", "oneOf") for one in node.get(key, ())]
+        applied = [schema for key in ("allOf", "anyOf", "oneOf") for schema in node.get(key, ())]
         if isinstance(value, dict):
             named = node.get("properties", ())
             keys = [key for key in keys if key not in named and not self._by_pattern(node, key)]
             applied += [
-                one for key, one in node.get("dependentSchemas", {}).items() if key in value
+                schema for key, schema in node.get("dependentSchemas", {}).items() if key in value
             ]
         else:
             first, contained = len(node.get("prefixItems", ())), node.get("contains", False)
             keys = [key for key in keys if key >= first and not self.fits(contained, value[key])]
         if "if" in node:
             applied += [node["if"], node.get("then" if self.fits(node["if"], value) else "else")]
-        for one in applied:
-            if keys and isinstance(one, Node) and self.fits(one, value):
-                keys = [] if keyword in one else self._remaining(one, value, keys, keyword)
+        for schema in applied:
+            if keys and isinstance(schema, Node) and self.fits(schema, value):
+                keys = [] if keyword in schema else self._remaining(schema, value, keys, keyword)
         return keys
 
     def _by_pattern(self, node: Node, name: str) -> list[Subschema]:
         schemas = node.get("patternProperties", {})
-        return [one for pattern, one in schemas.items() if self._matches(pattern, name)]
+        return [schema for pattern, schema in schemas.items() if self._matches(pattern, name)]
 
     def _matches(self, pattern: str, text: str) -> bool:
         return self.validator.patterns.matches(pattern, text, self.deadline)
@@ -308,7 +318,7 @@ def _comparable(value: Any) -> Any:
     Numbers become bytes, since a producer can choose numbers that all have one hash.
     """
     if isinstance(value, dict):
-        return frozenset((name, _comparable(one)) for name, one in value.items())
+        return frozenset((name, _comparable(member)) for name, member in value.items())
     if isinstance(value, list):
         return tuple(map(_comparable, value))
     return str(normalized(value or 0)).encode() if type(value) in (int, float, Decimal) else value

@@ -34,10 +34,14 @@ def load(text: str, *, comments: bool = False) -> Any:
         raise InvalidSchema(f"the schema is not JSON: {str(error)[:200]}") from None
     level = [document]
     for _ in range(NESTING_MAX + 1):
-        containers = [one for one in level if isinstance(one, dict | list)]
+        containers = [value for value in level if isinstance(value, dict | list)]
         if not containers:
             return document
-        level = [v for one in containers for v in (one.values() if type(one) is dict else one)]
+        level = [
+            v
+            for container in containers
+            for v in (container.values() if type(container) is dict else container)
+        ]
     raise too_deep
 
 

@@ -1,4 +1,4 @@
-"""Protobuf schemas."""
+"""Implements `Schema` for Protobuf: parsing, canonical text, compatibility and values."""
 
 from __future__ import annotations
 

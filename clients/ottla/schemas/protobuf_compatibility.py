@@ -40,7 +40,9 @@ def incompatibilities(reader: FileDescriptor, writer: FileDescriptor) -> Iterato
         )
         return
     pairs: _Pairs = []
-    readable = {one.full_name: one for one in messages(reader.message_types_by_name.values())}
+    readable = {
+        message.full_name: message for message in messages(reader.message_types_by_name.values())
+    }
     for written in messages(writer.message_types_by_name.values()):
         if read := readable.get(written.full_name):
             pairs.append((read, written))
@@ -129,22 +131,26 @@ def _renumbered(
 def _reserved(message: Descriptor) -> list[range]:
     proto = DescriptorProto()
     message.CopyToProto(proto)
-    return [range(one.start, one.end) for one in proto.reserved_range]
+    return [range(numbers.start, numbers.end) for numbers in proto.reserved_range]
 
 
 def _types(
     read: FieldDescriptor, written: FieldDescriptor, pairs: _Pairs
 ) -> Incompatibility | None:
-    ours, theirs = read.message_type, written.message_type
-    if ours and theirs and read.type == written.type:
-        if is_map_entry(ours) or is_map_entry(theirs):
+    reader_message, writer_message = read.message_type, written.message_type
+    if reader_message and writer_message and read.type == written.type:
+        if is_map_entry(reader_message) or is_map_entry(writer_message):
             code = "" if read.is_repeated and written.is_repeated else "FIELD_KIND_CHANGED"
         else:
-            code = "" if ours.full_name == theirs.full_name else "FIELD_NAMED_TYPE_CHANGED"
+            code = (
+                ""
+                if reader_message.full_name == writer_message.full_name
+                else "FIELD_NAMED_TYPE_CHANGED"
+            )
         if not code:
-            pairs.append((ours, theirs))
+            pairs.append((reader_message, writer_message))
             return None
-    elif ours or theirs:
+    elif reader_message or writer_message:
         code = "FIELD_KIND_CHANGED"
     elif _family(read) != _family(written):
         code = "FIELD_SCALAR_KIND_CHANGED"
@@ -163,10 +169,10 @@ def _types(
 
 
 def _oneofs(reader: Descriptor, writer: Descriptor) -> Iterator[Incompatibility]:
-    ours, theirs = _oneof_names(reader), _oneof_names(writer)
-    our_names, their_names = set(ours.values()), set(theirs.values())
-    for number, name in theirs.items():
-        if name in our_names and ours.get(number) != name:
+    reader_oneofs, writer_oneofs = _oneof_names(reader), _oneof_names(writer)
+    reader_names, writer_names = set(reader_oneofs.values()), set(writer_oneofs.values())
+    for number, name in writer_oneofs.items():
+        if name in reader_names and reader_oneofs.get(number) != name:
             yield Incompatibility(
                 _path(writer.fields_by_number[number]),
                 f"the oneof {name} has this field in the writer's schema, "
@@ -178,9 +184,9 @@ def _oneofs(reader: Descriptor, writer: Descriptor) -> Iterator[Incompatibility]
     for oneof in reader.oneofs:
         # The writer may set one field of each of these groups at once.
         groups = {
-            theirs.get(one.number, one.number): one.name
-            for one in oneof.fields
-            if one.number in writer.fields_by_number
+            writer_oneofs.get(field.number, field.number): field.name
+            for field in oneof.fields
+            if field.number in writer.fields_by_number
         }
         if len(groups) > 1:
             first, second, *_ = groups.values()
@@ -190,7 +196,7 @@ def _oneofs(reader: Descriptor, writer: Descriptor) -> Iterator[Incompatibility]
                 "but this oneof of the reader's schema keeps only one of them",
                 "leave the existing fields where they are; a new oneof may take one of them",
                 "FIELD_MOVED_TO_EXISTING_ONEOF"
-                if oneof.name in their_names
+                if oneof.name in writer_names
                 else "MULTIPLE_FIELDS_MOVED_TO_ONEOF",
                 "keep the fields in the oneof",
             )

@@ -86,16 +86,18 @@ class Files:
                 text = repaired
 
     def _load_as_it_is(self, text: str, path: tuple[str, ...]) -> FileDescriptorProto:
-        given = _from_base64(text)
-        if given is None:
+        descriptor = _from_base64(text)
+        if descriptor is None:
             text, names = _prepare(text, path)
         else:
-            names = [*given.dependency, *given.option_dependency]
+            names = [*descriptor.dependency, *descriptor.option_dependency]
         needs = self._import(names, path)
         try:
-            if given is not None:
-                given.name = FILE_NAME
-                text = to_text(given, _pool_of(*needs.values(), given.SerializeToString()))
+            if descriptor is not None:
+                descriptor.name = FILE_NAME
+                text = to_text(
+                    descriptor, _pool_of(*needs.values(), descriptor.SerializeToString())
+                )
             compiler = _compile_cached if len(text) <= _CACHED_CHARACTERS_MAX else _compile
             file = FileDescriptorProto.FromString(compiler(text, tuple(needs.values())))
             file.name = path[-1]
@@ -123,7 +125,7 @@ class Files:
         if google and (google[1] or name not in self._references):
             module = name.removesuffix(".proto").replace("/", ".") + "_pb2"
             file = importlib.import_module(module).DESCRIPTOR
-            needs = self._import([one.name for one in file.dependencies], path)
+            needs = self._import([dependency.name for dependency in file.dependencies], path)
             self._add(name, file.serialized_pb, needs)
         elif name in self._references:
             self._load(self._references[name], path)
@@ -213,7 +215,7 @@ def _prepare(text: str, path: tuple[str, ...]) -> tuple[str, list[str]]:
 def _compile(text: str, imports: tuple[bytes, ...]) -> bytes:
     file = compile_file(text, imports)
     for message in _all_messages(file):
-        if [one.start for one in message.reserved_range] == [_ENTRY_MARK]:
+        if [numbers.start for numbers in message.reserved_range] == [_ENTRY_MARK]:
             message.ClearField("reserved_range")
             message.options.map_entry = True
     return file.SerializeToString()

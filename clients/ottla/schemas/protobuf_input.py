@@ -38,7 +38,7 @@ FindType = Callable[[str], Descriptor]
 """A function that returns the message type for the "@type" of an Any."""
 
 
-def exact(value: Any, kind: Descriptor, path: str, find: FindType) -> Any:
+def prepare_message(value: Any, kind: Descriptor, path: str, find: FindType) -> Any:
     """Return the value in a form that the parser does not change. Raises InvalidValue."""
     if kind.file.name == _WRAPPERS_FILE:
         return _single(value, kind.fields_by_name["value"], path, find)
@@ -55,7 +55,7 @@ def exact(value: Any, kind: Descriptor, path: str, find: FindType) -> Any:
         raise InvalidValue(f"{path}: expected an object for {kind.name}, not {excerpt(value)}")
     if kind.full_name == _ANY:
         return _any(value, path, find)
-    fields = {**kind.fields_by_name, **{one.json_name: one for one in kind.fields}}
+    fields = {**kind.fields_by_name, **{field.json_name: field for field in kind.fields}}
     result, names = dict(value), dict[int, str]()
     for name, inner in value.items():
         if field := fields.get(name) or _extension(kind, name):
@@ -76,15 +76,15 @@ def _extension(kind: Descriptor, name: str) -> Any:
 def _any(value: dict[str, Any], path: str, find: FindType) -> Any:
     if not isinstance(url := value.get("@type"), str):
         return value
-    kind, content = find(url), {name: one for name, one in value.items() if name != "@type"}
+    kind, content = find(url), {name: member for name, member in value.items() if name != "@type"}
     if kind.file.name != _WRAPPERS_FILE and kind.full_name not in (_ANY, *_FREE_FORM, *_STRINGS):
-        return value | exact(content, kind, path, find)
+        return value | prepare_message(content, kind, path, find)
     if set(content) != {"value"}:
         raise InvalidValue(
             f"{path}: {excerpt(url)} is a well-known type or is not in the schema, "
             'so it needs "value" and no other field'
         )
-    return value | {"value": exact(value["value"], kind, path, find)}
+    return value | {"value": prepare_message(value["value"], kind, path, find)}
 
 
 def _field(value: Any, field: Any, path: str, find: FindType) -> Any:
@@ -93,8 +93,8 @@ def _field(value: Any, field: Any, path: str, find: FindType) -> Any:
             return value
         keys, values = field.message_type.fields
         entries = {
-            str(_single(key, keys, path, find)): _single(one, values, f"{path}[{key}]", find)
-            for key, one in value.items()
+            str(_single(key, keys, path, find)): _single(entry, values, f"{path}[{key}]", find)
+            for key, entry in value.items()
         }
         if len(entries) < len(value):
             raise InvalidValue(f"{path}: two keys are the same number; remove one")
@@ -103,12 +103,12 @@ def _field(value: Any, field: Any, path: str, find: FindType) -> Any:
         return _single(value, field, path, find)
     if not isinstance(value, list):
         return value
-    return [_single(one, field, f"{path}[{index}]", find) for index, one in enumerate(value)]
+    return [_single(item, field, f"{path}[{index}]", find) for index, item in enumerate(value)]
 
 
 def _single(value: Any, field: Any, path: str, find: FindType) -> Any:
     if field.message_type:
-        return exact(value, field.message_type, path, find)
+        return prepare_message(value, field.message_type, path, find)
     match field.type:
         case FieldDescriptor.TYPE_STRING | FieldDescriptor.TYPE_BOOL:
             return value
@@ -141,11 +141,14 @@ def _real(value: Any, kind: str, path: str) -> float | str:
 
 def _free_form(value: Any, path: str) -> Any:
     if isinstance(value, dict):
-        return {name: _free_form(one, f"{path}.{name}") for name, one in value.items()}
+        return {name: _free_form(member, f"{path}.{name}") for name, member in value.items()}
     if isinstance(value, list):
-        return [_free_form(one, f"{path}[{index}]") for index, one in enumerate(value)]
+        return [_free_form(item, f"{path}[{index}]") for index, item in enumerate(value)]
     if type(value) in (int, float, Decimal):
         value = _real(value, "double", path)
         if isinstance(value, str):
             raise InvalidValue(f"{path}: a Value cannot be {value}; write it as a string")
     return value
+
+
+exact = prepare_message  # its name in earlier releases

@@ -43,20 +43,20 @@ def repair(text: str, error: str) -> str | None:
 
 
 def _tokens(text: str) -> list[str]:
-    return [one for one in _TOKEN.findall(text) if one]
+    return [token for token in _TOKEN.findall(text) if token]
 
 
 def _without_options(tokens: list[str], names: list[str]) -> Iterator[str]:
     starts = tuple(name + end for name in names for end in "=.")
-    at = 0
-    while at < len(tokens):
-        token, at = tokens[at], at + 1
+    position = 0
+    while position < len(tokens):
+        token, position = tokens[position], position + 1
         while token in ("option", "[", ",") and "".join(
-            tokens[at : at + _OPTION_NAME_TOKENS_MAX]
+            tokens[position : position + _OPTION_NAME_TOKENS_MAX]
         ).startswith(starts):
-            at = _after_option(tokens, at)
-            if tokens[at - 1] != ",":  # the option was the last of its list, or a statement
-                token = tokens[at - 1] if token == "," else ""
+            position = _after_option(tokens, position)
+            if tokens[position - 1] != ",":  # the option was the last of its list, or a statement
+                token = tokens[position - 1] if token == "," else ""
         if token:
             yield token
 
@@ -64,8 +64,8 @@ def _without_options(tokens: list[str], names: list[str]) -> Iterator[str]:
 def _after_option(tokens: list[str], start: int) -> int:
     """Return the position after the comma, semicolon or bracket that ends the option."""
     depth = 0
-    for at in range(start, len(tokens)):
-        if depth == 0 and tokens[at] in ",;]}":
-            return at + 1
-        depth += (tokens[at] in "[{<") - (tokens[at] in "]}>")
+    for position in range(start, len(tokens)):
+        if depth == 0 and tokens[position] in ",;]}":
+            return position + 1
+        depth += (tokens[position] in "[{<") - (tokens[position] in "]}>")
     return len(tokens)

@@ -79,7 +79,11 @@ class _Printer:
             self._sorted(imports) + self._sorted(for_options),
             self._statements(file.options),
             self._scope(scope, file.message_type, file, ()),
-            [line for one in self._sorted(file.service, "name") for line in self._service(one)],
+            [
+                line
+                for service in self._sorted(file.service, "name")
+                for line in self._service(service)
+            ],
         )
 
     def _scope(
@@ -90,12 +94,12 @@ class _Printer:
         fields: Sequence[Field],
     ) -> list[str]:
         """Return the lines of the fields, extensions, messages and enums of a file or a message."""
-        types = {f"{scope}.{one.name}": one for one in messages}
+        types = {f"{scope}.{message.name}": message for message in messages}
         inline = {
-            one.type_name: types[one.type_name]
-            for one in (*fields, *parent.extension)
-            if one.type_name in types
-            and (self._is_group(one) or types[one.type_name].options.map_entry)
+            field.type_name: types[field.type_name]
+            for field in (*fields, *parent.extension)
+            if field.type_name in types
+            and (self._is_group(field) or types[field.type_name].options.map_entry)
         }
         waiting = list(reversed(types))
 
@@ -109,7 +113,7 @@ class _Printer:
         extensions = list(parent.extension)
         if self._normalize and not any(map(self._is_group, (*fields, *extensions))):
             fields = self._sorted(fields, "number")
-            extensions.sort(key=lambda one: (one.extendee, one.number))
+            extensions.sort(key=lambda extension: (extension.extendee, extension.number))
         units: dict[tuple[bool, int], list[Field]] = {}
         for field in fields:
             key = (True, field.oneof_index) if _in_oneof(field) else (False, field.number)
@@ -117,14 +121,14 @@ class _Printer:
         lines: list[str] = []
         for (is_oneof, index), members in units.items():
             lines += messages_before(members)
-            body = [line for one in members for line in self._field(one, inline)]
+            body = [line for member in members for line in self._field(member, inline)]
             if is_oneof and isinstance(parent, DescriptorProto):
                 oneof = parent.oneof_decl[index]
                 body = _block(f"oneof {oneof.name}", self._statements(oneof.options) + body)
             lines += body
-        for extendee, group in groupby(extensions, lambda one: one.extendee):
+        for extendee, group in groupby(extensions, lambda extension: extension.extendee):
             lines += messages_before(members := list(group))
-            body = [line for one in members for line in self._field(one, inline)]
+            body = [line for member in members for line in self._field(member, inline)]
             lines += _block(f"extend {extendee}", body)
         rest = [line for name in reversed(waiting) for line in self._message(name, types[name])]
         for enum in self._sorted(parent.enum_type, "name"):
@@ -132,11 +136,11 @@ class _Printer:
         return _paragraphs(lines, rest)
 
     def _message(self, name: str, message: DescriptorProto, head: str = "") -> list[str]:
-        ranges = [(one.start, one.end - 1) for one in message.reserved_range]
+        ranges = [(numbers.start, numbers.end - 1) for numbers in message.reserved_range]
         extensions = [
-            f"extensions {_range(one.start, one.end - 1, _FIELD_NUMBER_MAX)}"
-            f"{_brackets(self._options(one.options))};"
-            for one in self._sorted(message.extension_range, "start")
+            f"extensions {_range(numbers.start, numbers.end - 1, _FIELD_NUMBER_MAX)}"
+            f"{_brackets(self._options(numbers.options))};"
+            for numbers in self._sorted(message.extension_range, "start")
         ]
         body = _paragraphs(
             self._reserved(ranges, _FIELD_NUMBER_MAX, message.reserved_name),
@@ -166,7 +170,7 @@ class _Printer:
             return [f"{label}{_type(field)} {field.name} {tail};"]
         if self._is_group(field):
             return self._message(field.type_name, message, f"{label}group {message.name} {tail}")
-        key, value = sorted(message.field, key=lambda one: one.number)
+        key, value = sorted(message.field, key=lambda entry_field: entry_field.number)
         return [f"map<{_type(key)}, {_type(value)}> {field.name} {tail};"]
 
     def _is_group(self, field: Field) -> bool:
@@ -181,15 +185,15 @@ class _Printer:
         return "optional " if explicit else ""
 
     def _enum(self, enum: EnumDescriptorProto) -> list[str]:
-        ranges = [(one.start, one.end) for one in enum.reserved_range]
+        ranges = [(numbers.start, numbers.end) for numbers in enum.reserved_range]
         # The first value is the default.
         values = [*enum.value[:1], *self._sorted(enum.value[1:], "number")]
         body = _paragraphs(
             self._reserved(ranges, _ENUM_NUMBER_MAX, enum.reserved_name),
             self._statements(enum.options),
             [
-                f"{one.name} = {one.number}{_brackets(self._options(one.options))};"
-                for one in values
+                f"{value.name} = {value.number}{_brackets(self._options(value.options))};"
+                for value in values
             ],
         )
         return _block(f"{_VISIBILITY[enum.visibility]}enum {enum.name}", body)
@@ -206,11 +210,13 @@ class _Printer:
 
     def _reserved(self, ranges: list[tuple[int, int]], top: int, names: Iterable[str]) -> list[str]:
         numbers = [_range(first, last, top) for first, last in self._sorted(ranges)]
-        words = [one if self._syntax == "editions" else _quoted(one) for one in self._sorted(names)]
+        words = [
+            name if self._syntax == "editions" else _quoted(name) for name in self._sorted(names)
+        ]
         return [f"reserved {', '.join(items)};" for items in (numbers, words) if items]
 
     def _statements(self, options: Message) -> list[str]:
-        return [f"option {one};" for one in self._options(options)]
+        return [f"option {option};" for option in self._options(options)]
 
     def _options(self, options: Message) -> list[str]:
         if not (data := options.SerializeToString()):
@@ -225,13 +231,15 @@ class _Printer:
 
     def _assignments(self, options: Message, prefix: str) -> Iterator[str]:
         fields = options.ListFields()
-        for field, value in sorted(fields, key=lambda one: (one[0].is_extension, one[0].full_name)):
+        for field, value in sorted(
+            fields, key=lambda entry: (entry[0].is_extension, entry[0].full_name)
+        ):
             name = prefix + (f"({field.full_name})" if field.is_extension else field.name)
             if name == "features":
                 yield from self._assignments(value, "features.")
             elif name != "uninterpreted_option":
-                for one in value if field.is_repeated else [value]:
-                    yield f"{name} = {self._value(field, one)}"
+                for item in value if field.is_repeated else [value]:
+                    yield f"{name} = {self._value(field, item)}"
 
     def _value(self, field: FieldDescriptor, value: Any) -> str:
         if isinstance(value, Message):
@@ -248,7 +256,7 @@ class _Printer:
     def _sorted(self, items: Iterable[Any], attribute: str = "") -> list[Any]:
         if not self._normalize:
             return list(items)
-        return sorted(items, key=lambda one: getattr(one, attribute) if attribute else one)
+        return sorted(items, key=lambda item: getattr(item, attribute) if attribute else item)
 
 
 def _in_oneof(field: Field) -> bool:

@@ -29,7 +29,7 @@ from ottla.schemas.formats import (
     InvalidValue,
 )
 from ottla.schemas.protobuf_compatibility import is_map_entry, messages
-from ottla.schemas.protobuf_input import exact
+from ottla.schemas.protobuf_input import prepare_message
 
 DECODED_FIELDS_MAX: Final = 1_000_000
 """The most decoded fields in one record, inclusive.
@@ -49,7 +49,9 @@ class ProtobufValues:
 
     def __init__(self, pool: DescriptorPool, root: FileDescriptorProto) -> None:
         self._file: FileDescriptor = pool.FindFileByName(root.name)
-        self._outermost = [self._file.message_types_by_name[one.name] for one in root.message_type]
+        self._outermost = [
+            self._file.message_types_by_name[message.name] for message in root.message_type
+        ]
         self._any_types = _AnyTypes(pool)
         self._classes: dict[str, type[Message]] = {}
 
@@ -67,7 +69,7 @@ class ProtobufValues:
             raise InvalidValue(f"a value of {kind.full_name} must be a JSON object")
         message = self._new(kind)
         try:
-            value = exact(value, kind, kind.name, self._any_types.FindMessageTypeByName)
+            value = prepare_message(value, kind, kind.name, self._any_types.FindMessageTypeByName)
             json_format.ParseDict(value, message, descriptor_pool=self._any_types.as_pool())
             if self._has_any:
                 self._unwrap_unknown(message)
@@ -137,7 +139,7 @@ class ProtobufValues:
         for index in indexes:
             if index < len(choices) and is_map_entry(choices[index]):
                 # This writer counted the messages in the text, where a map has none.
-                choices = [one for one in choices if not is_map_entry(one)]
+                choices = [choice for choice in choices if not is_map_entry(choice)]
             if index >= len(choices):
                 raise InvalidValue(f"the schema has no message with the indexes {indexes}")
             kind = choices[index]
@@ -162,40 +164,42 @@ class ProtobufValues:
     def _all_messages(self) -> list[Descriptor]:
         files = [self._file]
         for file in files:  # The list grows.
-            files += [one for one in file.dependencies if one not in files]
-        return [one for file in files for one in messages(file.message_types_by_name.values())]
+            files += [dependency for dependency in file.dependencies if dependency not in files]
+        return [
+            message for file in files for message in messages(file.message_types_by_name.values())
+        ]
 
     @cached_property
     def _has_any(self) -> bool:
-        return any(one.full_name == _ANY for one in self._all_messages)
+        return any(message.full_name == _ANY for message in self._all_messages)
 
     @cached_property
     def _fields_max(self) -> int:
-        return max(len(one.fields) for one in self._all_messages)
+        return max(len(message.fields) for message in self._all_messages)
 
     def _prepare(self, message: Message, fields_left: list[int]) -> None:
         """Check the size of the JSON, and wrap the content of each Any of an unknown type."""
-        for one in _walk(message):
-            fields_left[0] -= len(one.DESCRIPTOR.fields)
+        for inner in _walk(message):
+            fields_left[0] -= len(inner.DESCRIPTOR.fields)
             if fields_left[0] < 0:
                 raise InvalidValue(f"it has more than {DECODED_FIELDS_MAX:,} fields")
-            if one.DESCRIPTOR.full_name == _ANY and one.type_url:
-                if kind := self._any_types.find(one.type_url):
-                    fields_left[0] -= len(one.value) // 16  # Each level copies its content.
-                    content = self._new(kind).FromString(one.value)
+            if inner.DESCRIPTOR.full_name == _ANY and inner.type_url:
+                if kind := self._any_types.find(inner.type_url):
+                    fields_left[0] -= len(inner.value) // 16  # Each level copies its content.
+                    content = self._new(kind).FromString(inner.value)
                     self._prepare(content, fields_left)
                 else:
-                    content = BytesValue(value=one.value)
-                one.value = content.SerializePartialToString()
+                    content = BytesValue(value=inner.value)
+                inner.value = content.SerializePartialToString()
 
     def _unwrap_unknown(self, message: Message) -> None:
-        for one in _walk(message):
-            if one.DESCRIPTOR.full_name == _ANY and one.type_url:
-                if kind := self._any_types.find(one.type_url):
-                    self._unwrap_unknown(content := self._new(kind).FromString(one.value))
-                    one.value = content.SerializeToString()
+        for inner in _walk(message):
+            if inner.DESCRIPTOR.full_name == _ANY and inner.type_url:
+                if kind := self._any_types.find(inner.type_url):
+                    self._unwrap_unknown(content := self._new(kind).FromString(inner.value))
+                    inner.value = content.SerializeToString()
                 else:
-                    one.value = BytesValue.FromString(one.value).value
+                    inner.value = BytesValue.FromString(inner.value).value
 
 
 class _AnyTypes:
@@ -224,9 +228,9 @@ def _walk(message: Message) -> Iterator[Any]:
         if field.message_type:
             if is_map_entry(field.message_type):
                 value = value.values()
-            for one in value if field.is_repeated else [value]:
-                if isinstance(one, Message):
-                    yield from _walk(one)
+            for item in value if field.is_repeated else [value]:
+                if isinstance(item, Message):
+                    yield from _walk(item)
 
 
 def _varint(number: int) -> bytes:

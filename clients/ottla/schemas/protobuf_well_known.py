@@ -88,4 +88,4 @@ def file_of(type_name: str) -> str | None:
         name = "descriptor"
     stems = (name, re.sub(r"\B([A-Z])", r"_\1", name))
     files = (f"{package.replace('.', '/')}/{stem.lower()}.proto" for stem in stems)
-    return next((one for one in files if GOOGLE.fullmatch(one) or one in TEXTS), None)
+    return next((file for file in files if GOOGLE.fullmatch(file) or file in TEXTS), None)

@@ -67,6 +67,8 @@ class Content:
 
 @dataclass(frozen=True, slots=True)
 class Version:
+    """One registered version of a subject."""
+
     subject: str
     version: int
     id: int
@@ -130,10 +132,10 @@ def references_of(version: Version) -> list[dict[str, Any]]:
 
     A reference from another context into the default context names the default context explicitly.
     """
-    listed = [one._asdict() for one in version.content.references]
-    for one in listed:
-        if full_name(one["subject"], version.subject) != one["subject"]:
-            one["subject"] = ":.:" + one["subject"]
+    listed = [reference._asdict() for reference in version.content.references]
+    for reference in listed:
+        if full_name(reference["subject"], version.subject) != reference["subject"]:
+            reference["subject"] = ":.:" + reference["subject"]
     return listed
 
 
@@ -211,11 +213,15 @@ class RegistryState:
 
         If `context` lacks the id, the versions are from another context that has the id.
         """
-        found = [*self._by_id.get(schema_id, {}).values()]
-        contexts = [context_of(one.subject) for one in found]
-        if found and context not in contexts:
+        versions = [*self._by_id.get(schema_id, {}).values()]
+        contexts = [context_of(version.subject) for version in versions]
+        if versions and context not in contexts:
             context = min(contexts)
-        return [one for one, its in zip(found, contexts, strict=True) if its == context]
+        return [
+            version
+            for version, version_context in zip(versions, contexts, strict=True)
+            if version_context == context
+        ]
 
     def with_guid(self, guid: str) -> list[Version]:
         return [*self._by_guid.get(guid.lower(), {}).values()]
@@ -280,7 +286,7 @@ class RegistryState:
     def version_records(self, version: Version) -> list[Record]:
         """Return the records that register a version."""
         content = version.content
-        references = [one._asdict() for one in content.references]
+        references = [reference._asdict() for reference in content.references]
         if references and not _has_full_names(version.guid, content):
             references = references_of(version)
         value = {
@@ -311,8 +317,8 @@ class RegistryState:
         A subject's config and mode stay, and must be removed with their own records.
         """
         records = [Record(LAST_ID_KEY, _json_bytes({"lastId": self.last_id}))]
-        for one in versions:
-            records += self._records("SCHEMA", one.subject, one.version, None)
+        for version in versions:
+            records += self._records("SCHEMA", version.subject, version.version, None)
         return records
 
     def config_records(self, subject: str | None, config: Mapping[str, Any] | None) -> list[Record]:
@@ -333,8 +339,8 @@ class RegistryState:
         key = _key(keytype, subject, version)
         others = self._other_keys.get(key, [])
         if value is None:  # an entry under a key without a tombstone would return after compaction
-            return [Record(one, None) for one in (*others, key)]
-        body = _json_bytes({name: one for name, one in value.items() if one is not None})
+            return [Record(spelling, None) for spelling in (*others, key)]
+        body = _json_bytes({name: member for name, member in value.items() if member is not None})
         return [Record(others[-1] if others else key, body)]
 
     # ---- the mutator
@@ -350,9 +356,9 @@ class RegistryState:
                 self.skipped[offset] = str(error)
             return str(error)
         if key and change.keytype in ("SCHEMA", "CONFIG", "MODE"):
-            ours = _key(change.keytype, change.subject, change.version)
-            if key != ours and key not in self._other_keys.get(ours, ()):
-                self._other_keys.setdefault(ours, []).append(key)
+            canonical_key = _key(change.keytype, change.subject, change.version)
+            if key != canonical_key and key not in self._other_keys.get(canonical_key, ()):
+                self._other_keys.setdefault(canonical_key, []).append(key)
         return None
 
     def _apply(self, change: Change) -> None:
@@ -368,9 +374,9 @@ class RegistryState:
             case Change("CONFIG", subject, _, dict(value)):
                 _field(value, "compatibilityLevel", str | None)
                 self.configs[subject] = {
-                    name: one
-                    for name, one in value.items()
-                    if one is not None and name not in ("subject", "offset", "ts")
+                    name: setting
+                    for name, setting in value.items()
+                    if setting is not None and name not in ("subject", "offset", "ts")
                 }
             case Change("MODE", subject, _, None):
                 self.modes.pop(subject, None)
@@ -378,14 +384,14 @@ class RegistryState:
                 self.modes[subject] = _field(value, "mode", str)
             case Change("DELETE_SUBJECT", str(subject), _, dict(value)):
                 last = _number(value, "version")
-                for one in self.versions(subject):
-                    if one.version <= last:
-                        self._put(replace(one, deleted=True))
+                for version in self.versions(subject):
+                    if version.version <= last:
+                        self._put(replace(version, deleted=True))
             case Change("CLEAR_SUBJECT", subject, _, dict()):
                 for name in [subject] if subject else [*self.subjects]:
-                    for one in self.versions(name, deleted=True):
-                        if one.deleted:
-                            self._remove(name, one.version)
+                    for version in self.versions(name, deleted=True):
+                        if version.deleted:
+                            self._remove(name, version.version)
             case Change("NOOP", _, _, dict() as value) if "lastId" in value:
                 self.last_id = max(self.last_id, _number(value, "lastId"))
             case Change("NOOP" | "CONTEXT" | "DELETE_SUBJECT" | "CLEAR_SUBJECT"):
@@ -416,16 +422,18 @@ class RegistryState:
         yield self._by_id, version.id
         yield self._by_guid, version.guid
         yield self._by_content, version.content
-        for target in {(one.subject, one.version) for one in version.content.references}:
+        for target in {
+            (reference.subject, reference.version) for reference in version.content.references
+        }:
             yield self._referrers, target
 
 
 def _version_of(subject: str, number: int, value: dict[str, Any]) -> Version:
     references = tuple(
         Reference(
-            _field(one, "name", str), _field(one, "subject", str), _field(one, "version", int)
+            _field(entry, "name", str), _field(entry, "subject", str), _field(entry, "version", int)
         )
-        for one in _field(value, "references", list | None) or ()
+        for entry in _field(value, "references", list | None) or ()
     )
     content = Content(
         _field(value, "schemaType", str | None) or "AVRO",
@@ -435,7 +443,10 @@ def _version_of(subject: str, number: int, value: dict[str, Any]) -> Version:
         _field(value, "ruleSet", dict | None),
     )
     guid = (_field(value, "guid", str | None) or _guid(content)).lower()
-    named = tuple(one._replace(subject=full_name(one.subject, subject)) for one in references)
+    named = tuple(
+        reference._replace(subject=full_name(reference.subject, subject))
+        for reference in references
+    )
     if named != references and not _has_full_names(value.get("guid"), content):
         content = replace(content, references=named)
     deleted = bool(_field(value, "deleted", bool | None))
@@ -451,7 +462,7 @@ def _has_full_names(guid: str | None, stored: Content) -> bool:
     text.
     """
     return guid in (_guid(stored), _guid(stored, stored.kind)) and not any(
-        one.subject.startswith(":.:") for one in stored.references
+        reference.subject.startswith(":.:") for reference in stored.references
     )
 
 
@@ -460,7 +471,13 @@ def _guid(content: Content, salt: str = "") -> str:
 
     It is a digest of the content, so it is the same in every registry.
     """
-    parts = [content.text, *(f"{one.name}{one.subject}{one.version}" for one in content.references)]
+    parts = [
+        content.text,
+        *(
+            f"{reference.name}{reference.subject}{reference.version}"
+            for reference in content.references
+        ),
+    ]
     parts += (json.dumps(x, sort_keys=True) for x in (content.metadata, content.rule_set) if x)
     text = "".join((*parts, salt)).encode(errors="surrogatepass")
     return str(uuid.UUID(bytes=hashlib.md5(text, usedforsecurity=False).digest()))

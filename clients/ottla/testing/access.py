@@ -49,7 +49,7 @@ class UnpatchedNetwork(SocketNetwork):
         return []
 
 
-class Access(Admin):
+class HelperClient(Admin):
     """An admin client that also reads and writes records, and can send commands to the nodes.
 
     It imports the consumer and the producer at their first use: a cluster starts without them.
@@ -68,7 +68,7 @@ class Access(Admin):
             if not failure.retriable:
                 raise failure
         known = [self.cluster.topics[name] for name in names if name in self.cluster.topics]
-        return [(topic.name, one.index) for topic in known for one in topic.partitions]
+        return [(topic.name, partition.index) for topic in known for partition in topic.partitions]
 
     def stable_ends(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
         """Return the last stable offsets, which cover each transaction whose commit returned."""
@@ -94,13 +94,13 @@ class Access(Admin):
         )
         with consumer:
             consumer.assign({partition: offsets.start for partition, offsets in ranges.items()})
-            heard_ms = CLOCK.now_ms()
+            last_record_ms = CLOCK.now_ms()
             while not _has_read(ranges, consumer.positions()):
                 for record in consumer.poll(POLL_SECONDS):
                     if record.offset in ranges[record.topic, record.partition]:
                         yield record
-                        heard_ms = CLOCK.now_ms()
-                if CLOCK.now_ms() - heard_ms > self._options.timeout_ms:
+                        last_record_ms = CLOCK.now_ms()
+                if CLOCK.now_ms() - last_record_ms > self._options.timeout_ms:
                     raise DeadlineError("the brokers do not return the records")
 
     def write(
@@ -203,3 +203,6 @@ def _explain_timestamp(topic: str, timestamp_ms: int) -> str:
         "setting log.message.timestamp.after.max.ms=9223372036854775807, as in ottla_settings. "
         "A topic's limits are message.timestamp.after.max.ms and message.timestamp.before.max.ms"
     )
+
+
+Access = HelperClient  # its name in earlier releases

@@ -1,4 +1,4 @@
-"""Checks the topics and ports that a test asks of its cluster."""
+"""Validates the `topics`, `port` and `http_port` arguments of a test cluster."""
 
 from __future__ import annotations
 

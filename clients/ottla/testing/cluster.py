@@ -1,4 +1,4 @@
-"""The test cluster."""
+"""`Cluster`: starts real brokers for a test, and lets the test stop, pause and reset them."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from ottla.client.security import Security
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.identifiers import random_uuid, uuid_text
 from ottla.core.system.operating_system import require_posix
-from ottla.testing.access import Access, UnpatchedNetwork
+from ottla.testing.access import HelperClient, UnpatchedNetwork
 from ottla.testing.arguments import FixedPorts, check_listeners, parse_topics
 from ottla.testing.faults import Faults
 from ottla.testing.groups import RunningConsumers
 from ottla.testing.helpers import Helpers
-from ottla.testing.node_commands import ClusterTime, clear, clients_held
+from ottla.testing.node_commands import ClusterTime, blocking_other_clients, clear
 from ottla.testing.waiting import CLOCK
 from ottla.tools.local.archive import URL_SETTING, archive_url, create_archive
 from ottla.tools.local.cluster import LocalCluster
@@ -361,7 +361,9 @@ class Cluster(Faults, Helpers):
                 {key: _setting_text(value) for key, value in (settings or {}).items()},
             )
             created = admin.describe_topic(name).partitions
-            admin.list_offsets({(name, one.index): OffsetSpec.LATEST for one in created})
+            admin.list_offsets(
+                {(name, partition.index): OffsetSpec.LATEST for partition in created}
+            )
         return name
 
     def apply(self, file: Path | str) -> None:
@@ -374,8 +376,10 @@ class Cluster(Faults, Helpers):
         with self._admin() as admin:
             applier = Applier(admin, self._registry_client)
             applier.execute(applier.plan(wanted, Options(development=True)))
-            topics = [one for one in admin.list_topics() if one.name in wanted.topics]
-            partitions = [(topic.name, one.index) for topic in topics for one in topic.partitions]
+            topics = [topic for topic in admin.list_topics() if topic.name in wanted.topics]
+            partitions = [
+                (topic.name, partition.index) for topic in topics for partition in topic.partitions
+            ]
             admin.list_offsets(dict.fromkeys(partitions, OffsetSpec.LATEST))
 
     def advance(
@@ -427,7 +431,7 @@ class Cluster(Faults, Helpers):
         self._control.start_all()
         with self._admin() as access:
             self._consumers.note(access)
-        with clients_held(self._control):
+        with blocking_other_clients(self._control):
             clear(self._control, node_ids, kept, self._first_users)
             self._forget_records()
             self._create_declared()
@@ -444,7 +448,7 @@ class Cluster(Faults, Helpers):
     def _is_disposable(self) -> bool:
         return self._first_users is not None
 
-    def _admin(self, timeout_seconds: float = 15.0) -> Access:
+    def _admin(self, timeout_seconds: float = 15.0) -> HelperClient:
         """Return a client that faults do not affect. It prefers nodes whose metadata is current."""
         nodes = self._best_informed_first()
         if self._network is None:
@@ -456,7 +460,7 @@ class Cluster(Faults, Helpers):
             network=self._network,
             security=self.security,
         )
-        return Access(",".join(map(self.address, nodes)), options, self._control)
+        return HelperClient(",".join(map(self.address, nodes)), options, self._control)
 
     def _registry_client(self) -> RegistryClient:
         from ottla.schemas.client import RegistryClient, basic
@@ -472,7 +476,9 @@ class Cluster(Faults, Helpers):
         if self._declared_topics:
             with self._admin() as admin:
                 existing = {topic.name for topic in admin.list_topics()}
-                if missing := [one for one in self._declared_topics if one.name not in existing]:
+                if missing := [
+                    topic for topic in self._declared_topics if topic.name not in existing
+                ]:
                     admin.create_topics(missing)
                 admin.stable_ends(admin.partitions(topic.name for topic in missing))
 
@@ -563,12 +569,12 @@ class Cluster(Faults, Helpers):
         return ClusterPlan(cluster_id, nodes, self._settings, self._secure)
 
     def _wait_ready(self) -> None:
-        everyone = set(self.node_ids)
-        waiting = set(everyone)
+        all_nodes = set(self.node_ids)
+        waiting = set(all_nodes)
 
         def is_ready() -> bool:
             for node_id in sorted(waiting):
-                if self._brokers_seen(node_id) != everyone:
+                if self._brokers_seen(node_id) != all_nodes:
                     return False
                 waiting.discard(node_id)
             return True

@@ -86,7 +86,7 @@ class Faults:
     """The faults that are in force in a cluster.
 
     This process owns the list of faults. After each change it sends the whole list of that kind as
-    a kept command, so a node that starts or resumes later receives the same faults.
+    a stored command, so a node that starts or resumes later receives the same faults.
 
     Wrong arguments raise ConfigError.
     """
@@ -143,13 +143,15 @@ class Faults:
         Clients still reach every node. Several partitions add up.
         """
         ports = {str(node.node_id): node.internal_port for node in self.__plan().nodes}
-        one = self.__side(nodes)
-        other = set(map(int, ports)) - one if others is None else self.__side(others)
-        if not one or not other:
+        side = self.__side(nodes)
+        other_side = set(map(int, ports)) - side if others is None else self.__side(others)
+        if not side or not other_side:
             raise ConfigError("a partition needs at least one node on each side")
-        if one & other:
-            raise ConfigError(f"node {min(one & other)} cannot be on both sides of a partition")
-        sides = [sorted(one), sorted(other)]
+        if side & other_side:
+            raise ConfigError(
+                f"node {min(side & other_side)} cannot be on both sides of a partition"
+            )
+        sides = [sorted(side), sorted(other_side)]
         undo, _ = self.__add("partitions", sides=sides, ports=ports)
         self._note_interrupted(self._without_quorum())
         return Fault(f"partition between {sides[0]} and {sides[1]}", undo)
@@ -223,7 +225,7 @@ class Faults:
         return partial(self.__end, [fault_id]), counter
 
     def __end(self, fault_ids: list[int]) -> None:
-        ended = [self.__active.pop(one) for one in fault_ids if one in self.__active]
+        ended = [self.__active.pop(fault_id) for fault_id in fault_ids if fault_id in self.__active]
         for fault in ended:
             fault.counter.close()
         for command in dict.fromkeys(fault.command for fault in ended):
@@ -246,24 +248,25 @@ class Faults:
         self._interrupted = earlier + sorted(node_ids)
 
     def _best_informed_first(self) -> list[int]:
-        """Return all nodes, first those that have received metadata for longest without
-        interruption.
+        """Return all node ids, beginning with the nodes whose metadata is most likely current.
 
-        Any thread may call this method.
+        Nodes that were paused or cut off come last. Any thread may call this method.
         """
         interrupted = self._interrupted
         others = [node.node_id for node in self.__plan().nodes if node.node_id not in interrupted]
         paused, cut_off = self.__control.paused(), self._without_quorum()
-        return sorted(others + interrupted, key=lambda one: (one in paused, one in cut_off))
+        return sorted(
+            others + interrupted, key=lambda node_id: (node_id in paused, node_id in cut_off)
+        )
 
     def _without_quorum(self) -> set[int]:
         voters = {voter.node_id for voter in self.__plan().voters}
         reached = {node.node_id: set(voters) for node in self.__plan().nodes}
         for fault in self.__of("partitions"):
-            for one, other in itertools.product(*fault["sides"]):
-                reached[one].discard(other)
-                reached[other].discard(one)
-        return {node for node, found in reached.items() if 2 * len(found) <= len(voters)}
+            for first, second in itertools.product(*fault["sides"]):
+                reached[first].discard(second)
+                reached[second].discard(first)
+        return {node for node, reachable in reached.items() if 2 * len(reachable) <= len(voters)}
 
 
 def api_named(api: str | ApiKey) -> ApiSpec:
@@ -301,10 +304,10 @@ def check_seconds(seconds: object) -> None:
 
 
 def _named(kind: str, name: str, known: Mapping[str, T], example: str) -> T:
-    spellings = {_plain(one): one for one in known}
+    spellings = {_plain(known_name): known_name for known_name in known}
     if _plain(name) in spellings:
         return known[spellings[_plain(name)]]
-    close = [spellings[one] for one in difflib.get_close_matches(_plain(name), spellings, n=2)]
+    close = [spellings[match] for match in difflib.get_close_matches(_plain(name), spellings, n=2)]
     hint = f"did you mean {' or '.join(close)}?" if close else f"use Kafka's name, like {example}"
     raise ConfigError(f"brokers have no {kind} {name!r}; {hint}")
 

@@ -1,4 +1,4 @@
-"""Whether a group is ready for a test's records, and whether it has handled them."""
+"""Checks whether a consumer group is ready for a test's records, and has processed them."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Final
 from ottla.client.consuming.offsets import TopicPartition
 from ottla.client.model import IDLE_GROUP_STATES, GroupDescription
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
-from ottla.testing.access import Access
+from ottla.testing.access import HelperClient
 from ottla.testing.waiting import CLOCK, NotYet, wait
 from ottla.tools.local.control import EXEMPT_CLIENT_ID, Control
 
@@ -33,7 +33,7 @@ By default, a fetch waits up to 500 ms.
 _CREATE_TOPICS: Final = "create the topics before the consumer starts, as with ottla_topics"
 
 
-class Assignment:
+class AssignmentWatcher:
     """Watches one group until its members would receive a new record.
 
     A stable group is not enough. A member with auto.offset.reset=latest looks up its position after
@@ -48,7 +48,7 @@ class Assignment:
         self._stable: GroupDescription | None = None
         self._stable_since_ms = 0
 
-    def check(self, access: Access) -> None:
+    def check(self, access: HelperClient) -> None:
         """Raise NotYet unless the members of the group would receive a new record."""
         before, self._stable = self._stable, None
         group = describe_group(access, self._group_id)
@@ -60,13 +60,13 @@ class Assignment:
         if not has_waited and not self._has_positions(access, group):
             raise NotYet(f"the members of group {group.group_id!r} do not fetch their partitions")
 
-    def _check_assigned(self, access: Access, group: GroupDescription) -> None:
+    def _check_assigned(self, access: HelperClient, group: GroupDescription) -> None:
         name = f"group {group.group_id!r}"
         if len(group.members) < self._members:
             raise NotYet(f"{name} has {len(group.members)} of {self._members} members")
         if group.state != "Stable":
             raise NotYet(f"{name} is in the state {group.state}")
-        partitions = assigned(group)
+        partitions = assigned_partitions(group)
         if not partitions:
             raise NotYet(f"{name} has no partitions; {_CREATE_TOPICS}")
         for topic in sorted({*self._topics, *(topic for topic, _ in partitions)}):
@@ -74,17 +74,17 @@ class Assignment:
             if not wanted or not partitions.issuperset(wanted):
                 raise NotYet(f"{name} lacks partitions of topic {topic!r}; {_CREATE_TOPICS}")
 
-    def _has_positions(self, access: Access, group: GroupDescription) -> bool:
+    def _has_positions(self, access: HelperClient, group: GroupDescription) -> bool:
         if group.type == "share":
-            return assigned(group) <= finished_offsets(access, group).keys()
+            return assigned_partitions(group) <= finished_offsets(access, group).keys()
         # A fetch does not name its group, and the members of several groups can have one client id.
         # So each member with that id and partition must have a fetch.
         fetches = fetches_since(access, self._stable_since_ms)
-        own = _expected_fetches([group])
-        if not own <= fetches:
+        group_fetches = _expected_fetches([group])
+        if not group_fetches <= fetches:
             return False
         expected = _expected_fetches(active_groups(access))
-        return all(fetches[key] >= expected[key] for key in own)
+        return all(fetches[key] >= expected[key] for key in group_fetches)
 
 
 class RunningConsumers:
@@ -105,7 +105,7 @@ class RunningConsumers:
         only one reset.
         """
 
-    def note(self, access: Access) -> None:
+    def note(self, access: HelperClient) -> None:
         """Note which consumers are fetching. Call this method before the reset."""
         self._fetches = _read_fetches(self._control, _FETCH_INTERVAL_MS_MAX).keys() - self._passive
         self._groups = []
@@ -113,7 +113,7 @@ class RunningConsumers:
             with contextlib.suppress(OttlaError, NotYet):  # the test may have broken the cluster
                 self._groups = active_groups(access)
 
-    def wait_returned(self, access: Access) -> None:
+    def wait_returned(self, access: HelperClient) -> None:
         """Wait, for a limited time, until the noted consumers fetch again if their topics exist."""
         if not self._fetches:
             return
@@ -126,7 +126,7 @@ class RunningConsumers:
         ]
         members = self._connected_members()
         assignments = {
-            name: Assignment(name, members[name], []) for name in groups if members[name]
+            name: AssignmentWatcher(name, members[name], []) for name in groups if members[name]
         }
         since_ms = CLOCK.now_ms()
 
@@ -148,7 +148,7 @@ class RunningConsumers:
         return sum(map(Counter, self._control.call_all("connected_members").values()), Counter())
 
 
-def check_fetched(access: Access, topic: str, consumers: int, since_ms: int) -> None:
+def check_fetched(access: HelperClient, topic: str, consumers: int, since_ms: int) -> None:
     """Raise NotYet unless `consumers` consumers have fetched each partition of the topic."""
     partitions = access.partitions([topic])
     if not partitions:
@@ -159,7 +159,7 @@ def check_fetched(access: Access, topic: str, consumers: int, since_ms: int) -> 
         raise NotYet(f"{fewest} of {consumers} consumers fetch topic {topic!r}")
 
 
-def fetches_since(access: Access, since_ms: int) -> Counter[tuple[str, TopicPartition]]:
+def fetches_since(access: HelperClient, since_ms: int) -> Counter[tuple[str, TopicPartition]]:
     """Return how many consumers have fetched since `since_ms`, by client id and partition."""
     return _read_fetches(access.control, CLOCK.now_ms() - since_ms)
 
@@ -174,7 +174,9 @@ def _read_fetches(control: Control, age_ms_max: int) -> Counter[tuple[str, Topic
     )
 
 
-def check_caught_up(access: Access, group_id: str, starts: Mapping[TopicPartition, int]) -> None:
+def check_caught_up(
+    access: HelperClient, group_id: str, starts: Mapping[TopicPartition, int]
+) -> None:
     """Raise NotYet if the group has a backlog."""
     ranges = backlog(access, describe_group(access, group_id), starts)
     if not ranges:
@@ -186,31 +188,33 @@ def check_caught_up(access: Access, group_id: str, starts: Mapping[TopicPartitio
 
 
 def backlog(
-    access: Access, group: GroupDescription, starts: Mapping[TopicPartition, int]
+    access: HelperClient, group: GroupDescription, starts: Mapping[TopicPartition, int]
 ) -> dict[TopicPartition, range]:
     """Return the unfinished offsets of each partition.
 
     `starts` applies to partitions without a committed offset.
     """
     finished = finished_offsets(access, group)
-    topics = {topic for topic, _ in assigned(group) or finished}
+    topics = {topic for topic, _ in assigned_partitions(group) or finished}
     ends = access.stable_ends(access.partitions(topics))
     return {key: range(finished.get(key, starts.get(key, 0)), end) for key, end in ends.items()}
 
 
-def finished_offsets(access: Access, group: GroupDescription) -> dict[TopicPartition, int]:
+def finished_offsets(access: HelperClient, group: GroupDescription) -> dict[TopicPartition, int]:
     """Return the offsets below which the group has finished every record."""
     if group.type != "share":
         return access.committed_offsets(group.group_id)
     found = access.share_offsets(group.group_id)
-    return {key: one.start_offset for key, one in found.items() if one.start_offset is not None}
+    return {
+        key: offset.start_offset for key, offset in found.items() if offset.start_offset is not None
+    }
 
 
-def assigned(group: GroupDescription) -> set[TopicPartition]:
+def assigned_partitions(group: GroupDescription) -> set[TopicPartition]:
     return {partition for member in group.members for partition in member.partitions}
 
 
-def describe_group(access: Access, group_id: str) -> GroupDescription:
+def describe_group(access: HelperClient, group_id: str) -> GroupDescription:
     """Return the description of a group. Raises NotYet if the group does not exist."""
     try:
         return access.describe_group(group_id)
@@ -220,10 +224,10 @@ def describe_group(access: Access, group_id: str) -> GroupDescription:
         raise NotYet(f"group {group_id!r} does not exist") from None
 
 
-def active_groups(access: Access) -> list[GroupDescription]:
+def active_groups(access: HelperClient) -> list[GroupDescription]:
     """Return the groups that have members."""
-    listed = [one for one in access.list_groups() if one.state not in IDLE_GROUP_STATES]
-    return [describe_group(access, one.group_id) for one in listed]
+    listed = [group for group in access.list_groups() if group.state not in IDLE_GROUP_STATES]
+    return [describe_group(access, group.group_id) for group in listed]
 
 
 def _expected_fetches(groups: Collection[GroupDescription]) -> Counter[tuple[str, TopicPartition]]:
@@ -234,3 +238,7 @@ def _expected_fetches(groups: Collection[GroupDescription]) -> Counter[tuple[str
         for member in group.members
         for partition in member.partitions
     )
+
+
+Assignment = AssignmentWatcher  # its name in earlier releases
+assigned = assigned_partitions  # its name in earlier releases

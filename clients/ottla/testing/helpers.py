@@ -10,10 +10,10 @@ from operator import methodcaller
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.testing.access import Access
-from ottla.testing.groups import Assignment, check_caught_up, check_fetched
-from ottla.testing.isolation import Boundary, Cleaner
-from ottla.testing.received import Received, Search
+from ottla.testing.access import HelperClient
+from ottla.testing.groups import AssignmentWatcher, check_caught_up, check_fetched
+from ottla.testing.isolation import Cleaner, EndOffsetSnapshot
+from ottla.testing.received import ReceivedRecords, RecordSearch
 from ottla.testing.records import (
     ANY,
     Expected,
@@ -25,7 +25,7 @@ from ottla.testing.records import (
     encode_key,
     list_records,
 )
-from ottla.testing.report import activity, log_size, logged_warnings
+from ottla.testing.report import describe_activity, log_size, logged_warnings
 from ottla.testing.waiting import (
     CLOCK,
     NotYet,
@@ -65,13 +65,13 @@ class Helpers(ABC):
     _control: Control
 
     def __init__(self) -> None:
-        self.__ended = Boundary()
-        self.__began = Boundary()
+        self.__ended = EndOffsetSnapshot()
+        self.__began = EndOffsetSnapshot()
         """Where the current test began.
 
         It is later than `__ended` by the records of fixtures that several tests share.
         """
-        self.__received: dict[str, Received] = {}
+        self.__received: dict[str, ReceivedRecords] = {}
         self.__log_sizes: dict[int, int] = {}
         self.__is_in_test = False
         self.__has_ended = False
@@ -162,12 +162,12 @@ class Helpers(ABC):
 
         Records that a wait has returned do not count.
         """
-        search = Search(self.__received_by(topic), Expected(where, key, value, headers))
+        search = RecordSearch(self.__received_by(topic), Expected(where, key, value, headers))
         deadline_ms = deadline_after(seconds)
         if seconds and blocks_event_loop():
             warnings.warn(_USE_AIO, stacklevel=2)
 
-        def attempt(access: Access) -> list[Record]:
+        def attempt(access: HelperClient) -> list[Record]:
             is_last = CLOCK.now_ms() >= deadline_ms
             found = search.find(access)
             if not found and not is_last:
@@ -203,7 +203,7 @@ class Helpers(ABC):
         include those of `topics`.
         """
         names = [topics] if isinstance(topics, str) else list(topics)
-        self.__wait(Assignment(_name(group), _count(members), names).check, timeout)
+        self.__wait(AssignmentWatcher(_name(group), _count(members), names).check, timeout)
 
     def wait_for_consumer(
         self, topic: str, *, count: int = 1, timeout: float = TIMEOUT_SECONDS
@@ -282,7 +282,9 @@ class Helpers(ABC):
                 lines.append(f"The last warnings of node {node.node_id}:")
                 lines += [f"  {line}" for line in logged]
         with self._admin(_ATTEMPT_SECONDS) as access:
-            return "\n".join([*lines, *self.__disturbances(), *activity(access, self.__began)])
+            return "\n".join(
+                [*lines, *self.__disturbances(), *describe_activity(access, self.__began)]
+            )
 
     @property
     @abstractmethod
@@ -294,7 +296,7 @@ class Helpers(ABC):
         """Whether this object has created the cluster, and so may delete its data."""
 
     @abstractmethod
-    def _admin(self, timeout_seconds: float = ...) -> Access: ...
+    def _admin(self, timeout_seconds: float = ...) -> HelperClient: ...
 
     @abstractmethod
     def _registry_client(self) -> RegistryClient: ...
@@ -328,19 +330,21 @@ class Helpers(ABC):
         nodes = [f"Node {node_id} is stopped or paused." for node_id in sorted(absent)]
         return nodes + self._describe_faults()
 
-    def __attempt(self, attempt: Callable[[Access], T], access: Access) -> T:
+    def __attempt(self, attempt: Callable[[HelperClient], T], access: HelperClient) -> T:
         if not self._control.awake():
             raise NotYet("no node of the test cluster runs")
         return attempt(access)
 
-    def __received_by(self, topic: str) -> Received:
-        return self.__received.setdefault(_name(topic), Received(topic, self.__began))
+    def __received_by(self, topic: str) -> ReceivedRecords:
+        return self.__received.setdefault(_name(topic), ReceivedRecords(topic, self.__began))
 
     def __take(self, topic: str, count: int, expected: Expected, timeout: float) -> list[Record]:
-        search = Search(self.__received_by(topic), expected)
+        search = RecordSearch(self.__received_by(topic), expected)
         return self.__wait(partial(search.take, count=count), timeout, topic)
 
-    def __wait(self, attempt: Callable[[Access], T], timeout: float, topic: str | None = None) -> T:
+    def __wait(
+        self, attempt: Callable[[HelperClient], T], timeout: float, topic: str | None = None
+    ) -> T:
         self.__is_used = True
         self._control.call_all("wait_replicated")
         with self._admin(_ATTEMPT_SECONDS) as access:
@@ -352,7 +356,7 @@ class Helpers(ABC):
                 lines.append(_USE_AIO)
             if not is_cancelled():
                 lines += self.__disturbances()
-                lines += activity(access, self.__began, topic)
+                lines += describe_activity(access, self.__began, topic)
         raise WaitTimeoutError("\n".join(lines))
 
     def __encode(self, content: object, subject: str | None) -> bytes | None:

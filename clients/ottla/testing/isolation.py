@@ -9,15 +9,15 @@ from typing import Final
 from ottla.client.consuming.offsets import TopicPartition
 from ottla.client.model import IDLE_GROUP_STATES, GroupDescription, OffsetSpec
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.testing.access import Access
+from ottla.testing.access import HelperClient
 from ottla.testing.groups import (
     active_groups,
-    assigned,
+    assigned_partitions,
     check_caught_up,
     describe_group,
     finished_offsets,
 )
-from ottla.testing.node_commands import FIRST_JUMP_MS_MAX, clients_held
+from ottla.testing.node_commands import FIRST_JUMP_MS_MAX, blocking_other_clients
 from ottla.testing.waiting import NotYet, wait
 from ottla.tools.local.control import Control
 
@@ -27,7 +27,7 @@ _PASSES_MAX: Final = 5
 """How many times the clean-up follows a record from one running service to the next."""
 
 
-class Boundary:
+class EndOffsetSnapshot:
     """The end offset of each partition at one moment.
 
     A topic that is created again counts as a different topic.
@@ -36,12 +36,12 @@ class Boundary:
     def __init__(self, ends: Mapping[tuple[str, int], int] | None = None) -> None:
         self._ends = ends or {}  # by topic id and index
 
-    def moved_to_now(self, control: Control) -> Boundary:
+    def moved_to_now(self, control: Control) -> EndOffsetSnapshot:
         """Return a boundary at the current ends.
 
         Partitions without a running replica keep their end.
         """
-        return Boundary({**self._ends, **dict(_read_ends(control).values())})
+        return EndOffsetSnapshot({**self._ends, **dict(_read_ends(control).values())})
 
     def offset(self, topic_id: str, index: int) -> int:
         return self._ends.get((topic_id, index), 0)
@@ -56,7 +56,7 @@ class Boundary:
         ends = _read_ends(control)
         return {partition: range(self.offset(*key), end) for partition, (key, end) in ends.items()}
 
-    def written(self, control: Control) -> dict[TopicPartition, range]:
+    def written_since(self, control: Control) -> dict[TopicPartition, range]:
         """Return the result of `since`, without unchanged partitions and topics like `_schemas`."""
         return {
             (topic, index): offsets
@@ -75,7 +75,9 @@ class Cleaner:
         Such a group delays no further test until its offsets move.
         """
 
-    def clean_up(self, access: Access, began: Boundary, *, renews: bool) -> Iterator[str]:
+    def clean_up(
+        self, access: HelperClient, began: EndOffsetSnapshot, *, renews: bool
+    ) -> Iterator[str]:
         """Let running groups finish the test's records, delete the records, and yield warnings.
 
         With `renews`, topics that no consumer uses begin at offset 0 again.
@@ -89,18 +91,18 @@ class Cleaner:
         unfinished: set[TopicPartition] = set()
         subscribed: set[str] = set()
         for _ in range(_PASSES_MAX):
-            if (latest := began.written(control)) == written:
+            if (latest := began.written_since(control)) == written:
                 break
             written = latest
             yield from _end_transactions(access, written)
             for group in active_groups(access):
-                subscribed |= {topic for topic, _ in assigned(group)}
-                if assigned(group).isdisjoint(written):
+                subscribed |= {topic for topic, _ in assigned_partitions(group)}
+                if assigned_partitions(group).isdisjoint(written):
                     continue
                 if self._stuck.get(group.group_id) == finished_offsets(access, group):
-                    unfinished |= assigned(group)
+                    unfinished |= assigned_partitions(group)
                 elif warning := self._wait_finished(access, group, began):
-                    unfinished |= assigned(group)
+                    unfinished |= assigned_partitions(group)
                     yield warning
         if not written:
             return
@@ -114,7 +116,7 @@ class Cleaner:
         _delete(access, {key: left[key] for key in left.keys() - unfinished})
 
     def _wait_finished(
-        self, access: Access, group: GroupDescription, began: Boundary
+        self, access: HelperClient, group: GroupDescription, began: EndOffsetSnapshot
     ) -> str | None:
         """Wait until the group has finished the test's records.
 
@@ -132,7 +134,9 @@ class Cleaner:
         return None
 
 
-def _end_transactions(access: Access, written: Mapping[TopicPartition, range]) -> Iterator[str]:
+def _end_transactions(
+    access: HelperClient, written: Mapping[TopicPartition, range]
+) -> Iterator[str]:
     """Wait for open transactions, abort those that stay open, and yield a warning for each.
 
     An open transaction would hide the records of later tests.
@@ -153,15 +157,15 @@ def _end_transactions(access: Access, written: Mapping[TopicPartition, range]) -
                 yield f"aborted transaction {name!r} of an earlier test"
 
 
-def _idle_groups(access: Access) -> list[tuple[GroupDescription, dict[TopicPartition, int]]]:
+def _idle_groups(access: HelperClient) -> list[tuple[GroupDescription, dict[TopicPartition, int]]]:
     """Return the groups without members, with their offsets."""
-    listed = [one for one in access.list_groups() if one.state in IDLE_GROUP_STATES]
-    groups = [describe_group(access, one.group_id) for one in listed]
+    listed = [group for group in access.list_groups() if group.state in IDLE_GROUP_STATES]
+    groups = [describe_group(access, group.group_id) for group in listed]
     return [(group, finished_offsets(access, group)) for group in groups]
 
 
 def _set_offsets(
-    access: Access, group: GroupDescription, offsets: Mapping[TopicPartition, int]
+    access: HelperClient, group: GroupDescription, offsets: Mapping[TopicPartition, int]
 ) -> None:
     if offsets and group.type == "share":
         access.set_share_offsets(group.group_id, offsets)
@@ -169,11 +173,12 @@ def _set_offsets(
         access.set_offsets(group.group_id, offsets)
 
 
-def _renew(access: Access, began: Boundary, topics: Collection[str]) -> set[str]:
-    """Replace the topics that hold only the test's records, and return their names.
+def _renew(access: HelperClient, began: EndOffsetSnapshot, topics: Collection[str]) -> set[str]:
+    """Recreate the topics that have only the test's records, and return their names.
 
-    An empty topic that ends above offset 0 would surprise a service that reads its last record. But
-    a connected consumer would keep its position in the new topic, and miss records.
+    An empty topic that ends above offset 0 would surprise a service that reads its last record.
+    Topics with a connected consumer are skipped, because it would keep its position and miss
+    records.
     """
     control = access.control
     names = set(topics).difference(*control.call_all("topics_in_use").values())
@@ -184,13 +189,13 @@ def _renew(access: Access, began: Boundary, topics: Collection[str]) -> set[str]
     names -= {key[0] for key, start in starts.items() if (start.offset or 0) < firsts.get(key, 0)}
     if not names:
         return names
-    with clients_held(control):
+    with blocking_other_clients(control):
         renewed: list[str] = control.call(control.awake()[0], "renew_topics", names=sorted(names))
         access.stable_ends(access.partitions(renewed))  # waits for the leaders
     return set(renewed)
 
 
-def _delete(access: Access, written: Mapping[TopicPartition, range]) -> None:
+def _delete(access: HelperClient, written: Mapping[TopicPartition, range]) -> None:
     """Delete the test's records.
 
     A log can lose records only from its start, so a log that has records of a fixture keeps all its
@@ -208,7 +213,12 @@ def _delete(access: Access, written: Mapping[TopicPartition, range]) -> None:
 
 def _read_ends(control: Control) -> dict[TopicPartition, tuple[tuple[str, int], int]]:
     """Return the topic id and index of each partition, and its replicas' highest end offset."""
-    replicas = [one for of_node in control.call_all("end_offsets").values() for one in of_node]
+    replicas = [
+        replica for of_node in control.call_all("end_offsets").values() for replica in of_node
+    ]
     return {
         (topic, index): ((topic_id, index), end) for topic, topic_id, index, end in sorted(replicas)
     }
+
+
+Boundary = EndOffsetSnapshot  # its name in earlier releases

@@ -92,14 +92,14 @@ class ClusterTime:
         self._set([*self._jumps, Jump(_real_timestamp_ms(statuses), self._ahead_ms + skipped_ms)])
         sleep(0.001)  # no later record may have the timestamp of the jump
         for _ in range(FAILOVERS_MAX):
-            before = newest(statuses)
-            serving = {node_id for node_id, own in statuses.items() if own.active} - cut_off
+            before = newest_status(statuses)
+            serving = {node_id for node_id, status in statuses.items() if status.active} - cut_off
             node_ids = [node_id for node_id in before.active if node_id in serving]
             self._control.call_all(
                 "expire", node_ids=node_ids, skipped_ms=skipped_ms, heartbeats=heartbeats
             )
             statuses = wait_statuses(self._control, find_fault, FAILOVER_SECONDS_MAX)
-            if newest(statuses).election_count == before.election_count:
+            if newest_status(statuses).election_count == before.election_count:
                 return
             skipped_ms = 0  # new coordinators finish the work, but no session may age twice
         raise OttlaError("cannot advance: the coordinators keep failing over")
@@ -118,7 +118,7 @@ def _real_timestamp_ms(statuses: Mapping[int, Status]) -> int:
 
 
 def _missing_coordinator(cut_off: set[int], statuses: Mapping[int, Status]) -> str | None:
-    missing = set(newest(statuses).coordinators) - (set(ready_brokers(statuses)) - cut_off)
+    missing = set(newest_status(statuses).coordinators) - (set(ready_brokers(statuses)) - cut_off)
     if not missing:
         return None
     return (
@@ -129,7 +129,7 @@ def _missing_coordinator(cut_off: set[int], statuses: Mapping[int, Status]) -> s
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """The view of one node. The defaults are those of a node that does not serve clients."""
+    """One node's view of the cluster. The defaults describe a node that does not serve clients."""
 
     timestamp_ms: int
     """The node's real time, without the jumps."""
@@ -151,17 +151,19 @@ def read_statuses(control: Control) -> dict[int, Status]:
     return {node_id: Status(**found) for node_id, found in control.call_all("status").items()}
 
 
-def newest(statuses: Mapping[int, Status]) -> Status:
-    return max(statuses.values(), key=lambda one: one.metadata_offset, default=Status(0))
+def newest_status(statuses: Mapping[int, Status]) -> Status:
+    return max(statuses.values(), key=lambda status: status.metadata_offset, default=Status(0))
 
 
 def ready_brokers(statuses: Mapping[int, Status]) -> list[int]:
     """Return the active brokers that have the newest metadata and loaded coordinators."""
-    view = newest(statuses)
+    view = newest_status(statuses)
     return [
         node_id
-        for node_id, own in statuses.items()
-        if node_id in view.active and own.is_loaded and own.metadata_offset == view.metadata_offset
+        for node_id, status in statuses.items()
+        if node_id in view.active
+        and status.is_loaded
+        and status.metadata_offset == view.metadata_offset
     ]
 
 
@@ -184,8 +186,8 @@ def wait_statuses(
 
 
 @contextlib.contextmanager
-def clients_held(control: Control) -> Iterator[None]:
-    """During the block, other clients wait if they look for topics, create them or join a group."""
+def blocking_other_clients(control: Control) -> Iterator[None]:
+    """Block other clients' topic lookups, topic creations and group joins during the block."""
     control.keep("hold_clients", on=True)
     try:
         yield
@@ -205,10 +207,10 @@ def clear(
     def find_fault(statuses: Mapping[int, Status]) -> str | None:
         if missing := set(node_ids) - set(ready_brokers(statuses)):
             return f"broker {min(missing)} is not ready; see its log"
-        return None if newest(statuses).is_in_sync else "the internal topics are not in sync"
+        return None if newest_status(statuses).is_in_sync else "the internal topics are not in sync"
 
     def wait_healthy() -> Status:
-        return newest(wait_statuses(control, find_fault, deadline - monotonic()))
+        return newest_status(wait_statuses(control, find_fault, deadline - monotonic()))
 
     while True:
         try:
@@ -223,3 +225,7 @@ def clear(
             if monotonic() > deadline:
                 raise OttlaError(f"cannot reset the cluster: {error}") from None
         sleep(_RETRY_SECONDS)
+
+
+clients_held = blocking_other_clients  # its name in earlier releases
+newest = newest_status  # its name in earlier releases

@@ -8,8 +8,8 @@ from typing import Final
 
 from ottla.core.errors import OttlaError
 from ottla.core.identifiers import uuid_text
-from ottla.testing.access import Access
-from ottla.testing.isolation import Boundary
+from ottla.testing.access import HelperClient
+from ottla.testing.isolation import EndOffsetSnapshot
 from ottla.testing.records import Expected, Record
 from ottla.testing.waiting import NotYet, is_cancelled
 
@@ -18,10 +18,10 @@ BYTES_MAX: Final = 256 << 20
 """`RECORDS_MAX` and `BYTES_MAX` limit what the helpers read from one topic in one test."""
 
 
-class Received:
+class ReceivedRecords:
     """The records that one topic has received after a boundary."""
 
-    def __init__(self, topic: str, boundary: Boundary) -> None:
+    def __init__(self, topic: str, boundary: EndOffsetSnapshot) -> None:
         self.lock = threading.RLock()
         self.records: list[Record] = []
         self.returned: set[int] = set()
@@ -32,12 +32,12 @@ class Received:
         self._positions: dict[tuple[str, int], int] = {}
         self._bytes = 0
 
-    def update(self, access: Access) -> None:
+    def update(self, access: HelperClient) -> None:
         """Append the records that are new."""
         with self.lock:
             self._update(access)
 
-    def _update(self, access: Access) -> None:
+    def _update(self, access: HelperClient) -> None:
         ends = access.stable_ends(access.partitions([self.topic]))
         if not ends:
             return
@@ -62,27 +62,29 @@ class Received:
             self._positions[topic_id, index] = offsets.stop
 
 
-class Search:
+class RecordSearch:
     """The search of one helper call for its expected records. It compares each record once."""
 
-    def __init__(self, received: Received, expected: Expected) -> None:
+    def __init__(self, received: ReceivedRecords, expected: Expected) -> None:
         self.expected = expected
         self._received = received
         self._compared = 0
         self._matching: list[int] = []
 
-    def find(self, access: Access) -> dict[int, Record]:
+    def find(self, access: HelperClient) -> dict[int, Record]:
         """Return the matching records that no wait has returned, by their index."""
         self._received.update(access)
         records, returned = self._received.records, self._received.returned
         new = range(self._compared, len(records))
         self._matching += [
-            at for at in new if at not in returned and self.expected.matches(records[at])
+            index
+            for index in new
+            if index not in returned and self.expected.matches(records[index])
         ]
         self._compared = new.stop
-        return {at: records[at] for at in self._matching if at not in returned}
+        return {index: records[index] for index in self._matching if index not in returned}
 
-    def take(self, access: Access, count: int) -> list[Record]:
+    def take(self, access: HelperClient, count: int) -> list[Record]:
         """Return the first `count` records of `find`, and mark them as returned.
 
         Raises NotYet if there are fewer.
@@ -94,10 +96,14 @@ class Search:
             self._received.returned.update(found)
         return list(found.values())
 
-    def _shortfall(self, access: Access, found: int, count: int) -> str:
+    def _shortfall(self, access: HelperClient, found: int, count: int) -> str:
         topic, returned = self._received.topic, len(self._received.returned)
         if topic not in access.cluster.topics:
             return f"topic {topic!r} does not exist"
         records = "no record" if count == 1 else f"{found} of {count} records"
         besides = f", besides {returned} that earlier waits have returned" if returned else ""
         return f"topic {topic!r} has {records}{self.expected}{besides}"
+
+
+Received = ReceivedRecords  # its name in earlier releases
+Search = RecordSearch  # its name in earlier releases

@@ -54,13 +54,13 @@ class Expected:
     """The conditions that a record must meet."""
 
     def __init__(self, where: Predicate | None, key: Any, value: Any, headers: Any) -> None:
-        given: object = where
-        if given is not None and not callable(given):
+        condition: object = where
+        if condition is not None and not callable(condition):
             raise ConfigError(
-                f"expected a function that receives a record, not {_short(given)}; "
+                f"expected a function that receives a record, not {_short(condition)}; "
                 "to compare a part of the record, pass key=, value= or headers="
             )
-        if inspect.iscoroutinefunction(given):
+        if inspect.iscoroutinefunction(condition):
             raise ConfigError("the condition must be a plain function, not an async one")
         if any(map(inspect.isroutine, (key, value, headers))):
             raise ConfigError("pass a function as where=; it receives the whole record")

@@ -1,4 +1,4 @@
-"""What has happened in a cluster during a test, for time-outs and for pytest's report."""
+"""Describes a test's records, groups and node warnings, for time-outs and pytest's report."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from typing import Final
 from ottla.client.consuming.offsets import TopicPartition
 from ottla.client.model import IDLE_GROUP_STATES, OffsetSpec
 from ottla.core.errors import OttlaError
-from ottla.testing.access import Access
+from ottla.testing.access import HelperClient
 from ottla.testing.groups import backlog, describe_group
-from ottla.testing.isolation import Boundary
+from ottla.testing.isolation import EndOffsetSnapshot
 from ottla.testing.records import list_records
-from ottla.testing.waiting import NotYet, reason
+from ottla.testing.waiting import NotYet, describe_error
 
 TOPICS_MAX: Final = 10
 GROUPS_MAX: Final = 50
@@ -28,16 +28,18 @@ _LOG_BYTES_MAX: Final = 1 << 20
 _WARNING: Final = re.compile(r'\S+ (WARNING|ERROR|CRITICAL) |.*"level": ?"(WARN|ERROR|CRIT)', re.I)
 
 
-def activity(access: Access, began: Boundary, first_topic: str | None = None) -> Iterator[str]:
+def describe_activity(
+    access: HelperClient, began: EndOffsetSnapshot, first_topic: str | None = None
+) -> Iterator[str]:
     """Yield lines with the last records of each topic, and with the lag of each group."""
     if not access.control.awake():
         return
     try:
-        yield from _records(access, began.written(access.control), first_topic)
+        yield from _records(access, began.written_since(access.control), first_topic)
         yield from _emptied(access, began)
         yield from _groups(access, began.offsets(access.control))
     except (OttlaError, NotYet) as error:
-        yield f"The cluster cannot report more: {reason(error)}"
+        yield f"The cluster cannot report more: {describe_error(error)}"
 
 
 def log_size(file: Path) -> int:
@@ -57,7 +59,7 @@ def logged_warnings(file: Path, start: int) -> list[str]:
 
 
 def _records(
-    access: Access, written: Mapping[TopicPartition, range], first_topic: str | None
+    access: HelperClient, written: Mapping[TopicPartition, range], first_topic: str | None
 ) -> Iterator[str]:
     topics = sorted({topic for topic, _ in written}, key=lambda name: (name != first_topic, name))
     if not topics:
@@ -74,7 +76,7 @@ def _records(
         yield f"{len(topics) - TOPICS_MAX} more topics have received records."
 
 
-def _emptied(access: Access, began: Boundary) -> Iterator[str]:
+def _emptied(access: HelperClient, began: EndOffsetSnapshot) -> Iterator[str]:
     firsts = {key: offset for key, offset in began.offsets(access.control).items() if offset}
     starts = access.list_offsets(dict.fromkeys(firsts, OffsetSpec.EARLIEST))
     topics = sorted({key[0] for key, start in starts.items() if start.offset == firsts[key]})
@@ -86,12 +88,12 @@ def _emptied(access: Access, began: Boundary) -> Iterator[str]:
         )
 
 
-def _groups(access: Access, starts: Mapping[TopicPartition, int]) -> Iterator[str]:
-    listed = sorted(access.list_groups(), key=lambda one: one.state in IDLE_GROUP_STATES)
+def _groups(access: HelperClient, starts: Mapping[TopicPartition, int]) -> Iterator[str]:
+    listed = sorted(access.list_groups(), key=lambda listing: listing.state in IDLE_GROUP_STATES)
     if not listed:
         yield "The cluster has no consumer group."
-    for one in listed[:GROUPS_MAX]:
-        group = describe_group(access, one.group_id)
+    for listing in listed[:GROUPS_MAX]:
+        group = describe_group(access, listing.group_id)
         lags: Counter[str] = Counter()
         for (topic, index), offsets in backlog(access, group, starts).items():
             tail = offsets[-_LAST_OFFSETS:]
@@ -102,3 +104,6 @@ def _groups(access: Access, starts: Mapping[TopicPartition, int]) -> Iterator[st
         yield f"Group {group.group_id!r}: {group.state}, {members}, {lag or 'no partitions'}"
     if len(listed) > GROUPS_MAX:
         yield f"The cluster has {len(listed) - GROUPS_MAX} more groups."
+
+
+activity = describe_activity  # its name in earlier releases

@@ -56,10 +56,10 @@ def wait(attempt: Callable[[], T], seconds: float) -> T:
             if isinstance(error, ProtocolError) and not error.retriable:
                 raise
             if is_last or cancelled.wait(POLL_SECONDS):
-                raise NotYet(reason(error)) from None
+                raise NotYet(describe_error(error)) from None
 
 
-def reason(error: Exception) -> str:
+def describe_error(error: Exception) -> str:
     """Return the text of an error, without the client's advice to run `ottla up`.
 
     That advice does not apply to a test.
@@ -106,3 +106,6 @@ def blocks_event_loop() -> bool:
     except (KeyError, RuntimeError):
         return False
     return True
+
+
+reason = describe_error  # its name in earlier releases

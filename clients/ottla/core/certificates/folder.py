@@ -47,7 +47,7 @@ class CertificateFolder:
 
     @contextlib.contextmanager
     def locked(self, *, create: bool = False) -> Iterator[None]:
-        """Keep other `ottla certs` commands from changing the folder meanwhile."""
+        """Lock the folder, so that no other `ottla certs` command changes it during the block."""
         try:
             if create:
                 self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -128,12 +128,12 @@ class CertificateFolder:
 
     def store(self, name: str, *chain: x509.Certificate) -> None:
         """Store the certificate of a name, followed by that of its authority."""
-        data = b"".join(one.public_bytes(Encoding.PEM) for one in chain)
+        data = b"".join(certificate.public_bytes(Encoding.PEM) for certificate in chain)
         if len(chain) > 1:
-            known = _read(self.path / _SERIALS) or b""
+            existing_lines = _read(self.path / _SERIALS) or b""
             serials = {*self.serials(name), chain[0].serial_number} - self._noted(name)
             lines = "".join(f"{name} {serial:X}\n" for serial in sorted(serials))
-            self._write(self.path / _SERIALS, known + lines.encode(), 0o644)
+            self._write(self.path / _SERIALS, existing_lines + lines.encode(), 0o644)
         self._write(self.file(name, "pem"), data, 0o644)
 
     def serials(self, name: str) -> set[int]:
@@ -155,11 +155,11 @@ class CertificateFolder:
             raise ConfigError(f"{file} is damaged; restore it from the copy of a node") from None
 
     def store_revocation_lists(self, lists: Iterable[x509.CertificateRevocationList]) -> None:
-        data = b"".join(one.public_bytes(Encoding.PEM) for one in lists)
+        data = b"".join(revocation_list.public_bytes(Encoding.PEM) for revocation_list in lists)
         self._write(self.path / REVOKED, data, 0o644)
 
     def remove(self, name: str) -> None:
-        """Delete the files of a name. The key goes first, so that it is never used again."""
+        """Delete the files of a name. The key is deleted first, so it is never reused."""
         for file in (self.file(name, "key"), self.file(name, "pem")):
             try:
                 file.unlink(missing_ok=True)

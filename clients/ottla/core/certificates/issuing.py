@@ -116,12 +116,14 @@ def renew(
     authority_valid: timedelta,
     execute: bool = True,
 ) -> list[str]:
-    """Renew what expires within a time, and with `everyone` all nodes and clients.
+    """Renew the certificates that expire within `within`, and return the names of the changed
+    files.
 
-    Keys stay. Return the names of the changed files. Without `execute`, nothing is written.
+    With `everyone`, the certificates of all nodes and clients are renewed. The keys do not change.
+    Without `execute`, nothing is written.
     """
     with folder.locked():
-        done = []
+        renewed_names = []
         for kind, authority_name in _AUTHORITIES.items():
             authority = folder.authority(authority_name)
             if authority is None:
@@ -130,19 +132,19 @@ def renew(
                 authority = renewed_authority(authority, now, authority_valid)
                 if execute:
                     folder.store(authority_name, authority.certificate)
-                done.append(authority_name)
+                renewed_names.append(authority_name)
             for name, certificate in _issued(folder, kind).items():
                 if everyone or certificate.not_valid_after_utc <= now + within:
                     certificate = renewed(certificate, authority, now, valid)
                     if execute:
                         folder.store(name, certificate, authority.certificate)
-                    done.append(name)
-        if execute and done:
+                    renewed_names.append(name)
+        if execute and renewed_names:
             _write_lists(folder, {}, now)
         elif execute:
             with contextlib.suppress(ConfigError):  # the folder may be read-only
                 folder.ignore_keys_in_git()
-        return done
+        return renewed_names
 
 
 def revoke(
@@ -153,7 +155,11 @@ def revoke(
     Raises ConfigError if a name has no certificate. Without `execute`, nothing is written.
     """
     with folder.locked():
-        kinds = {one.name: one.kind for one in certificates(folder) if one.kind in _AUTHORITIES}
+        kinds = {
+            certificate.name: certificate.kind
+            for certificate in certificates(folder)
+            if certificate.kind in _AUTHORITIES
+        }
         serials: dict[Kind, set[int]] = {}
         for name in names:
             if name not in kinds:
@@ -169,17 +175,19 @@ def revoke(
 
 
 def _write_lists(folder: CertificateFolder, added: Mapping[Kind, set[int]], now: datetime) -> None:
-    """Write the list of each authority: what it has revoked so far, and `added`."""
-    former, lists = folder.revocation_lists(), []
+    """Write each authority's revocation list, with the earlier serial numbers and `added`."""
+    former_lists, lists = folder.revocation_lists(), []
     for kind, name in _AUTHORITIES.items():
         authority = folder.authority(name)
         if authority is None:
             raise _no_authority(folder)
         revoked, number = dict.fromkeys(sorted(added.get(kind, ())), now), 1
-        for one in former:
-            if one.is_signature_valid(authority.key.public_key()):
-                revoked |= {entry.serial_number: entry.revocation_date_utc for entry in one}
-                number += one.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number
+        for former_list in former_lists:
+            if former_list.is_signature_valid(authority.key.public_key()):
+                revoked |= {entry.serial_number: entry.revocation_date_utc for entry in former_list}
+                number += former_list.extensions.get_extension_for_class(
+                    x509.CRLNumber
+                ).value.crl_number
         lists.append(revocation_list(authority, revoked, number, now))
     folder.store_revocation_lists(lists)
 
@@ -189,14 +197,17 @@ def certificates(folder: CertificateFolder) -> list[Issued]:
 
     Certificates that other authorities have signed are left out.
     """
-    found = []
+    descriptions = []
     for kind, name in _AUTHORITIES.items():
         authority = folder.certificate(name)
         if authority is None:
             raise _no_authority(folder)
-        found.append(_describe(name, Kind.AUTHORITY, authority))
-        found += [_describe(one, kind, issued) for one, issued in _issued(folder, kind).items()]
-    return sorted(found, key=lambda one: list(Kind).index(one.kind))
+        descriptions.append(_describe(name, Kind.AUTHORITY, authority))
+        descriptions += [
+            _describe(issued_name, kind, issued)
+            for issued_name, issued in _issued(folder, kind).items()
+        ]
+    return sorted(descriptions, key=lambda certificate: list(Kind).index(certificate.kind))
 
 
 def _describe(name: str, kind: Kind, certificate: x509.Certificate) -> Issued:
@@ -206,15 +217,15 @@ def _describe(name: str, kind: Kind, certificate: x509.Certificate) -> Issued:
 def _issued(folder: CertificateFolder, kind: Kind) -> dict[str, x509.Certificate]:
     """Return the certificates of nodes or of clients by name."""
     authority = folder.certificate(_AUTHORITIES[kind])
-    found = {}
+    by_name = {}
     for name in folder.names():
         certificate = folder.certificate(name)
         if authority is None or certificate is None or name in _AUTHORITIES.values():
             continue
         with contextlib.suppress(ValueError, TypeError, InvalidSignature):
             certificate.verify_directly_issued_by(authority)
-            found[name] = certificate
-    return found
+            by_name[name] = certificate
+    return by_name
 
 
 def _check_new(

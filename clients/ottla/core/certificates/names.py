@@ -1,4 +1,4 @@
-"""The names in certificates, as people type them. Pure.
+"""Parses and validates the node and client names that users pass to `ottla certs`. Pure.
 
 A node is ``[ID=]NAME[,NAME…]``: its `node.id`, and the DNS names and IP addresses at which others
 connect to it. Without ``ID=``, the number at the end of the first name is the id: ``broker-1`` or
@@ -29,7 +29,7 @@ _CLIENT: Final = re.compile(r"[a-z0-9][a-z0-9._@-]*", re.IGNORECASE)
 
 @dataclass(frozen=True, slots=True)
 class NodeNames:
-    """One node. The first of `names` is also the name of its files."""
+    """The id and the host names of one node. The first of `names` also names its files."""
 
     node_id: int
     names: tuple[str, ...]
@@ -47,14 +47,14 @@ def identity(node_id: int) -> str:
 
 def parse_node(text: str) -> NodeNames:
     """Parse ``[ID=]NAME[,NAME…]``. Raises a ValueError that explains what is wrong."""
-    given, equals, rest = text.rpartition("=")
+    id_text, equals, rest = text.rpartition("=")
     names = tuple(name.strip() for name in rest.split(","))
     for name in names:
         if not is_address(name) and not is_dns_name(name):
             raise ValueError(f"'{name}' is neither a DNS name nor an IP address")
     _check_file_name(names[0])
     if equals:
-        node_id = given.strip()
+        node_id = id_text.strip()
         if not re.fullmatch(r"[0-9]+", node_id):
             raise ValueError(f"'{node_id}' is not a node.id; expected a number, as in 1={rest}")
         return NodeNames(int(node_id), names)

@@ -28,7 +28,7 @@ CLOCK_DIFFERENCE_MAX: Final = timedelta(hours=1)
 
 @dataclass(frozen=True, slots=True)
 class Authority:
-    """A certificate that signs others, and its key. They belong together."""
+    """A certificate authority: its certificate and its private key."""
 
     certificate: x509.Certificate
     key: ec.EllipticCurvePrivateKey
@@ -133,10 +133,12 @@ def revocation_list(
 def names_of(certificate: x509.Certificate) -> list[str]:
     """Return the DNS names and IP addresses in a certificate."""
     try:
-        found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        alternatives = certificate.extensions.get_extension_for_class(
+            x509.SubjectAlternativeName
+        ).value
     except x509.ExtensionNotFound:
         return []
-    return [str(one.value) for one in found]
+    return [str(alternative.value) for alternative in alternatives]
 
 
 def _issue(
@@ -183,7 +185,7 @@ def _subject(name: str) -> x509.Name:
 def _end_extensions(
     key: ec.EllipticCurvePublicKey, authority: Authority, *uses: x509.ObjectIdentifier
 ) -> tuple[x509.Extension[x509.ExtensionType], ...]:
-    """Return the extensions of every certificate that signs no others."""
+    """Return the extensions that every node and client certificate has."""
     identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.key.public_key())
     return (
         x509.Extension(x509.BasicConstraints.oid, True, x509.BasicConstraints(False, None)),

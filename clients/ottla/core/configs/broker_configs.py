@@ -148,9 +148,11 @@ DEMOTED: Final = boolean_config(
     "ottla.broker.demoted",
     "The broker leads a partition only if no other in-sync replica can.",
 )
+"""The setting that makes a broker the last choice in leader elections."""
 DRAINED: Final = boolean_config(
     "ottla.broker.drained", "The broker receives no replicas of new topics, and none from healing."
 )
+"""The setting that excludes a broker when new replicas are placed."""
 ALL_DIRECTORIES: Final = "*"
 CORDONED_LOG_DIRS: Final = list_config(
     "cordoned.log.dirs",
@@ -280,7 +282,7 @@ def cordoned_paths(value: str, paths: Iterable[str]) -> set[str]:
 
 
 def broker_configs_fault(values: Mapping[str, str], *, of_one_broker: bool) -> str | None:
-    """Return the first fault of settings changed at run time, alone or together, or None."""
+    """Validate broker settings that are changed at run time. Return the first error, or None."""
     for name, value in values.items():
         config = RUN_TIME_BROKER_CONFIGS.get(name)
         if config is None:

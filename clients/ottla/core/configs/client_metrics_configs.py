@@ -90,7 +90,7 @@ CLIENT_METRICS_CONFIGS: Final[Mapping[str, ConfigSpec]] = {config.name: config f
 
 
 def client_metrics_configs_fault(values: Mapping[str, str]) -> str | None:
-    """Return the first fault of a subscription's settings, or None if there is none."""
+    """Validate the settings of a metrics subscription. Return the first error message, or None."""
     for name, value in values.items():
         config = CLIENT_METRICS_CONFIGS.get(name)
         if config is None:

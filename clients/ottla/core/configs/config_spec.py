@@ -49,8 +49,9 @@ class ConfigSpec:
     documentation: str
     broker_setting: str | None
     allowed: str
-    """The allowed values, for people."""
+    """A description of the allowed values, for error messages and the manual."""
     find_fault: Callable[[str], str | None]
+    """A function that returns why a value is invalid, or None if it is valid."""
     minimum: int | None = None
     maximum: int | None = None
     """The inclusive upper bound of a whole number, as `minimum` is the lower one.
@@ -147,7 +148,10 @@ _CANONICAL: Final[dict[ConfigType, Callable[[str], str]]] = {
 def number_fault(
     parse: Callable[[str], float], minimum: float | None, maximum: float | None
 ) -> Callable[[str], str | None]:
-    """Return a function that finds the fault of a number. Both bounds are inclusive."""
+    """Return a validator for a number between two inclusive bounds.
+
+    The validator returns an error message, or None for a valid number.
+    """
 
     def find(value: str) -> str | None:
         try:

@@ -216,7 +216,7 @@ GROUP_CONFIGS: Final[Mapping[str, ConfigSpec]] = {config.name: config for config
 
 
 def group_configs_fault(values: Mapping[str, str]) -> str | None:
-    """Return the first fault of a group's settings, alone or together, or None."""
+    """Validate a group's settings and their combination. Return the first error, or None."""
     for name, value in values.items():
         config = GROUP_CONFIGS.get(name)
         fault = (

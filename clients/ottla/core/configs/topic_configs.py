@@ -4,7 +4,8 @@ The controller validates with this table, DescribeConfigs shows it, and each log
 it. The settings of tiered storage (KIP-405, KIP-950) are compared with each other only for a topic
 that is tiered, as in Kafka.
 
-A declaration (`TopicSetting`) also has the level, and how a restore and a mirror treat it.
+A declaration (`TopicSetting`) also has the first level of metadata.version that accepts the
+setting, and how a restore and a mirror treat the setting.
 """
 
 from __future__ import annotations
@@ -58,7 +59,10 @@ class OnRestore(Enum):
 
 
 class OnMirror(Enum):
-    """How a mirror's copy of a topic gets its value. Users cannot change a value that follows."""
+    """How a mirrored topic gets the value of a setting.
+
+    Users cannot change a value that follows the source.
+    """
 
     FOLLOW_OWN = auto()
     """The copy follows the source topic's own value, and ignores the source's default."""
@@ -570,8 +574,10 @@ _ALL: Final = (
     ),
 )
 
-TOPIC_SETTINGS: Final[Mapping[str, TopicSetting]] = {one.spec.name: one for one in _ALL}
-TOPIC_CONFIGS: Final[Mapping[str, ConfigSpec]] = {one.spec.name: one.spec for one in _ALL}
+TOPIC_SETTINGS: Final[Mapping[str, TopicSetting]] = {setting.spec.name: setting for setting in _ALL}
+TOPIC_CONFIGS: Final[Mapping[str, ConfigSpec]] = {
+    setting.spec.name: setting.spec for setting in _ALL
+}
 
 
 def topic_config_fault(name: str, value: str) -> str | None:
@@ -591,7 +597,7 @@ def canonical_topic_configs(values: Mapping[str, str]) -> dict[str, str]:
 
 
 def topic_configs_fault(values: Mapping[str, str]) -> str | None:
-    """Return the first fault of a topic's settings, alone or together, or None."""
+    """Validate a topic's settings and their combination. Return the first error, or None."""
     for name, value in values.items():
         fault = topic_config_fault(name, value)
         if fault is not None:
@@ -626,9 +632,9 @@ _LOCAL_PREFIXES: Final = (
 
 
 def is_followed(setting: str) -> bool:
-    """Return whether a mirror link owns the setting.
+    """Return whether a mirrored topic keeps copying this setting from its source topic.
 
-    Each cluster chooses for itself how it protects its replicas.
+    Settings that protect replicas are not copied, because each cluster chooses them for itself.
     """
     declared = TOPIC_SETTINGS.get(setting)
     if declared is None:
@@ -676,9 +682,7 @@ def effective_topic_configs(*layers: Mapping[str, str]) -> dict[str, str]:
 
 
 def topic_defaults(broker_settings: Mapping[str, str]) -> dict[str, str]:
-    """Return the defaults of topics that a broker's settings define, by the topics' names
-    for them.
-    """
+    """Return the topic defaults that a broker's settings define, keyed by topic setting name."""
     return {
         config.name: broker_settings[config.broker_setting]
         for config in TOPIC_CONFIGS.values()

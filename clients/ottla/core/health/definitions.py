@@ -1,10 +1,10 @@
-"""What counts as a fault of a partition or a voter. Pure.
+"""Defines when a partition is under-replicated and when a voter is absent. Pure.
 
-The verdict on a cluster (`diagnose` in tools/local/doctor.py) is made of these definitions. So are
-the views of a single subject: readiness, ok-to-stop, the metrics, and the tables of topics.
+`ottla doctor`, the readiness check, ok-to-stop, the metrics and the tables of topics all use these
+definitions, so they agree with each other.
 
-A replica that a move is adding is no fault while it copies (KIP-352). It does not raise the number
-of replicas that a write needs either (SAFETY.md, rule 6).
+A replica that a reassignment is adding does not count as lagging (KIP-352). It does not raise the
+number of replicas that a write needs either (SAFETY.md, rule 6).
 """
 
 from __future__ import annotations
@@ -51,7 +51,9 @@ def lagging_replicas(partition: Replication) -> list[int]:
     If there are any, the partition is under-replicated.
     """
     isr, adding = partition.isr, partition.adding_replicas
-    return [one for one in partition.replicas if one not in isr and one not in adding]
+    return [
+        replica for replica in partition.replicas if replica not in isr and replica not in adding
+    ]
 
 
 def required_in_sync(partition: Assignment, min_insync_replicas: int) -> int:

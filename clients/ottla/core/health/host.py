@@ -1,4 +1,4 @@
-"""What `ottla doctor` needs to know about a node, and its settings do not show."""
+"""Facts about a node's host that `ottla doctor` checks, and that the settings do not show."""
 
 from __future__ import annotations
 
@@ -15,6 +15,8 @@ HOST_SETTING: Final = "ottla.host"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HostReport:
+    """A node's report about its platform, its data folders and its own settings file."""
+
     platform: str
     volatile_directories: tuple[str, ...]
     """Data folders in memory, or in the writable layer of a container."""

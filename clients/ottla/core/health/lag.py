@@ -75,7 +75,7 @@ class SkippedOffsets:
         """The offsets of each producer's open transaction."""
 
     def note(self, header: Batch, *, is_abort: bool) -> None:
-        """Note the next batch. A batch that is not part of a transaction may be left out."""
+        """Record the next batch of the log. Batches outside transactions may be omitted."""
         if not (header.is_transactional or header.is_control):
             return
         end = header.next_offset

@@ -13,7 +13,10 @@ WINDOW_SECONDS: Final = 60
 
 @dataclass(frozen=True, slots=True)
 class ClientLoad:
-    """The connections with one user and client id. Both can contain any character."""
+    """The load from all connections with one user and client id.
+
+    Both names can contain any character.
+    """
 
     user: str
     client_id: str
@@ -23,7 +26,10 @@ class ClientLoad:
 
 @dataclass(frozen=True, slots=True)
 class BrokerLoad:
-    """Averages over `seconds`, which is below WINDOW_SECONDS only after a start."""
+    """A broker's CPU load, averaged over `seconds`.
+
+    That period is shorter than WINDOW_SECONDS only after a start.
+    """
 
     seconds: float
     running: float
@@ -48,12 +54,12 @@ class BrokerLoad:
     def decode(cls, text: str) -> BrokerLoad | None:
         """Decode a report, or return None for other text. Fields of later releases are ignored."""
         try:
-            found = json.loads(text)
+            report = json.loads(text)
             names = ("seconds", "running", "waiting", "quota_used", "lag_ms")
             clients = tuple(
-                ClientLoad(str(one["user"]), str(one["client_id"]), float(one["share"]))
-                for one in found["clients"]
+                ClientLoad(str(client["user"]), str(client["client_id"]), float(client["share"]))
+                for client in report["clients"]
             )
-            return cls(**{name: float(found[name]) for name in names}, clients=clients)
+            return cls(**{name: float(report[name]) for name in names}, clients=clients)
         except (ValueError, KeyError, TypeError):
             return None

@@ -42,7 +42,7 @@ class VoterState:
 
 @dataclass(frozen=True, slots=True)
 class Obstacle:
-    """One reason against a stop. Only `partitions` and `str()` contain the names of topics."""
+    """One reason why a node must not stop. Only `partitions` and `str()` contain topic names."""
 
     reason: str
     partitions: tuple[str, ...] = ()
@@ -50,7 +50,7 @@ class Obstacle:
     """Whether waiting cannot help: there are too few replicas or voters although all are in sync.
     """
     steps: tuple[Step, ...] = ()
-    """The remedy, with whose text `reason` ends."""
+    """The steps that remove the obstacle. `reason` ends with their text."""
 
     def __str__(self) -> str:
         if not self.partitions:
@@ -100,7 +100,7 @@ def _of_partition(
     if partition.leader_id is None:
         return _without_leader(node_id, partition, live)
     others = {*partition.replicas} - {node_id, *machine}
-    in_sync = {one for one in others if one in partition.isr and one in live}
+    in_sync = {replica for replica in others if replica in partition.isr and replica in live}
     if len(in_sync) >= required_in_sync(partition, partition.min_insync_replicas):
         return None
     if node_id not in partition.isr:
@@ -141,7 +141,7 @@ def _without_leader(
     if partition.replicas == (node_id,):
         return _only_replica(node_id)
     step = manual_step(Action.INVESTIGATE, "'ottla doctor' shows the cause")
-    if stopped := [one for one in partition.replicas if one not in live]:
+    if stopped := [replica for replica in partition.replicas if replica not in live]:
         step = manual_step(Action.START_NODE, f"start broker {_either(stopped)}", node_ids=stopped)
     return _obstacle(f"there is no leader, and the election may need broker {node_id}", step)
 

@@ -36,17 +36,17 @@ class ProblemKind(Enum):
     SCRUB_OVERDUE = "scrub_overdue"
     """No scrub of a folder has finished for two intervals, or the last one left something out."""
     BYTES_SET_ASIDE = "bytes_set_aside"
-    """A start has cut bytes off a log that were not an unfinished write."""
+    """Log recovery has truncated bytes that were not an unfinished write, and has saved them."""
     RECORDS_LOST = "records_lost"
     """A replica has continued without some records, and no operator has accepted that loss."""
     COMPACTION_WAITS = "compaction_waits"
     """A leader has kept expired tombstones or markers for another replica for a long time."""
     BACKGROUND_WORK_FAILS = "background_work_fails"
-    """Work that nobody waits for keeps failing, such as compaction or a certificate's renewal."""
+    """A background task keeps failing, such as compaction or the renewal of a certificate."""
     HEALING_BLOCKED = "healing_blocked"
     """The active controller cannot replace the replicas of a dead broker, or fill a new one."""
     MOVE_BLOCKED = "move_blocked"
-    """A reassignment or a goal of an operator cannot end."""
+    """A reassignment, or a goal that an operator has set, cannot finish."""
     MOVE_PAUSED = "move_paused"
     """A throttle of 0 keeps this broker from copying, or a move between its disks lacks space."""
     CLOCK_DIFFERS = "clock_differs"
@@ -83,7 +83,7 @@ class ProblemKind(Enum):
     BROKER_UNREACHABLE = "broker_unreachable"
     """This broker cannot replicate with a broker that the controller reports as alive."""
     BROKER_ISOLATED = "broker_isolated"
-    """This broker may have been replaced without its knowledge, and sends its clients away."""
+    """This broker cannot confirm that it still leads its partitions, and refuses clients."""
     REQUESTS_REFUSED = "requests_refused"
     """A partition or a coordinator of this broker has returned a retriable error for a minute."""
     UNKNOWN_LOGS = "unknown_logs"
@@ -170,7 +170,7 @@ class Problem:
 
     @property
     def is_warning(self) -> bool:
-        """Whether the node can be ready all the same, so that a rolling restart continues."""
+        """Whether the node still counts as ready, so that a rolling restart continues."""
         return self.kind in _WARNINGS
 
     def as_json(self) -> dict[str, object]:

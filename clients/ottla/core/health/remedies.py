@@ -1,4 +1,4 @@
-"""Steps that the remedies of several problems share. Pure."""
+"""Builds the operator steps that the remedies of several problems share. Pure."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def brokers_text(broker_ids: Iterable[int]) -> str:
 
 
 def inspection_step(text: str, *words: str | int) -> Step:
-    """Return a step whose command changes nothing, and shows what the operator has to judge."""
+    """Return a step that runs a read-only `ottla` command, whose output the operator must judge."""
     return replace(command_step(text, *words), action=Action.INVESTIGATE.value)
 
 
@@ -50,10 +50,10 @@ def descriptors_step(process_id: int, limit: int) -> Step:
 
 
 def unclean_steps(partitions: Iterable[tuple[str, int]], condition: str) -> list[Step]:
-    """Return an alternative of unclean elections for exactly these partitions.
+    """Return the steps that run unclean elections for exactly these partitions.
 
-    Without its arguments, the command would also cost the records of every other partition that has
-    no leader.
+    The steps apply only under `condition`. Each command names its partitions, because it would
+    otherwise also risk the records of every other partition without a leader.
     """
     options: defaultdict[str, list[str | int]] = defaultdict(list)
     for topic, index in sorted(partitions):

@@ -1,4 +1,4 @@
-"""How long a consumer has left a partition alone, as a broker reports it to Ottla's tools.
+"""How long a consumer has not fetched or committed a partition, as a broker reports it.
 
 Kafka's protocol has no field for this. It is a read-only entry among the settings of the group,
 which DescribeConfigs returns only if a request names it. Apache Kafka ignores the name.
@@ -48,7 +48,7 @@ class Reading(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Silence:
-    """What one broker knows of a `Reading`."""
+    """The times since a consumer's last fetch, commit and assignment, as one broker sees them."""
 
     fetch_ms: int
     """The client has not fetched the partition from this broker for at least this long."""
@@ -60,7 +60,7 @@ class Silence:
 
     @property
     def unfetched_ms(self) -> int:
-        """`fetch_ms`, without the time before the member may have had the partition."""
+        """The time without a fetch, counted from the member's last assignment at the earliest."""
         return (
             self.fetch_ms if self.assignment_ms is None else min(self.fetch_ms, self.assignment_ms)
         )

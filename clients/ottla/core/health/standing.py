@@ -9,6 +9,8 @@ from ottla.core.health.steps import Step
 
 @dataclass(frozen=True, slots=True)
 class Standing:
+    """Whether a broker is isolated from its cluster, and whether it can be made to serve reads."""
+
     broker_id: int
     refusal: str = ""
     """Why the call cannot make the broker serve reads. It is empty if the call can."""

@@ -74,7 +74,7 @@ class Step:
     loses_records: bool = False
 
     def only_if(self, condition: str) -> Step:
-        """Return this step as the first one of an alternative."""
+        """Return a copy of this step that begins an alternative remedy under `condition`."""
         return replace(self, condition=condition)
 
 
@@ -108,12 +108,12 @@ def manual_step(
 
 def alternatives(steps: Iterable[Step]) -> list[list[Step]]:
     """Split the steps of a remedy into its alternatives, the preferred one first."""
-    found: list[list[Step]] = []
+    groups: list[list[Step]] = []
     for step in steps:
-        if step.condition or not found:
-            found.append([])
-        found[-1].append(step)
-    return found
+        if step.condition or not groups:
+            groups.append([])
+        groups[-1].append(step)
+    return groups
 
 
 def remedy_text(steps: Iterable[Step]) -> str:

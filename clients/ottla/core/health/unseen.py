@@ -16,6 +16,8 @@ class Reason(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Unseen:
+    """A part of the cluster that a health check could not examine, and the reason."""
+
     subject: str
     """What could not be checked, such as "the problems of node 2"."""
     reason: Reason

@@ -1,4 +1,7 @@
-"""Whether the quorum can work without a voter. The leader and the dry run share this rule. Pure."""
+"""Checks that the quorum keeps a majority if a voter is removed. Pure.
+
+The active controller and the dry run of `ottla quorum remove-voter` share this rule.
+"""
 
 from __future__ import annotations
 

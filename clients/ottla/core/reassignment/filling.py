@@ -1,7 +1,7 @@
-"""Gives new brokers their share of each topic, of the bytes and of the leaders. Pure.
+"""Plans moves that fill new brokers with their share of replicas, bytes and leaders. Pure.
 
 Replicas and leaders move in one direction only: from the other brokers to the new ones. Repeated
-plans therefore end, even if the sizes change between them.
+planning therefore terminates, even if the sizes change between plans.
 """
 
 from __future__ import annotations
@@ -9,23 +9,27 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, TypeAlias
 
-from ottla.core.reassignment.layout import Layout, Load, Planned
+from ottla.core.reassignment.layout import Layout, Load, PlannedPartition
 
 TOLERANCE: Final = 0.1
 """A difference in bytes below this share of the mean is not worth a move."""
 
-_Accepts: TypeAlias = Callable[[Planned, int, int], bool]
+_Accepts: TypeAlias = Callable[[PlannedPartition, int, int], bool]
 
 
 def fill_replicas(layout: Layout, targets: Sequence[int]) -> None:
-    """Move replicas to `targets`: for the racks, then for each topic, then for the totals."""
+    """Move replicas to the brokers `targets`, until they have their share.
 
-    def adds_rack(one: Planned, source: int, target: int) -> bool:
-        return layout.crowding(one, source, target) < 0
+    Moves that add a rack come first, then moves that even out a topic, and then moves that even out
+    the totals.
+    """
 
-    before = None
-    while before != (now := [layout.total.replicas[target] for target in targets]):
-        before = now
+    def adds_rack(partition: PlannedPartition, source: int, target: int) -> bool:
+        return layout.crowding(partition, source, target) < 0
+
+    previous_counts = None
+    while previous_counts != (counts := [layout.total.replicas[target] for target in targets]):
+        previous_counts = counts
         for partitions in layout.topics.values():
             topic = partitions[0].topic
             _shift(layout, partitions, targets, _by_count(layout, topic), adds_rack)
@@ -37,8 +41,8 @@ def fill_replicas(layout: Layout, targets: Sequence[int]) -> None:
 def even_topics(layout: Layout) -> None:
     """Make only the moves that spread a topic more evenly. Pinned partitions count too."""
 
-    def evens_count(one: Planned, source: int, target: int) -> bool:
-        return one.topic.replicas[source] - one.topic.replicas[target] >= 2
+    def evens_count(partition: PlannedPartition, source: int, target: int) -> bool:
+        return partition.topic.replicas[source] - partition.topic.replicas[target] >= 2
 
     for partitions in layout.topics.values():
         load = _by_count(layout, partitions[0].topic)
@@ -50,37 +54,47 @@ def fill_leaders(layout: Layout, targets: Sequence[int]) -> None:
     """Let `targets` lead their share of each topic, and then of all partitions."""
     total = layout.total.leaders
 
-    def share(partitions: Iterable[Planned], load: Load) -> None:
-        queues = _queues(partitions, targets, lambda one: one.replicas & {one.leader})
+    def move_leaders(partitions: Iterable[PlannedPartition], load: Load) -> None:
+        queues = _queues(
+            partitions, targets, lambda partition: partition.replicas & {partition.leader}
+        )
         while queues:
             source, target = pair = max(
                 queues, key=lambda p: (load.leaders[p[0]] - load.leaders[p[1]], total[p[0]])
             )
             if load.leaders[source] - load.leaders[target] < 2:
                 return
-            for one in queues[pair]:
-                has_more = one.topic.leaders[source] > one.topic.leaders[target]
-                if one.leader == source and target in one.replicas and has_more:
-                    layout.set_leader(one, target)
+            for partition in queues[pair]:
+                has_more = partition.topic.leaders[source] > partition.topic.leaders[target]
+                if partition.leader == source and target in partition.replicas and has_more:
+                    layout.set_leader(partition, target)
                     break
             else:
                 del queues[pair]
 
     for partitions in layout.topics.values():
-        share(partitions, partitions[0].topic)
-    share(layout.partitions, layout.total)
+        move_leaders(partitions, partitions[0].topic)
+    move_leaders(layout.partitions, layout.total)
 
 
-def _share_topic(layout: Layout, partitions: Sequence[Planned], targets: Sequence[int]) -> None:
-    """Move large partitions up to the mean of the bytes, then small ones up to the mean count."""
+def _share_topic(
+    layout: Layout, partitions: Sequence[PlannedPartition], targets: Sequence[int]
+) -> None:
+    """Move replicas of one topic to `targets`.
+
+    Large partitions move until the targets have the mean of the bytes, and then small ones until
+    they have the mean count.
+    """
     topic = partitions[0].topic
     mean = topic.bytes.total() / len(layout.receivers)
 
-    def evens_count(one: Planned, source: int, target: int) -> bool:
+    def evens_count(partition: PlannedPartition, source: int, target: int) -> bool:
         return topic.replicas[source] - topic.replicas[target] >= 2
 
-    def evens_both(one: Planned, source: int, target: int) -> bool:
-        return evens_count(one, source, target) and _evens_bytes(topic, mean, one, source, target)
+    def evens_both(partition: PlannedPartition, source: int, target: int) -> bool:
+        return evens_count(partition, source, target) and _evens_bytes(
+            topic, mean, partition, source, target
+        )
 
     _shift(layout, partitions, targets, _by_count(layout, topic), evens_both)
     _shift(layout, reversed(partitions), targets, _by_count(layout, topic), evens_count)
@@ -91,14 +105,14 @@ def _share_totals(layout: Layout, targets: Sequence[int]) -> None:
     total = layout.total
     mean = total.bytes.total() / len(layout.receivers)
 
-    def evens_bytes(one: Planned, source: int, target: int) -> bool:
-        has_more = one.topic.replicas[source] > one.topic.replicas[target]
-        return has_more and _evens_bytes(total, mean, one, source, target)
+    def evens_bytes(partition: PlannedPartition, source: int, target: int) -> bool:
+        has_more = partition.topic.replicas[source] > partition.topic.replicas[target]
+        return has_more and _evens_bytes(total, mean, partition, source, target)
 
-    def evens_count(one: Planned, source: int, target: int) -> bool:
-        size = one.place.size_bytes
+    def evens_count(partition: PlannedPartition, source: int, target: int) -> bool:
+        size = partition.place.size_bytes
         return (
-            one.topic.replicas[source] > one.topic.replicas[target]
+            partition.topic.replicas[source] > partition.topic.replicas[target]
             and total.replicas[source] - total.replicas[target] >= 2
             and (not size or total.bytes[target] + size <= total.bytes[source] + TOLERANCE * mean)
         )
@@ -107,8 +121,10 @@ def _share_totals(layout: Layout, targets: Sequence[int]) -> None:
     _shift(layout, reversed(layout.partitions), targets, _by_count(layout, total), evens_count)
 
 
-def _evens_bytes(load: Load, mean: float, one: Planned, source: int, target: int) -> bool:
-    size, gap = one.place.size_bytes, load.bytes[source] - load.bytes[target]
+def _evens_bytes(
+    load: Load, mean: float, partition: PlannedPartition, source: int, target: int
+) -> bool:
+    size, gap = partition.place.size_bytes, load.bytes[source] - load.bytes[target]
     is_worth_it = gap > TOLERANCE * mean and 0 < size <= (1 - TOLERANCE) * gap
     return is_worth_it and load.bytes[target] + size / 2 <= mean
 
@@ -120,32 +136,34 @@ def _by_count(layout: Layout, load: Load) -> Callable[[int], tuple[int, ...]]:
 
 def _shift(
     layout: Layout,
-    partitions: Iterable[Planned],
+    partitions: Iterable[PlannedPartition],
     targets: Sequence[int],
     load: Callable[[int], tuple[int, ...]],
     accepts: _Accepts,
 ) -> None:
-    """Offer each replica once to each target, always from the fullest broker to the emptiest."""
-    queues = _queues(partitions, targets, lambda one: one.replicas)
+    """Make each move to `targets` that `accepts` allows, from the fullest to the emptiest."""
+    queues = _queues(partitions, targets, lambda partition: partition.replicas)
     while queues:
-        target = min({to for _, to in queues}, key=load)
-        source = max((of for of, to in queues if to == target), key=load)
-        for one in queues[source, target]:
-            if accepts(one, source, target) and layout.may_move(one, source, target):
-                layout.move(one, source, target)
+        target = min({to_broker for _, to_broker in queues}, key=load)
+        source = max(
+            (from_broker for from_broker, to_broker in queues if to_broker == target), key=load
+        )
+        for partition in queues[source, target]:
+            if accepts(partition, source, target) and layout.may_move(partition, source, target):
+                layout.move(partition, source, target)
                 break
         else:
             del queues[source, target]
 
 
 def _queues(
-    partitions: Iterable[Planned],
+    partitions: Iterable[PlannedPartition],
     targets: Sequence[int],
-    sources: Callable[[Planned], Iterable[int]],
-) -> dict[tuple[int, int], Iterator[Planned]]:
-    by_source: dict[int, list[Planned]] = {}
-    for one in partitions:
-        for source in sources(one):
+    sources: Callable[[PlannedPartition], Iterable[int]],
+) -> dict[tuple[int, int], Iterator[PlannedPartition]]:
+    by_source: dict[int, list[PlannedPartition]] = {}
+    for partition in partitions:
+        for source in sources(partition):
             if source not in targets:
-                by_source.setdefault(source, []).append(one)
+                by_source.setdefault(source, []).append(partition)
     return {(s, target): iter(by_source[s]) for s in sorted(by_source) for target in targets}

@@ -22,7 +22,7 @@ class PartitionPlace:
     eligible: tuple[int, ...] = ()
     """The replicas in `out_of_sync` that a lower replication factor removes last.
 
-    They have all committed records, or lack only disk space. Full brokers are relieved evenly.
+    They have all committed records, or are behind only because their disk is full.
     """
     barred: frozenset[int] = frozenset()
     """Brokers that the plan must not add, since they have a copy that cannot catch up."""
@@ -42,7 +42,7 @@ class Broker:
     is_drained: bool = False
     """Whether the broker may keep its replicas, but receives none."""
     is_dead: bool = False
-    """Whether the broker counts as left out. A partial plan still knows its replicas' rack."""
+    """Whether the plan moves replicas off this broker. A partial plan still uses its rack."""
     is_absent: bool = False
     """Whether the broker is down. A lower replication factor removes its replicas first."""
     disks: tuple[int, ...] = ()
@@ -51,7 +51,7 @@ class Broker:
 
 @dataclass(slots=True)
 class Load:
-    """Totals by broker id, for one topic or for all."""
+    """The number of replicas, bytes and leaders on each broker, for one topic or for all topics."""
 
     replicas: Counter[int] = field(default_factory=Counter)
     bytes: Counter[int] = field(default_factory=Counter)
@@ -59,11 +59,12 @@ class Load:
 
 
 @dataclass(slots=True)
-class Planned:
+class PlannedPartition:
     """One partition in the plan. Only `Layout` changes it."""
 
     place: PartitionPlace
     topic: Load
+    """The load that the partition's whole topic puts on each broker."""
     replicas: set[int] = field(default_factory=set)
     leader: int | None = None
     disks: dict[int, int] = field(default_factory=dict)
@@ -81,80 +82,99 @@ class Layout:
     """
 
     def __init__(self, places: Sequence[PartitionPlace], brokers: Iterable[Broker]) -> None:
-        known = {one.broker_id: one for one in brokers}
-        self.brokers = {b: one for b, one in known.items() if not one.is_dead}
-        self.receivers = sorted(b for b, one in self.brokers.items() if not one.is_drained)
-        self.racks = {b: one.rack for b, one in known.items()}
+        known = {broker.broker_id: broker for broker in brokers}
+        self.brokers = {
+            broker_id: broker for broker_id, broker in known.items() if not broker.is_dead
+        }
+        self.receivers = sorted(
+            broker_id for broker_id, broker in self.brokers.items() if not broker.is_drained
+        )
+        self.racks = {broker_id: broker.rack for broker_id, broker in known.items()}
         self.total = Load()
-        self.partitions: list[Planned] = []
-        self.topics: dict[str, list[Planned]] = {}
-        self._free_bytes = {b: [*one.disks] for b, one in known.items() if one.disks}
+        self.partitions: list[PlannedPartition] = []
+        self.topics: dict[str, list[PlannedPartition]] = {}
+        self._free_bytes = {
+            broker_id: [*broker.disks] for broker_id, broker in known.items() if broker.disks
+        }
         for broker, limited in known.items():
             if limited.free_bytes is not None:
                 self._free_bytes.setdefault(broker, [limited.free_bytes])
         loads: defaultdict[str, Load] = defaultdict(Load)
         for place in sorted(places, key=lambda place: -place.size_bytes):
-            one = Planned(place, loads[place.topic])
+            partition = PlannedPartition(place, loads[place.topic])
             for broker in place.replicas:
-                self.add(one, broker)
-            self.set_leader(one, next(iter(place.replicas), None))
+                self.add(partition, broker)
+            self.set_leader(partition, next(iter(place.replicas), None))
             if not place.is_pinned:
-                self.partitions.append(one)
-                self.topics.setdefault(place.topic, []).append(one)
+                self.partitions.append(partition)
+                self.topics.setdefault(place.topic, []).append(partition)
 
-    def fits(self, one: Planned, broker: int) -> bool:
-        if broker in one.place.replicas:
+    def fits(self, partition: PlannedPartition, broker: int) -> bool:
+        """Return whether the broker has the partition, or may receive it and has the space."""
+        if broker in partition.place.replicas:
             return True
-        if self.brokers[broker].is_drained or broker in one.place.barred:
+        if self.brokers[broker].is_drained or broker in partition.place.barred:
             return False
         free = self._free_bytes.get(broker)
-        return free is None or one.place.size_bytes <= max(free)
+        return free is None or partition.place.size_bytes <= max(free)
 
-    def in_rack(self, one: Planned, broker: int, *, without: int | None = None) -> int:
+    def in_rack(
+        self, partition: PlannedPartition, broker: int, *, without: int | None = None
+    ) -> int:
         """Return how many other replicas of the partition are in the rack of `broker`."""
         rack = self.racks.get(broker)
         if rack is None:
             return 0
-        return sum(self.racks.get(b) == rack for b in one.replicas if b not in (broker, without))
-
-    def crowding(self, one: Planned, source: int, target: int) -> int:
-        """Return how a move changes the crowding of racks: negative is better, positive worse."""
-        return self.in_rack(one, target, without=source) - self.in_rack(one, source)
-
-    def may_move(self, one: Planned, source: int, target: int) -> bool:
-        return (
-            source in one.replicas
-            and target not in one.replicas
-            and self.fits(one, target)
-            and self.crowding(one, source, target) <= 0
+        return sum(
+            self.racks.get(b) == rack for b in partition.replicas if b not in (broker, without)
         )
 
-    def add(self, one: Planned, broker: int) -> None:
-        one.replicas.add(broker)
-        self._count(one, broker, 1)
+    def crowding(self, partition: PlannedPartition, source: int, target: int) -> int:
+        """Return how a move changes the number of replicas that share a rack with the moved one.
 
-    def remove(self, one: Planned, broker: int) -> None:
-        one.replicas.remove(broker)
-        self._count(one, broker, -1)
+        A negative result is an improvement.
+        """
+        return self.in_rack(partition, target, without=source) - self.in_rack(partition, source)
 
-    def move(self, one: Planned, source: int, target: int) -> None:
-        self.remove(one, source)
-        self.add(one, target)
+    def may_move(self, partition: PlannedPartition, source: int, target: int) -> bool:
+        return (
+            source in partition.replicas
+            and target not in partition.replicas
+            and self.fits(partition, target)
+            and self.crowding(partition, source, target) <= 0
+        )
 
-    def set_leader(self, one: Planned, broker: int | None) -> None:
-        for load in (one.topic, self.total):
-            if one.leader is not None:
-                load.leaders[one.leader] -= 1
+    def add(self, partition: PlannedPartition, broker: int) -> None:
+        partition.replicas.add(broker)
+        self._count(partition, broker, 1)
+
+    def remove(self, partition: PlannedPartition, broker: int) -> None:
+        partition.replicas.remove(broker)
+        self._count(partition, broker, -1)
+
+    def move(self, partition: PlannedPartition, source: int, target: int) -> None:
+        self.remove(partition, source)
+        self.add(partition, target)
+
+    def set_leader(self, partition: PlannedPartition, broker: int | None) -> None:
+        for load in (partition.topic, self.total):
+            if partition.leader is not None:
+                load.leaders[partition.leader] -= 1
             if broker is not None:
                 load.leaders[broker] += 1
-        one.leader = broker
+        partition.leader = broker
 
-    def _count(self, one: Planned, broker: int, sign: int) -> None:
-        size = sign * one.place.size_bytes
-        for load in (one.topic, self.total):
+    def _count(self, partition: PlannedPartition, broker: int, sign: int) -> None:
+        size = sign * partition.place.size_bytes
+        for load in (partition.topic, self.total):
             load.replicas[broker] += sign
             load.bytes[broker] += size
-        if broker not in one.place.replicas and (free := self._free_bytes.get(broker)):
+        if broker not in partition.place.replicas and (free := self._free_bytes.get(broker)):
             if sign > 0:  # the tightest disk, which leaves the most space for large replicas
-                one.disks[broker] = min(range(len(free)), key=lambda n: (free[n] < size, free[n]))
-            free[one.disks[broker]] -= size
+                partition.disks[broker] = min(
+                    range(len(free)), key=lambda n: (free[n] < size, free[n])
+                )
+            free[partition.disks[broker]] -= size
+
+
+Planned = PlannedPartition  # its name in earlier releases

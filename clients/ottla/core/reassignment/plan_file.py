@@ -39,21 +39,21 @@ def plan_text(targets: Mapping[tuple[str, int], tuple[int, ...]]) -> str:
 def parse_plan(text: str) -> Targets:
     """Parse the text of a plan file. Raises ConfigError with one sentence if it is not a plan."""
     try:
-        found = json.loads(text, object_pairs_hook=_without_repeats)
+        document = json.loads(text, object_pairs_hook=_without_repeats)
     except ValueError as error:
         raise ConfigError(f"the plan is not JSON: {error}") from None
     except RecursionError:
         raise ConfigError(
             "the plan is nested too deeply; 'ottla reassign plan' writes one"
         ) from None
-    if not isinstance(found, dict) or not isinstance(found.get("partitions"), list):
+    if not isinstance(document, dict) or not isinstance(document.get("partitions"), list):
         raise ConfigError("the plan has no list \"partitions\"; 'ottla reassign plan' writes one")
-    if _whole(found.get("version", VERSION)) != VERSION:
-        version = reprlib.repr(found["version"])
+    if _whole(document.get("version", VERSION)) != VERSION:
+        version = reprlib.repr(document["version"])
         raise ConfigError(f"the plan has version {version}; only {VERSION} is supported")
     targets: Targets = {}
-    for number, one in enumerate(found["partitions"]):
-        key, replicas = _entry(number, one)
+    for number, entry in enumerate(document["partitions"]):
+        key, replicas = _entry(number, entry)
         if key in targets:
             raise ConfigError(f"the plan names {key[0]}-{key[1]} twice")
         targets[key] = replicas
@@ -69,21 +69,21 @@ def _without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return found
 
 
-def _entry(number: int, one: Any) -> tuple[tuple[str, int], tuple[int, ...]]:
+def _entry(number: int, entry: Any) -> tuple[tuple[str, int], tuple[int, ...]]:
     where = f"entry {number} of the plan"
-    if not isinstance(one, dict):
+    if not isinstance(entry, dict):
         raise ConfigError(f"{where} is not an object")
-    topic, index = one.get("topic"), _whole(one.get("partition"))
+    topic, index = entry.get("topic"), _whole(entry.get("partition"))
     if not isinstance(topic, str) or index is None:
         raise ConfigError(f'{where} needs a "topic" and a "partition"')
-    listed = one.get("replicas")
+    listed = entry.get("replicas")
     replicas = [_whole(broker) for broker in listed] if isinstance(listed, list) else []
     ids = tuple(broker for broker in replicas if broker is not None)
     if not ids or len(ids) < len(replicas):
         raise ConfigError(f'{where} ({topic}-{index}) needs "replicas", a list of broker ids')
     if len(set(ids)) != len(ids):
         raise ConfigError(f"{where} ({topic}-{index}) names a broker twice")
-    directories = one.get("log_dirs", [])
+    directories = entry.get("log_dirs", [])
     if not isinstance(directories, list) or not all(map(_is_any, directories)):
         raise ConfigError(
             f'{where} ({topic}-{index}) names log directories; remove "log_dirs" or write "any". '

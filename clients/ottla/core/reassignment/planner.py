@@ -23,7 +23,7 @@ from ottla.core.reassignment.balancing import UNEVEN_BYTES as UNEVEN_BYTES
 from ottla.core.reassignment.balancing import balance_leaders, balance_replicas
 from ottla.core.reassignment.filling import even_topics, fill_leaders, fill_replicas
 from ottla.core.reassignment.layout import Broker as Broker
-from ottla.core.reassignment.layout import Layout, Planned
+from ottla.core.reassignment.layout import Layout, PlannedPartition
 from ottla.core.reassignment.layout import PartitionPlace as PartitionPlace
 from ottla.core.text.units import bytes_text
 
@@ -67,7 +67,7 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Wishes:
-    """What the user asks for in addition to balance."""
+    """The options of a reassignment plan, in addition to the aim of balance."""
 
     replication_factor: int | None = None
     """The new replication factor, or None if each partition keeps its own."""
@@ -76,6 +76,7 @@ class Wishes:
     keep: bool = False
     """Whether replicas on the remaining brokers stay where they are (drain)."""
     level_bytes: bool = True
+    """Whether replicas are also swapped to even out the bytes of the brokers."""
     partial: bool = False
     """Whether a replica stays where it is if no broker can receive it. Otherwise the plan fails."""
     may_keep_racks: bool = False
@@ -94,8 +95,8 @@ def plan(
     """
     wishes = wishes or Wishes()
     layout = Layout(partitions, brokers)
-    for one in layout.partitions:
-        _place(layout, one, wishes)
+    for partition in layout.partitions:
+        _place(layout, partition, wishes)
     is_limited = wishes.keep or wishes.topics_only or bool(wishes.fill)
     targets = sorted(wishes.fill.intersection(layout.receivers))
     if not is_limited:
@@ -109,7 +110,7 @@ def plan(
         balance_leaders(layout)
     elif targets:
         fill_leaders(layout, targets)
-    after = {one.place: _in_order(one) for one in layout.partitions}
+    after = {partition.place: _in_order(partition) for partition in layout.partitions}
     return [
         Change(place.topic, place.index, place.replicas, after[place], place.size_bytes)
         for place in partitions
@@ -132,40 +133,49 @@ def changes_to(
     ]
 
 
-def _place(layout: Layout, one: Planned, wishes: Wishes) -> None:
-    """Give a partition its number of replicas, all on the brokers of the layout."""
-    place, total = one.place, layout.total
+def _place(layout: Layout, partition: PlannedPartition, wishes: Wishes) -> None:
+    """Add and remove replicas until the partition has its replication factor on allowed brokers."""
+    place, total = partition.place, layout.total
     factor = wishes.replication_factor or len(place.replicas)
     leaving = [broker for broker in place.replicas if broker not in layout.brokers]
     for broker in leaving:
-        layout.remove(one, broker)
+        layout.remove(partition, broker)
 
     def load(broker: int) -> tuple[int, ...]:
-        held = total.bytes[broker] if place.size_bytes else 0
-        return one.topic.replicas[broker], held, total.replicas[broker], broker
+        stored_bytes = total.bytes[broker] if place.size_bytes else 0
+        return partition.topic.replicas[broker], stored_bytes, total.replicas[broker], broker
 
-    def dispensability(broker: int) -> tuple[int, ...]:
+    def removal_priority(broker: int) -> tuple[int, ...]:
         known = layout.brokers[broker]
         is_unwanted = known.is_absent or known.is_drained
         is_behind = broker in place.out_of_sync
         unfitness = (is_behind, is_unwanted, is_behind and broker not in place.eligible)
-        return *unfitness, layout.in_rack(one, broker), broker != one.leader, *load(broker)
+        return (
+            *unfitness,
+            layout.in_rack(partition, broker),
+            broker != partition.leader,
+            *load(broker),
+        )
 
-    while len(one.replicas) > factor:
-        layout.remove(one, max(one.replicas, key=dispensability))
-    while len(one.replicas) < factor:
-        others = {b: layout.in_rack(one, b) for b in layout.receivers if b not in one.replicas}
-        least = min(others.values(), default=0)
+    while len(partition.replicas) > factor:
+        layout.remove(partition, max(partition.replicas, key=removal_priority))
+    while len(partition.replicas) < factor:
+        rack_counts = {
+            b: layout.in_rack(partition, b) for b in layout.receivers if b not in partition.replicas
+        }
+        least = min(rack_counts.values(), default=0)
         # A full disk never costs a rack: a later plan would move the replica back.
-        best = [broker for broker, count in others.items() if count == least]
-        if wishes.may_keep_racks and leaving and len(one.replicas) < len(place.replicas):
-            as_before = min(layout.in_rack(one, broker) for broker in leaving)
-            best += [broker for broker, count in others.items() if least < count <= as_before]
-        if fitting := [broker for broker in best if layout.fits(one, broker)]:
-            layout.add(one, min(fitting, key=lambda broker: (others[broker], *load(broker))))
+        best = [broker for broker, count in rack_counts.items() if count == least]
+        if wishes.may_keep_racks and leaving and len(partition.replicas) < len(place.replicas):
+            as_before = min(layout.in_rack(partition, broker) for broker in leaving)
+            best += [broker for broker, count in rack_counts.items() if least < count <= as_before]
+        if fitting := [broker for broker in best if layout.fits(partition, broker)]:
+            layout.add(
+                partition, min(fitting, key=lambda broker: (rack_counts[broker], *load(broker)))
+            )
         elif wishes.partial and leaving:
-            leaving.sort(key=lambda broker: layout.in_rack(one, broker))
-            layout.add(one, leaving.pop(0))
+            leaving.sort(key=lambda broker: layout.in_rack(partition, broker))
+            layout.add(partition, leaving.pop(0))
         elif wishes.partial:
             return
         elif best and all(layout.brokers[broker].is_absent for broker in best):
@@ -194,21 +204,25 @@ def _replace_leaders(layout: Layout) -> None:
     """Choose a preferred leader for each partition that has lost its own. A partition that moves
     anyway also changes its leader if that makes its topic more even."""
     total = layout.total.leaders
-    moved = [one for one in layout.partitions if one.replicas != {*one.place.replicas}]
-    orphans = [one for one in moved if one.leader not in one.replicas]
-    for one in orphans:
-        layout.set_leader(one, None)
-    for one in (*orphans, *moved):
-        leads = one.topic.leaders
-        *_, best = min((b not in layout.brokers, leads[b], total[b], b) for b in one.replicas)
-        if one.leader is None or leads[one.leader] - leads[best] >= 2:
-            layout.set_leader(one, best)
+    moved = [
+        partition
+        for partition in layout.partitions
+        if partition.replicas != {*partition.place.replicas}
+    ]
+    orphans = [partition for partition in moved if partition.leader not in partition.replicas]
+    for partition in orphans:
+        layout.set_leader(partition, None)
+    for partition in (*orphans, *moved):
+        leads = partition.topic.leaders
+        *_, best = min((b not in layout.brokers, leads[b], total[b], b) for b in partition.replicas)
+        if partition.leader is None or leads[partition.leader] - leads[best] >= 2:
+            layout.set_leader(partition, best)
 
 
-def _in_order(one: Planned) -> tuple[int, ...]:
-    staying = [broker for broker in one.place.replicas if broker in one.replicas]
-    coming = sorted(one.replicas.difference(staying))
-    return tuple(sorted((*staying, *coming), key=lambda broker: broker != one.leader))
+def _in_order(partition: PlannedPartition) -> tuple[int, ...]:
+    staying = [broker for broker in partition.place.replicas if broker in partition.replicas]
+    added = sorted(partition.replicas.difference(staying))
+    return tuple(sorted((*staying, *added), key=lambda broker: broker != partition.leader))
 
 
 def _ids(brokers: Iterable[int]) -> str:

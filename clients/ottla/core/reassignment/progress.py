@@ -37,23 +37,25 @@ def bytes_of(sizes: Sizes, topic: str, index: int, brokers: tuple[int, ...]) -> 
 
 def copied(sizes: Sizes, copying: Copying) -> tuple[int, int]:
     """Return the bytes that the adding brokers have, and the bytes that they will have."""
-    whole = bytes_of(sizes, copying.topic, copying.index, copying.others)
+    partition_bytes = bytes_of(sizes, copying.topic, copying.index, copying.others)
     key = (copying.topic, copying.index)
-    there = sum(min(sizes.get(b, {}).get(key, 0), whole) for b in copying.adding)
-    return there, whole * len(copying.adding)
+    copied_bytes = sum(min(sizes.get(b, {}).get(key, 0), partition_bytes) for b in copying.adding)
+    return copied_bytes, partition_bytes * len(copying.adding)
 
 
 class Measure:
-    """The progress of one partition's copy, over several observations.
+    """Tracks the bytes that are copied for one partition's reassignment.
 
-    The size of the copy is what the added replicas had when it was first seen to have ended. What
-    they receive later are new records, which are not part of the move.
+    The final size is what the added replicas had at the first observation after the copy ended.
+    Later records are not part of the move.
     """
 
     def __init__(self, copying: Copying) -> None:
         self.copying = copying
         self.there = 0
+        """The bytes that the added replicas have received so far."""
         self.whole = 0
+        """The bytes that the added replicas will have when the copy ends."""
         self.is_measured = False
         """Whether the copy has ended and all added brokers have reported their sizes since."""
 
@@ -68,19 +70,19 @@ class Measure:
         if is_open:
             self.there, self.whole = copied(sizes, self.copying)
             return
-        one = self.copying
-        self.is_measured = all(broker in responded for broker in one.adding)
-        self.there = self.whole = sum(sizes.get(b, {}).get(one.key, 0) for b in one.adding)
+        copying = self.copying
+        self.is_measured = all(broker in responded for broker in copying.adding)
+        self.there = self.whole = sum(sizes.get(b, {}).get(copying.key, 0) for b in copying.adding)
 
 
 class Pace:
-    """The average bytes per second over the last WINDOW_MS, and the time that the rest will
-    take."""
+    """Estimates the rate of a reassignment over the last WINDOW_MS, and the remaining time."""
 
     def __init__(self) -> None:
         self._seen: deque[tuple[int, int]] = deque()
 
     def note(self, done: int, now_ms: int) -> None:
+        """Record that `done` bytes in total have been copied by `now_ms`."""
         self._seen.append((now_ms, done))
         while self._seen[0][0] < now_ms - WINDOW_MS:
             self._seen.popleft()

@@ -37,15 +37,15 @@ error.
 """
 
 Rack: TypeAlias = Hashable
-Permits: TypeAlias = Callable[["Item", int, int], bool]
+MovePredicate: TypeAlias = Callable[["Item", int, int], bool]
 
 
 @dataclass(slots=True)
 class Item:
-    """Something with copies on brokers.
+    """A unit to place: a partition's replicas, or its preferred leader.
 
-    `allowed` are the brokers that may have a copy. `cost` is the cost of a copy on a broker that is
-    not in `origin`, and is at least 1.
+    `copies` are the brokers that have the item, and `allowed` are those that may have it. `cost` is
+    the cost of a copy on a broker that is not in `origin`, and is at least 1.
     """
 
     copies: set[int]
@@ -63,7 +63,7 @@ class _Move:
     target: int
 
 
-class Spread:
+class SpreadOptimizer:
     """Moves the copies of items between brokers until no rotation improves their spread.
 
     `racks` has the rack of each broker, and a broker without one is a rack of its own. `permits`
@@ -78,7 +78,7 @@ class Spread:
         brokers: Sequence[int],
         *,
         racks: Mapping[int, Rack | None] | None = None,
-        permits: Permits | None = None,
+        permits: MovePredicate | None = None,
         totals: Mapping[int, int] | None = None,
         on_move: Callable[[int, int, int], None] | None = None,
     ) -> None:
@@ -104,7 +104,7 @@ class Spread:
         self._load_weight = self._total_weight * (2 * (everything + 1) ** 2 + 1)
         self._crowding_weight = self._load_weight * (2 * (copies + 1) ** 2 + 2)
 
-    def settle(self) -> None:
+    def optimize(self) -> None:
         """Move copies until no move improves the spread."""
         while self._straight():
             pass
@@ -118,14 +118,14 @@ class Spread:
 
     def crowding(self, item: Item, source: int, target: int) -> int:
         """Return how much a move increases the squares of the item's copies per rack."""
-        before, after = self._rack[source], self._rack[target]
-        if before == after:
+        source_rack, target_rack = self._rack[source], self._rack[target]
+        if source_rack == target_rack:
             return 0
-        there = sum(1 for b in item.copies if self._rack[b] == after)
-        here = sum(1 for b in item.copies if self._rack[b] == before)
-        return (2 * there + 1) - (2 * here - 1)
+        in_target_rack = sum(1 for b in item.copies if self._rack[b] == target_rack)
+        in_source_rack = sum(1 for b in item.copies if self._rack[b] == source_rack)
+        return (2 * in_target_rack + 1) - (2 * in_source_rack - 1)
 
-    # ---- inside
+    # ---- search
 
     def _straight(self) -> bool:
         """Make the cheapest move from the fullest broker to the emptiest. Return False if none is
@@ -161,7 +161,7 @@ class Spread:
             self._on_move(move.item, move.source, move.target)
 
     def _growth(self, broker: int, count: int) -> int:
-        """Return how much `count` more copies on a broker increase the sum."""
+        """Return how much `count` more copies on a broker increase the total cost."""
         load = self.load[broker]
         total = load + self._others[broker]
         return count * (
@@ -248,23 +248,27 @@ class Spread:
         return None
 
     def _change(self, moves: Sequence[_Move]) -> int:
-        """Return how much the moves together increase the sum."""
+        """Return how much the moves together increase the total cost."""
         after: dict[int, set[int]] = {}
-        more: dict[int, int] = {}
+        load_changes: dict[int, int] = {}
         for move in moves:
             copies = after.setdefault(move.item, set(self.items[move.item].copies))
             copies.remove(move.source)
             copies.add(move.target)
-            more[move.source] = more.get(move.source, 0) - 1
-            more[move.target] = more.get(move.target, 0) + 1
+            load_changes[move.source] = load_changes.get(move.source, 0) - 1
+            load_changes[move.target] = load_changes.get(move.target, 0) + 1
         change = 0
         for number, copies in after.items():
             item = self.items[number]
             change += self._sum_of(item, copies) - self._sum_of(item, item.copies)
-        return change + sum(self._growth(broker, count) for broker, count in more.items())
+        return change + sum(self._growth(broker, count) for broker, count in load_changes.items())
 
     def _sum_of(self, item: Item, copies: Set[int]) -> int:
-        """Return what an item adds to the sum if it has these copies, apart from their load."""
+        """Return an item's rack and move costs if it has these copies. Broker load is excluded."""
         per_rack = Counter(self._rack[broker] for broker in copies)
         crowding = sum(count * count for count in per_rack.values())
         return self._crowding_weight * crowding + item.cost * len(copies - item.origin)
+
+
+Spread = SpreadOptimizer  # its name in earlier releases
+Permits = MovePredicate  # its name in earlier releases

@@ -42,19 +42,24 @@ def resume_step(setting: str, broker_id: int) -> Step:
 
 
 def wanted_entries(copying: Iterable[Copying]) -> list[ListEntries]:
-    """Return the entries that Kafka's tool would set: brokers that have a partition send it, added
-    ones receive it.
+    """Return the throttled replica entries that Kafka's tool would set for these moves.
+
+    Existing replicas are listed as leaders, and added replicas as followers.
     """
     senders: dict[str, list[str]] = {}
-    takers: dict[str, list[str]] = {}
-    for one in copying:
-        if one.adding:
-            senders.setdefault(one.topic, []).extend(f"{one.index}:{b}" for b in one.others)
-            takers.setdefault(one.topic, []).extend(f"{one.index}:{b}" for b in one.adding)
+    receivers: dict[str, list[str]] = {}
+    for partition in copying:
+        if partition.adding:
+            senders.setdefault(partition.topic, []).extend(
+                f"{partition.index}:{b}" for b in partition.others
+            )
+            receivers.setdefault(partition.topic, []).extend(
+                f"{partition.index}:{b}" for b in partition.adding
+            )
     return [
         ListEntries(topic, name, tuple(by_topic[topic]))
-        for topic in takers
-        for name, by_topic in zip(LISTS, (senders, takers), strict=True)
+        for topic in receivers
+        for name, by_topic in zip(LISTS, (senders, receivers), strict=True)
     ]
 
 
@@ -64,13 +69,13 @@ def missing_entries(
     """Return the entries of `wanted` that are not in the topics' `lists` yet. ``*`` includes every
     entry.
     """
-    found = []
-    for one in wanted:
-        there = split_list(lists.get(one.topic, {}).get(one.name, ""))
-        entries = tuple(entry for entry in one.entries if entry not in there)
-        if entries and _EVERY not in there:
-            found.append(ListEntries(one.topic, one.name, entries))
-    return found
+    missing = []
+    for wanted_list in wanted:
+        present = split_list(lists.get(wanted_list.topic, {}).get(wanted_list.name, ""))
+        entries = tuple(entry for entry in wanted_list.entries if entry not in present)
+        if entries and _EVERY not in present:
+            missing.append(ListEntries(wanted_list.topic, wanted_list.name, entries))
+    return missing
 
 
 def entries_of(

@@ -1,4 +1,6 @@
-"""How Kafka's requests reach the groups, cut-offs and own passwords of users, which Kafka lacks.
+"""Manages user groups, cut-offs and password changes through Kafka's config requests.
+
+Kafka has none of these features. A *cut-off* ends and blocks all access of a user.
 
 The resource is a broker with a name that no broker can have.
 
@@ -32,7 +34,7 @@ CURRENT_PASSWORD: Final = "ottla.user.current.password"
 
 @dataclass(frozen=True, slots=True)
 class CutOffEffect:
-    """What the last cut-off of a user ended."""
+    """The connections and sessions that were closed when a user's access was last cut off."""
 
     connections: int = 0
     sessions: int = 0

@@ -1,4 +1,4 @@
-"""Access control entries in the words of the command line and the console. Pure.
+"""Parses and formats ACLs in the syntax of the command line and the console. Pure.
 
     User:alice  read,write  topic:orders
     principal   operations  resources
@@ -82,11 +82,14 @@ def parse_resource(text: str) -> Resource:
     Raises a ValueError that lists the possible forms.
     """
     word, _, name = text.partition(":")
-    found = next((one for one in SUPPORTED_OPERATIONS if _word(one) == word), None)
+    found = next(
+        (resource_type for resource_type in SUPPORTED_OPERATIONS if _word(resource_type) == word),
+        None,
+    )
     if found is ResourceType.CLUSTER and name in ("", CLUSTER_NAME):
         return Resource(found, CLUSTER_NAME)
     if found is None or found is ResourceType.CLUSTER or not name:
-        known = ", ".join(f"{_word(one)}:NAME" for one in _PLURALS)
+        known = ", ".join(f"{_word(resource_type)}:NAME" for resource_type in _PLURALS)
         raise ValueError(f"expected {known} or cluster, not '{text}'")
     return Resource(found, parse_principal(name) if found is ResourceType.USER else name)
 
@@ -98,10 +101,13 @@ def operations_on(text: str, resource: ResourceType) -> Sequence[Operation]:
     """
     if text in _TASKS:
         if resource not in _TASKS[text]:
-            first, second, third = (_PLURALS[one] for one in _TASKS[text])
+            first, second, third = (_PLURALS[resource_type] for resource_type in _TASKS[text])
             raise ValueError(f"'{text}' is for {first} and {second}, and for {third}")
         return _TASKS[text][resource]
-    possible = {_word(one): one for one in (*SUPPORTED_OPERATIONS[resource], Operation.ALL)}
+    possible = {
+        _word(operation): operation
+        for operation in (*SUPPORTED_OPERATIONS[resource], Operation.ALL)
+    }
     words = [word.strip().lower().replace("_", "-") for word in text.split(",")]
     for word in words:
         if word not in possible:
@@ -154,8 +160,8 @@ def never_matches(acl: Acl) -> str | None:
     if user != user.strip():
         return f"the spaces in '{acl.principal}' count as part of the name; leave them out"
     if acl.principal != "User:*" and user.endswith(WILDCARD):
-        each = kind.lower()
-        return f"only User:* is a wildcard, not '{acl.principal}'; add an entry for each {each}"
+        noun = kind.lower()
+        return f"only User:* is a wildcard, not '{acl.principal}'; add an entry for each {noun}"
     if acl.name != WILDCARD and WILDCARD in (acl.name[:1], acl.name[-1:]):
         return (
             f"only * alone is a wildcard, not '{acl.name}'; for names with the same beginning, "
@@ -190,19 +196,24 @@ def filters(
     `ANY` selects every principal or operation. Without resources or hosts, all of them are
     selected. Raises ValueError like `operations_on`.
     """
-    who = None if principal == ANY else parse_principal(principal)
-    places: Sequence[str | None] = hosts or [None]
+    principal_filter = None if principal == ANY else parse_principal(principal)
+    host_filters: Sequence[str | None] = hosts or [None]
     if not resources:
-        return [AclFilter(principal=who, host=host) for host in places]
+        return [AclFilter(principal=principal_filter, host=host) for host in host_filters]
     return [
         AclFilter(
-            resource.type, pattern_of(resource, prefix=prefix), resource.name, who, host, operation
+            resource.type,
+            pattern_of(resource, prefix=prefix),
+            resource.name,
+            principal_filter,
+            host,
+            operation,
         )
         for resource in resources
         for operation in (
             [Operation.ANY] if operations == ANY else operations_on(operations, resource.type)
         )
-        for host in places
+        for host in host_filters
     ]
 
 
@@ -230,7 +241,7 @@ def each_operation(acls: Iterable[Acl]) -> list[Acl]:
 
 
 def question(acl: Acl) -> str:
-    """Return the entry as it is typed, such as ``User:alice read topic:orders``."""
+    """Format an ACL without its permission, such as ``User:alice read topic:orders``."""
     words = [acl.principal, _word(acl.operation), str(Resource(acl.resource, acl.name))]
     if acl.pattern is PatternType.PREFIXED:
         words.append("--prefix")

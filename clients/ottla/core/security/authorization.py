@@ -52,9 +52,11 @@ _IMPLIED_BY: Final = {
     Operation.DESCRIBE: (Operation.READ, Operation.WRITE, Operation.DELETE, Operation.ALTER),
     Operation.DESCRIBE_CONFIGS: (Operation.ALTER_CONFIGS,),
 }
-_DENYING: Final = {one: frozenset({one, Operation.ALL}) for one in Operation}
+_DENYING: Final = {operation: frozenset({operation, Operation.ALL}) for operation in Operation}
 """The operations of the entries that deny an operation."""
-_ALLOWING: Final = {one: _DENYING[one].union(_IMPLIED_BY.get(one, ())) for one in Operation}
+_ALLOWING: Final = {
+    operation: _DENYING[operation].union(_IMPLIED_BY.get(operation, ())) for operation in Operation
+}
 """The operations of the entries that allow an operation."""
 _ANY_NAME: Final = (PatternType.LITERAL, WILDCARD)
 _NO_SPECIAL_NAME: Final = "hardcode"
@@ -103,9 +105,10 @@ class Decision:
 
 
 class AccessRules:
-    """The entries of a cluster, and what decides where no entry does.
+    """The ACLs of a cluster, with its super users and the default for resources without ACLs.
 
-    `add` and `remove` change the entries. Clients that `client` returned before are then outdated.
+    `add` and `remove` change the entries. The `ClientRules` that `client` returned before are then
+    outdated.
     """
 
     def __init__(
@@ -177,7 +180,9 @@ class AccessRules:
         """Return the groups that entries or super.users name."""
         principals = self.super_users.union(principal for _, _, principal, _ in self._entries)
         return {
-            one.removeprefix(GROUP_PREFIX) for one in principals if one.startswith(GROUP_PREFIX)
+            principal.removeprefix(GROUP_PREFIX)
+            for principal in principals
+            if principal.startswith(GROUP_PREFIX)
         }
 
     # ---- for ClientRules
@@ -219,7 +224,7 @@ class AccessRules:
 
 
 class ClientRules:
-    """What one client may do, until an entry is added or removed."""
+    """Authorizes the requests of one client. It is valid until an ACL is added or removed."""
 
     __slots__ = ("_found", "_hosts", "_principals", "_rules", "_super_user")
 
@@ -228,11 +233,13 @@ class ClientRules:
     ) -> None:
         self._rules = rules
         # Sorted, so that every process names the same entry if several could decide.
-        own: dict[str, str | None] = {principal: None}
-        own |= {GROUP_PREFIX + group: group for group in sorted(groups)}
-        self._principals = own | {EVERYONE: None}
+        client_principals: dict[str, str | None] = {principal: None}
+        client_principals |= {GROUP_PREFIX + group: group for group in sorted(groups)}
+        self._principals = client_principals | {EVERYONE: None}
         """The principals of the entries that apply, each with the name of its group."""
-        self._super_user = next((one for one in own if one in rules.super_users), None)
+        self._super_user = next(
+            (candidate for candidate in client_principals if candidate in rules.super_users), None
+        )
         self._hosts = rules.ranges_with(host)
         self._found: dict[tuple[AclPermission, ResourceType], list[_Entries]] = {}
 
@@ -307,7 +314,7 @@ class ClientRules:
                 for principal in self._principals
                 for hosts in self._hosts
             )
-            found = self._found[permission, resource] = [one for one in possible if one]
+            found = self._found[permission, resource] = [entries for entries in possible if entries]
         return found
 
 

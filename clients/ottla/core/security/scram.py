@@ -54,7 +54,7 @@ class ScramMechanism(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class ScramCredential:
-    """Proves the password of a user for one mechanism. The keys are never shown or logged."""
+    """The stored SCRAM keys of a user for one mechanism. They are never shown or logged."""
 
     salt: bytes = field(repr=False)
     stored_key: bytes = field(repr=False)
@@ -109,5 +109,5 @@ def salted_password(
 
 
 def new_salt() -> bytes:
-    """Return arandom salt for a new credential."""
+    """Return a random salt for a new credential."""
     return secrets.token_bytes(16)

@@ -214,7 +214,7 @@ _active: InstalledFiles | None = None
 
 
 def active_files() -> InstalledFiles | None:
-    """Return the files that this process keeps, or None if it is not part of a node."""
+    """Return this process's snapshot of the installed files, or None outside a node."""
     return _active
 
 
@@ -302,11 +302,11 @@ def _files_in(folders: Iterable[str]) -> Iterator[str]:
 
 @lru_cache(maxsize=8)
 def _kept_places(folder: str, entries: Sequence[str], stamp: object) -> frozenset[str] | None:
-    """Return the places of those libraries in a folder that still have their first version.
+    """Return the paths of the libraries in a folder whose version has not changed since the start.
 
-    Returns None if all have. `entries` are the folder's first entries, and `stamp` renews the
-    cached result. The name of a `.dist-info` folder includes the version, and its RECORD lists the
-    library's files.
+    Returns None if no library has changed. `entries` are the folder's entries at the start, and
+    `stamp` invalidates the cached result. The name of a `.dist-info` folder includes the version,
+    and its RECORD lists the library's files.
     """
     first, present = _distributions(entries), _distributions(_entries(folder))
     if first <= present:

@@ -136,8 +136,9 @@ def configure_logging(
 def logs_json_to_stderr() -> bool:
     """Return whether `configure_logging` has chosen JSON without a file."""
     return any(
-        isinstance(one.formatter, JsonFormatter) and not isinstance(one, logging.FileHandler)
-        for one in logging.getLogger().handlers
+        isinstance(handler.formatter, JsonFormatter)
+        and not isinstance(handler, logging.FileHandler)
+        for handler in logging.getLogger().handlers
     )
 
 

@@ -367,9 +367,9 @@ def memory_bytes() -> int:
 
 
 def write_back(descriptor: int, position: int, size: int) -> OSError | None:
-    """Pass these bytes of a file to the disk, and wait for it. This is no sync.
+    """Start writing these bytes of a file to the disk, and wait for them. This is not an fsync.
 
-    Return the disk's error, which the next sync must report: on old kernels and some file systems,
+    Returns the disk's error, which the next sync must report: on old kernels and some file systems,
     waiting consumes it. Other errors are raised.
 
     Only Linux has the call. The kernel of macOS writes early by itself.
@@ -443,34 +443,36 @@ def lock_holders(path: Path) -> list[int] | None:
     macOS has no list of locks. There, the result is the processes that have the file open.
     """
     try:
-        found = path.stat()
+        status = path.stat()
     except FileNotFoundError:
         return []
     try:
         lines = LOCKS_FILE.read_text(encoding="ascii").splitlines()
     except OSError:
-        shown = _output("lsof", "-t", "--", str(path))
-        return None if shown is None else [int(word) for word in shown.split()]
-    device = f"{_os.major(found.st_dev):02x}:{_os.minor(found.st_dev):02x}"
+        output = _output("lsof", "-t", "--", str(path))
+        return None if output is None else [int(word) for word in output.split()]
+    device = f"{_os.major(status.st_dev):02x}:{_os.minor(status.st_dev):02x}"
     holders = []
     for line in lines:
         # "1: FLOCK  ADVISORY  WRITE 1234 08:01:5678 0 EOF"; "->" marks a process that waits.
         fields = line.split()
         if len(fields) < 6 or fields[1] != "FLOCK":
             continue
-        pid, (held_device, _, inode) = int(fields[4]), fields[5].rpartition(":")
-        if int(inode) == found.st_ino and (held_device == device or _has_open(pid, found)):
+        pid, (lock_device, _, inode) = int(fields[4]), fields[5].rpartition(":")
+        if int(inode) == status.st_ino and (lock_device == device or _has_open(pid, status)):
             holders.append(pid)
     return holders
 
 
-def _has_open(pid: int, found: os.stat_result) -> bool:
+def _has_open(pid: int, status: os.stat_result) -> bool:
     """Return whether the process has this file open.
 
     This check is for btrfs, where the list of locks shows another device.
     """
     try:
-        return any(os.path.samestat(one.stat(), found) for one in os.scandir(f"/proc/{pid}/fd"))
+        return any(
+            os.path.samestat(entry.stat(), status) for entry in os.scandir(f"/proc/{pid}/fd")
+        )
     except OSError:  # it ended, or belongs to another user
         return False
 
@@ -615,6 +617,7 @@ def process_started(pid: int) -> str | None:
 
 
 def _has_process_folder() -> bool:
+    """Return whether /proc is mounted and readable."""
     try:
         return bool(Path("/proc/self/stat").read_bytes())
     except OSError:
@@ -652,14 +655,18 @@ def inherited_by_fork() -> object | None:
     """
     if not IS_POSIX or sys.platform != "linux":
         return None
-    own = Path("/proc/thread-self")
+    thread_folder = Path("/proc/thread-self")
     names = (b"Uid", b"Gid", b"Groups", b"Cap", b"Cpus")
     try:
         return (
-            [line for line in (own / "status").read_bytes().splitlines() if line.startswith(names)],
-            [link.readlink() for link in sorted((own / "ns").iterdir())],
-            (own / "limits").read_bytes(),
-            (own / "cgroup").read_bytes(),
+            [
+                line
+                for line in (thread_folder / "status").read_bytes().splitlines()
+                if line.startswith(names)
+            ],
+            [link.readlink() for link in sorted((thread_folder / "ns").iterdir())],
+            (thread_folder / "limits").read_bytes(),
+            (thread_folder / "cgroup").read_bytes(),
             os.getpriority(os.PRIO_PROCESS, 0),
         )
     except OSError:  # a sandbox that hides parts of /proc
@@ -710,7 +717,7 @@ def _output(*command: str) -> str | None:
 
 
 def open_semaphore() -> FileIO | None:
-    """Open an eventfd(2) that counts.
+    """Open an eventfd(2) in semaphore mode.
 
     Returns None if the system has no eventfd, like macOS, or no free descriptor.
     """
@@ -727,13 +734,13 @@ def move_to_this_core(thread: threading.Thread, core: int | None) -> int | None:
     """
     if (get_core := core_getter()) is None:
         return None
-    found: int = get_core()
-    if found != core:
+    current_core: int = get_core()
+    if current_core != core:
         try:
-            _os.sched_setaffinity(thread.native_id, (found,))
+            _os.sched_setaffinity(thread.native_id, (current_core,))
         except (OSError, ValueError):
             return None
-    return found
+    return current_core
 
 
 @functools.cache

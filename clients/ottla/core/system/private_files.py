@@ -44,7 +44,7 @@ def ignore_in_git(folder: Path, *secrets: str) -> None:
     try:
         present = file.read_bytes() if file.exists() else b""
         rules = present.splitlines()
-        wanted = [f"/{one}".encode() for one in secrets] if any(folder.iterdir()) else []
+        wanted = [f"/{pattern}".encode() for pattern in secrets] if any(folder.iterdir()) else []
         missing = [rule for rule in wanted or [b"*"] if rule not in rules]
         if missing and b"*" not in rules:
             separator = b"" if present[-1:] in (b"", b"\n") else b"\n"

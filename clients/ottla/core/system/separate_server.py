@@ -135,10 +135,10 @@ def _found_python() -> str:
 def _command_folders() -> Iterator[Path]:
     """Yield the `bin` folders of other environments that have Ottla, resolving tools' links."""
     on_path = [Path(folder) for folder in os.get_exec_path() if os.path.isabs(folder)]
-    own = Path(sys.executable).parent.resolve()
+    own_folder = Path(sys.executable).parent.resolve()
     for folder in (*on_path, *(environment / "bin" for environment in _environments())):
         for command in (folder / _COMMAND, folder / "ottla"):
-            if os.path.isfile(command) and (real := command.resolve().parent) != own:
+            if os.path.isfile(command) and (real := command.resolve().parent) != own_folder:
                 yield real
 
 
@@ -172,7 +172,7 @@ def _probe(folder: Path, *, commit: str | None) -> str:
     Raises ServerMissing if its server does not fit.
     """
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             [folder / "python3", "-I", "-c", _PROBE],
             stdin=subprocess.DEVNULL,
             capture_output=True,
@@ -183,18 +183,18 @@ def _probe(folder: Path, *, commit: str | None) -> str:
         raise ServerMissing(f"{folder / 'python3'} cannot run: {error.strerror}") from None
     except subprocess.TimeoutExpired:
         raise ServerMissing(f"{folder / 'python3'} does not respond") from None
-    fields = os.fsdecode(done.stdout).split("\0")[1:-1]
-    if done.returncode or len(fields) != 3:
-        reason = os.fsdecode(done.stderr).strip().rpartition("\n")[2]
-        reason = reason or f"exit code {done.returncode}"
+    fields = os.fsdecode(result.stdout).split("\0")[1:-1]
+    if result.returncode or len(fields) != 3:
+        reason = os.fsdecode(result.stderr).strip().rpartition("\n")[2]
+        reason = reason or f"exit code {result.returncode}"
         raise ServerMissing(f"{folder / _COMMAND} cannot run: {reason}")
     version, package, python = fields
     if version != __version__:
         raise ServerMissing(f"{folder / _COMMAND} has version {version}")
-    other = installation.installed_commit(os.path.dirname(package))
-    if commit and other and other != commit:
+    server_commit = installation.installed_commit(os.path.dirname(package))
+    if commit and server_commit and server_commit != commit:
         raise ServerMissing(
-            f"{folder / _COMMAND} is from commit {other[:_COMMIT_CHARACTERS]}, "
+            f"{folder / _COMMAND} is from commit {server_commit[:_COMMIT_CHARACTERS]}, "
             f"but the client is from {commit[:_COMMIT_CHARACTERS]}"
         )
     return python

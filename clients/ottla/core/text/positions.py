@@ -69,7 +69,10 @@ class Moment:
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """A place in a log. Only the field that `kind` names is set; "time" names `moment`."""
+    """A parsed position in a log.
+
+    Only the field that `kind` names is set, which for "time" is `moment`.
+    """
 
     kind: Literal["earliest", "latest", "offset", "shift", "time", "cursor"]
     offset: int | None = None

@@ -1,4 +1,4 @@
-"""Hides secrets that were put where none belongs, before a text is printed or logged.
+"""Redacts passwords, tokens and keys from a text before it is printed or logged.
 
 Ottla never prints a value that it knows to be a secret. But errors quote addresses and names of
 files, and people put a password into a URL, or paste a key or a token in the place of its file.

@@ -24,7 +24,9 @@ def did_you_mean(
     """
     ending = _ending(typed)
     quantity = _quantity(ending)
-    fitting = [one for one in known if not quantity or _quantity(_ending(one)) in (quantity, None)]
+    fitting = [
+        name for name in known if not quantity or _quantity(_ending(name)) in (quantity, None)
+    ]
     names = difflib.get_close_matches(typed, fitting, count, cutoff)
     if not names:
         return None

@@ -34,5 +34,5 @@ def _check_depth(value: object, depth: int) -> None:
     if depth > DEPTH_MAX:
         raise ValueError(_TOO_DEEP)
     if isinstance(value, dict | list):
-        for one in value.values() if isinstance(value, dict) else value:
-            _check_depth(one, depth + 1)
+        for child in value.values() if isinstance(value, dict) else value:
+            _check_depth(child, depth + 1)

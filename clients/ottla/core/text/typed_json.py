@@ -56,6 +56,6 @@ def without_defaults(value: Any) -> str:
     """Return a dataclass as JSON, without fields that have their default. All fields need a
     default.
     """
-    given, defaults = as_json(value), as_json(type(value)())
-    chosen = {name: field for name, field in given.items() if field != defaults[name]}
-    return json.dumps(chosen, default=as_json)
+    values, defaults = as_json(value), as_json(type(value)())
+    changed = {name: field for name, field in values.items() if field != defaults[name]}
+    return json.dumps(changed, default=as_json)

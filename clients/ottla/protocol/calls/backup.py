@@ -15,6 +15,8 @@ from_json = typed_json.from_json
 
 
 class Action(StrEnum):
+    """The calls for a cluster's archive, with the argument and the result of each."""
+
     STATUS = "status"
     """Returns a `BackupStatus`."""
     PROGRESS = "progress"
@@ -61,6 +63,8 @@ class Selection:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RestorePoint:
+    """A consistent backup in the archive, from which topics or a cluster can be restored."""
+
     cluster_id: str
     generation: int
     timestamp_ms: int
@@ -75,6 +79,8 @@ class RestorePoint:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BackupStatus:
+    """The state of a cluster's backups, as one broker reports it."""
+
     url: str
     cluster_id: str
     timestamp_ms: int
@@ -92,9 +98,9 @@ class BackupStatus:
     """The bytes of records in the latest manifest, without internal topics. Older points need more.
     """
     lag_offsets: int
-    """How many offsets the latest upload has left behind."""
+    """How many offsets were not in the archive yet after the latest upload."""
     obstacle: str | None
-    """Why the latest attempt made no restore point, or left records behind."""
+    """Why the latest backup made no restore point, or did not upload all records."""
     problems: tuple[str, ...]
     generation: int = 0
     """The generation of the latest manifest that the broker has read, or 0 before the first."""
@@ -108,6 +114,8 @@ class BackupStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RestoreRequest:
+    """Selects the restore point and the topics to restore, and how to restore them."""
+
     cluster_id: str | None = None
     """The cluster that wrote the restore point. If None, the only cluster that fits is used."""
     point_name: str | None = None
@@ -140,6 +148,8 @@ class RestoreRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PlannedTopic:
+    """One topic that a restore creates."""
+
     name: str
     source_name: str
     partition_count: int
@@ -150,6 +160,8 @@ class PlannedTopic:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RestorePlan:
+    """What a restore does, or would do in a dry run."""
+
     cluster_id: str
     generation: int
     timestamp_ms: int
@@ -162,7 +174,7 @@ class RestorePlan:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Expired:
-    """What retention deletes in a restored topic as soon as it is released."""
+    """The records that retention will delete in a restored topic once an operator releases it."""
 
     settings: tuple[str, ...]
     """The settings that limit the topic, each as `name=value`."""

@@ -55,7 +55,9 @@ class Source(Enum):
 
 @dataclass(frozen=True)
 class Call(Generic[ArgumentsT, ResultT]):
-    """One row of the table of calls."""
+    """The declaration of one of Ottla's own calls: its name, its types and the rights that it
+    needs.
+    """
 
     name: str
     """The call's name, in the form ``/FAMILY/ACTION``."""

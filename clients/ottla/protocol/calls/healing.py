@@ -44,6 +44,8 @@ class Obstacle:
 
 @dataclass(frozen=True, slots=True)
 class HealingStatus:
+    """The state of healing, which replaces the replicas of dead brokers and fills new brokers."""
+
     state: str = "off"
     """The first of `STATES` that applies."""
     moves: tuple[HealingMove, ...] = ()

@@ -1,4 +1,6 @@
-"""The arguments and results of three small calls that only read."""
+"""The arguments and results of the calls that look up hidden resources, the schema registry's
+address, and deleted topics.
+"""
 
 from __future__ import annotations
 

@@ -44,6 +44,8 @@ STILL_WORKING: Final = "the broker still waits for the source; repeat the comman
 
 
 class Action(StrEnum):
+    """The calls for mirror links, with the argument and the result of each."""
+
     CREATE = "create"
     """Takes a `LinkRequest`, and returns a `LinkPlan`."""
     UPDATE = "update"
@@ -91,6 +93,8 @@ class Action(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Selection:
+    """Selects a mirror link, and optionally some of its topics."""
+
     name: str = ""
     """The name of the link."""
     topics: tuple[str, ...] = ()
@@ -182,6 +186,8 @@ class Link:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LinkPlan:
+    """The result of creating or updating a mirror link."""
+
     link: Link
     topics: tuple[str, ...] = ()
     """The source's topics that the link selects at present."""
@@ -191,6 +197,8 @@ class LinkPlan:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TopicStatus:
+    """The state and the lag of one mirrored topic."""
+
     name: str
     state: str
     """The topic's state: MIRRORING, STOPPED, PROMOTING or PROMOTED."""
@@ -254,6 +262,8 @@ class Difference:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LinkStatus:
+    """The state of a mirror link, its topics, and the clients that still use its source."""
+
     link: Link
     topics: tuple[TopicStatus, ...] = ()
     skipped_topics: tuple[str, ...] = ()
@@ -277,23 +287,26 @@ class LinkStatus:
         reports.
         """
         return [*self.differences] or [
-            *(Difference(kind=LINK, severity=PROBLEM, text=one) for one in self.obstacles),
-            *(Difference(kind=LINK, severity=NOTE, text=one) for one in self.notes),
+            *(
+                Difference(kind=LINK, severity=PROBLEM, text=obstacle)
+                for obstacle in self.obstacles
+            ),
+            *(Difference(kind=LINK, severity=NOTE, text=note) for note in self.notes),
         ]
 
     @property
     def copies(self) -> list[TopicStatus]:
         """The topics that are not promoted."""
-        return [one for one in self.topics if one.state != PROMOTED]
+        return [topic for topic in self.topics if topic.state != PROMOTED]
 
     @property
     def lag_records(self) -> int | None:
-        lags = [one.lag_records for one in self.copies]
+        lags = [topic.lag_records for topic in self.copies]
         return None if None in lags or not lags else sum(filter(None, lags))
 
     @property
     def lag_ms(self) -> int | None:
-        lags = [one.lag_ms for one in self.copies]
+        lags = [topic.lag_ms for topic in self.copies]
         return None if None in lags or not lags else max(filter(None, lags), default=0)
 
     @property
@@ -301,17 +314,17 @@ class LinkStatus:
         """The percentage of the source that has arrived. It is 100 only if nothing is missing."""
         if (lag := self.lag_records) is None:
             return None
-        total = max(sum(one.total_records or 0 for one in self.copies), lag, 1)
+        total = max(sum(topic.total_records or 0 for topic in self.copies), lag, 1)
         return (total - lag) * 100 // total
 
     @property
     def obstacles(self) -> list[str]:
         """The link's problems, and one sentence for all topics that have the same reason."""
         topics: dict[str, list[str]] = {}
-        for one in self.copies:
-            if one.reason and one.reason not in self.problems:
-                text = f"{one.reason}; {one.remedy}" if one.remedy else one.reason
-                topics.setdefault(text, []).append(one.name)
+        for topic in self.copies:
+            if topic.reason and topic.reason not in self.problems:
+                text = f"{topic.reason}; {topic.remedy}" if topic.remedy else topic.reason
+                topics.setdefault(text, []).append(topic.name)
         sentences = [*self.problems]
         for text, names in topics.items():
             subject = names[0] if len(names) == 1 else named("topic", names)
@@ -320,7 +333,7 @@ class LinkStatus:
 
     @property
     def has_failed(self) -> bool:
-        return bool(self.problems) or any(one.state == STOPPED for one in self.topics)
+        return bool(self.problems) or any(topic.state == STOPPED for topic in self.topics)
 
     def has_caught_up(self, lag_ms_max: int) -> bool:
         """Return whether the link has the source's records, is not syncing, and has no stalled
@@ -328,7 +341,7 @@ class LinkStatus:
 
         A topic with a `reason` may lack partitions or settings, which its lag does not show.
         """
-        is_following = not self.is_syncing and not any(one.reason for one in self.copies)
+        is_following = not self.is_syncing and not any(topic.reason for topic in self.copies)
         return is_following and self.has_records(lag_ms_max)
 
     def has_records(self, lag_ms_max: int) -> bool:
@@ -340,14 +353,14 @@ class LinkStatus:
         if not self.copies:
             return bool(self.topics)
         return all(
-            one.lag_records == 0
+            topic.lag_records == 0
             or (
-                one.lag_records is not None
-                and one.lag_ms is not None
-                and one.lag_ms < lag_ms_max
-                and not one.is_first_copy
+                topic.lag_records is not None
+                and topic.lag_ms is not None
+                and topic.lag_ms < lag_ms_max
+                and not topic.is_first_copy
             )
-            for one in self.copies
+            for topic in self.copies
         )
 
 
@@ -377,6 +390,8 @@ def lag_text(lag_records: int | None, lag_ms: int | None) -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecordRange:
+    """A range of offsets in one mirrored partition, to compare with the source."""
+
     name: str = ""
     """The name of the link."""
     topic: str = ""

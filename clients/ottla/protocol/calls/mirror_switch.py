@@ -10,6 +10,8 @@ from ottla.protocol.calls.mirror import Difference, Link, SourceSecurity
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SwitchRequest:
+    """Asks to promote or fail over mirrored topics, so that they accept writes."""
+
     name: str = ""
     """The name of the link."""
     topics: tuple[str, ...] = ()
@@ -64,6 +66,8 @@ class PromotedTopic:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SwitchReport:
+    """The result of a promotion or a failover."""
+
     topics: tuple[PromotedTopic, ...] = ()
     """The chosen topics that are promoted, or that a dry run would promote."""
     earlier: tuple[str, ...] = ()
@@ -113,6 +117,11 @@ class ReverseRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DivergedTopic:
+    """A topic whose records differ from the promoted copy.
+
+    A reversal renames it to `aside_name`.
+    """
+
     name: str
     aside_name: str
     reason: str
@@ -120,6 +129,8 @@ class DivergedTopic:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReverseReport:
+    """The result of reversing a mirror link."""
+
     continued: tuple[str, ...] = ()
     """The topics that need no new copy."""
     diverged: tuple[DivergedTopic, ...] = ()

@@ -1,4 +1,4 @@
-"""The calls that state goals and move replicas, with their arguments and results.
+"""The calls that set placement goals and move replicas, with their arguments and results.
 
 All but HOLDINGS need metadata.version 29.
 """
@@ -39,7 +39,7 @@ class Action(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Goal:
-    """Where an operator wants replicas to be."""
+    """A replica placement that an operator has requested, such as draining a broker."""
 
     kind: str
     """``drain``, ``remove`` or ``fill`` for a broker, ``factor`` for a topic, or ``rebalance``."""
@@ -75,7 +75,7 @@ class Arguments:
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """What is left of some moves, including those that are only planned."""
+    """The remaining work of some reassignments, including moves that are only planned."""
 
     partitions_left: int = 0
     bytes_left: int = 0
@@ -83,7 +83,7 @@ class Progress:
     """What the moves wait for, as clauses."""
     obstacles: tuple[Obstacle, ...] = ()
     is_blocked: bool = False
-    """Whether nothing but obstacles is left."""
+    """Whether all remaining moves are blocked by `obstacles`."""
 
 
 @dataclass(frozen=True, slots=True)

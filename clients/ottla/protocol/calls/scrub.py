@@ -112,4 +112,4 @@ class ScrubStatus:
     @property
     def is_running(self) -> bool:
         """Whether a requested pass runs."""
-        return any(one.state == "requested" for one in self.directories)
+        return any(directory.state == "requested" for directory in self.directories)

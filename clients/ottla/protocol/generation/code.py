@@ -1,4 +1,4 @@
-"""Small tools of the emitters: indented lines, named struct constants, version conditions."""
+"""Helpers for emitting codec source: indented lines, struct constants and version conditions."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ class Code:
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """Consecutive versions in which the same fields of a run are on the wire."""
+    """A range of versions in which the same adjacent fixed-size fields are on the wire."""
 
     versions: Versions
     present: tuple[Field, ...]

@@ -1,4 +1,4 @@
-"""Puts modules together: one per message, and the table of APIs."""
+"""Generates the source of whole modules: one for each message, and the tables of APIs."""
 
 from __future__ import annotations
 
@@ -55,7 +55,9 @@ def _definition_order(message: MessageSchema, structures: Iterable[Structure]) -
     Names may repeat.
     """
     for structure in structures:
-        created = (line.type for line in structure.fields if default_literal(line).endswith("()"))
+        created = (
+            field.type for field in structure.fields if default_literal(field).endswith("()")
+        )
         yield from _definition_order(message, (message.structures[name] for name in created))
         yield structure.name
 
@@ -115,9 +117,9 @@ def _emit_class(code: Code, message: MessageSchema, structure: Structure) -> Non
     root = structure is message.root
     code.add("@dataclass(slots=True)")
     with code.block(f"class {structure.name}{'(Message)' if root else ''}:"):
-        for line in structure.arguments:
-            kind = python_type(line, message.kind == "response")
-            code.add(f"{line.attribute}: {kind} = {_field_default(default_literal(line))}")
+        for field in structure.arguments:
+            kind = python_type(field, message.kind == "response")
+            code.add(f"{field.attribute}: {kind} = {_field_default(default_literal(field))}")
         if not structure.fields and not root:
             code.add("pass")
         if root:
@@ -260,12 +262,12 @@ def entity_table_module(messages: Sequence[MessageSchema]) -> str:
 def _entity_rows(
     message: MessageSchema, structure: Structure, above: tuple[str, ...], versions: Versions
 ) -> Iterator[tuple[str, tuple[str, ...], int, int]]:
-    for line in structure.fields:
-        path = (*above, line.attribute)
-        carried = line.versions & versions
+    for field in structure.fields:
+        path = (*above, field.attribute)
+        carried = field.versions & versions
         # Kafka marks only names, and resolves topic ids by itself.
-        entity = "topicId" if (line.type, line.name) == ("uuid", "TopicId") else line.entity
+        entity = "topicId" if (field.type, field.name) == ("uuid", "TopicId") else field.entity
         if entity is not None and carried:
             yield entity, path, carried.low, carried.high
-        elif line.structure and carried:
-            yield from _entity_rows(message, message.structures[line.type], path, carried)
+        elif field.structure and carried:
+            yield from _entity_rows(message, message.structures[field.type], path, carried)

@@ -48,10 +48,10 @@ class _Reader:
         self.structure = structure
         self.flexible = flexible
         self.versions = mode_versions(message, structure, flexible)
-        in_mode = [line for line in structure.fields if line.versions & self.versions]
-        self.tagged = [line for line in in_mode if line.tag is not None]
-        self.ordered = [line for line in in_mode if line.tag is None]
-        self.never = [line for line in structure.fields if line not in in_mode]
+        in_mode = [field for field in structure.fields if field.versions & self.versions]
+        self.tagged = [field for field in in_mode if field.tag is not None]
+        self.ordered = [field for field in in_mode if field.tag is None]
+        self.never = [field for field in structure.fields if field not in in_mode]
 
     def emit(self) -> None:
         if self.structure is self.message.root:
@@ -94,31 +94,31 @@ class _Reader:
             code.add("return items, position")
 
     def _declare_locals(self) -> None:
-        for line in self.ordered + self.tagged:
-            if not line.fixed:
-                self.code.add(f"{local_name(line)}: {python_type(line, response=False)}")
+        for field in self.ordered + self.tagged:
+            if not field.fixed:
+                self.code.add(f"{local_name(field)}: {python_type(field, response=False)}")
 
     def _instance(self) -> str:
         """Return the expression that creates the structure from the fields that were read."""
         arguments = ", ".join(
-            default_literal(line) if line in self.never else local_name(line)
-            for line in self.structure.arguments
+            default_literal(field) if field in self.never else local_name(field)
+            for field in self.structure.arguments
         )
         return f"{self.structure.name}({arguments})"
 
     def _body(self) -> None:
-        together: list[Field] = []
-        for line in self.ordered:
-            if line.fixed:
-                together.append(line)
+        fixed_fields: list[Field] = []
+        for field in self.ordered:
+            if field.fixed:
+                fixed_fields.append(field)
                 continue
-            announced = length_code(line, self.flexible)
-            if together:
-                self._run(together, line, announced)
-                announced = ""
-            together = []
-            self._variable(line, announced)
-        self._run(together, None, "B" if self.flexible else "")
+            prefix_code = length_code(field, self.flexible)
+            if fixed_fields:
+                self._run(fixed_fields, field, prefix_code)
+                prefix_code = ""
+            fixed_fields = []
+            self._variable(field, prefix_code)
+        self._run(fixed_fields, None, "B" if self.flexible else "")
         if self.flexible:
             self._tags()
 
@@ -141,14 +141,14 @@ class _Reader:
         target: str,
     ) -> None:
         self._unpack(list(present), code_behind, target)
-        for line in absent:
-            self.code.add(f"{local_name(line)} = {default_literal(line)}")
+        for field in absent:
+            self.code.add(f"{local_name(field)} = {default_literal(field)}")
 
     def _unpack(self, fields: list[Field], code_behind: str, target: str) -> None:
         code = self.code
-        codes = [FIXED_CODES[line.type] for line in fields]
-        names = [local_name(line) for line in fields]
-        size = sum(FIXED_SIZES[line.type] for line in fields)
+        codes = [FIXED_CODES[field.type] for field in fields]
+        names = [local_name(field) for field in fields]
+        size = sum(FIXED_SIZES[field.type] for field in fields)
         if code_behind:
             codes.append(code_behind)
             names.append(target)
@@ -163,40 +163,40 @@ class _Reader:
         code.add(f"{targets} = {code.unpacker(codes)}(data, position)")
         code.add(f"position += {size}")
 
-    def _variable(self, line: Field, announced: str) -> None:
+    def _variable(self, field: Field, announced: str) -> None:
         """Emit code that reads a field of variable size.
 
         `announced` is the struct code of the field's length, or empty if no length is left to read.
         """
-        condition = condition_of(line.versions, self.versions)
+        condition = condition_of(field.versions, self.versions)
         with self.code.when(condition):
             if announced:
                 self._unpack([], announced, "n")
-            self._value(line, local_name(line))
+            self._value(field, local_name(field))
         if condition is not None:
             with self.code.block("else:"):
-                self.code.add(f"{local_name(line)} = {default_literal(line)}")
+                self.code.add(f"{local_name(field)} = {default_literal(field)}")
 
-    def _value(self, line: Field, name: str) -> None:
+    def _value(self, field: Field, name: str) -> None:
         """Emit code that reads the content of a variable-size field, whose length is in `n`."""
         code = self.code
-        if line.structure and not line.array:
-            self._single(line, name)
+        if field.structure and not field.array:
+            self._single(field, name)
             return
-        compact = self.flexible and line.flexible
-        label = f"{self.structure.name}.{line.attribute}"
-        if line.nullable:
+        compact = self.flexible and field.flexible
+        label = f"{self.structure.name}.{field.attribute}"
+        if field.nullable:
             if compact:
                 with code.block("if n > 127:"):
                     code.add("n, position = long_uvarint(data, position, n)")
             with code.block("if n == 0:" if compact else "if n < 0:"):
-                strict = condition_of(line.nullable, line.versions & self.versions)
+                strict = condition_of(field.nullable, field.versions & self.versions)
                 if strict is not None:
                     with code.block(f"if not ({strict}):"):
                         code.add(f'raise null_fault("{label}")')
                 code.add(f"{name} = None")
             with code.block("else:"):
-                self._content(line, name, compact)
+                self._content(field, name, compact)
         else:
             if compact:
                 with code.block("if not 0 < n < 128:"):
@@ -204,36 +204,36 @@ class _Reader:
             else:
                 with code.block("if n < 0:"):
                     code.add(f'raise null_fault("{label}")')
-            self._content(line, name, compact)
+            self._content(field, name, compact)
 
-    def _content(self, line: Field, name: str, compact: bool) -> None:
+    def _content(self, field: Field, name: str, compact: bool) -> None:
         code = self.code
         count = "n - 1" if compact else "n"
-        if line.array:
-            if line.structure:
-                reader = function_name("read", line.type, self.flexible)
+        if field.array:
+            if field.structure:
+                reader = function_name("read", field.type, self.flexible)
                 code.add(f"{name}, position = {reader}(data, position, {count}, version, pacer)")
                 return
-            shape = "compact_string" if line.type == "string" and compact else line.type
+            shape = "compact_string" if field.type == "string" and compact else field.type
             code.add(f"{name}, position = read_{shape}_array(data, position, {count}, pacer)")
             return
         code.add(f"end = position + {count}")
         piece = "data[position:end]"
-        if line.type == "string":
+        if field.type == "string":
             with code.block("if pacer is not None:"):
                 code.add("pacer.before_text(end - position)")
             code.add(f'{name} = str({piece}, "utf-8")')
-        elif line.type == "bytes":
+        elif field.type == "bytes":
             code.add(f"{name} = bytes({piece})")
         else:
             code.add(f"{name} = memoryview(data)[position:end]")
         code.add("position = end")
 
-    def _single(self, line: Field, name: str) -> None:
+    def _single(self, field: Field, name: str) -> None:
         code = self.code
-        reader = function_name("read", line.type, self.flexible)
+        reader = function_name("read", field.type, self.flexible)
         call = f"({name},), position = {reader}(data, position, 1, version, pacer)"
-        if not line.nullable:
+        if not field.nullable:
             code.add(call)
             return
         with code.block("if n < 0:"):
@@ -247,30 +247,30 @@ class _Reader:
             with code.block("if tags:"):
                 code.add("position = skip_tags(data, position, tags, pacer)")
             return
-        for line in self.tagged:
-            code.add(f"{local_name(line)} = {default_literal(line)}")
+        for field in self.tagged:
+            code.add(f"{local_name(field)} = {default_literal(field)}")
         with code.block("if tags:"):
             with code.block("if tags > 127:"):
                 code.add("tags, position = long_uvarint(data, position, tags)")
             with code.block("for _ in range(tags) if pacer is None else pacer.tags(tags):"):
                 code.add("tag, position, tag_end = read_tag(data, position)")
                 word = "if"
-                for line in self.tagged:
-                    condition = condition_of(line.versions, self.versions)
-                    test = f"tag == {line.tag}" + (f" and {condition}" if condition else "")
+                for field in self.tagged:
+                    condition = condition_of(field.versions, self.versions)
+                    test = f"tag == {field.tag}" + (f" and {condition}" if condition else "")
                     with code.block(f"{word} {test}:"):
-                        self._tagged_value(line)
+                        self._tagged_value(field)
                     word = "elif"
                 with code.block("else:"):
                     code.add("position = tag_end")
                 with code.block("if position != tag_end:"):
                     code.add(f'raise tag_fault("{self.structure.name}", tag)')
 
-    def _tagged_value(self, line: Field) -> None:
-        if line.fixed:
-            self._unpack([line], "", "")
+    def _tagged_value(self, field: Field) -> None:
+        if field.fixed:
+            self._unpack([field], "", "")
             return
-        announced = length_code(line, self.flexible)
-        if announced:
-            self._unpack([], announced, "n")
-        self._value(line, local_name(line))
+        prefix_code = length_code(field, self.flexible)
+        if prefix_code:
+            self._unpack([], prefix_code, "n")
+        self._value(field, local_name(field))

@@ -74,7 +74,7 @@ class Versions:
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """One line of a table."""
+    """One field of a message, parsed from one line of a schema table."""
 
     name: str
     type: str

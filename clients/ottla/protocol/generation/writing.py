@@ -29,9 +29,9 @@ from ottla.protocol.generation.schema import (
 def carries_parts(message: MessageSchema, structure: Structure) -> bool:
     """Return whether `structure`, or a part of it, can contain a record source (responses only)."""
     return message.kind == "response" and any(
-        line.type == "records"
-        or (line.structure and carries_parts(message, message.structures[line.type]))
-        for line in structure.fields
+        field.type == "records"
+        or (field.structure and carries_parts(message, message.structures[field.type]))
+        for field in structure.fields
     )
 
 
@@ -49,12 +49,12 @@ class _Writer:
         self.structure = structure
         self.flexible = flexible
         self.versions = mode_versions(message, structure, flexible)
-        in_mode = [line for line in structure.fields if line.versions & self.versions]
+        in_mode = [field for field in structure.fields if field.versions & self.versions]
         self.tagged = sorted(
-            (line for line in in_mode if line.tag is not None), key=lambda line: line.tag or 0
+            (field for field in in_mode if field.tag is not None), key=lambda field: field.tag or 0
         )
-        self.ordered = [line for line in in_mode if line.tag is None]
-        self.never = [line for line in structure.fields if line not in in_mode]
+        self.ordered = [field for field in in_mode if field.tag is None]
+        self.never = [field for field in structure.fields if field not in in_mode]
 
     def emit(self) -> None:
         code, structure = self.code, self.structure
@@ -76,27 +76,27 @@ class _Writer:
 
     def _fields(self) -> None:
         before = len(self.code.lines)
-        for line in self.never:
-            self._refuse(line)
+        for field in self.never:
+            self._refuse(field)
         self._body()
         if len(self.code.lines) == before:  # these versions have no field
             self.code.add("pass")
 
     def _body(self) -> None:
-        together: list[Field] = []
-        for line in self.ordered:
-            if line.fixed:
-                together.append(line)
+        fixed_fields: list[Field] = []
+        for field in self.ordered:
+            if field.fixed:
+                fixed_fields.append(field)
                 continue
-            self._run(together, [])
-            together = []
-            condition = condition_of(line.versions, self.versions)
+            self._run(fixed_fields, [])
+            fixed_fields = []
+            condition = condition_of(field.versions, self.versions)
             with self.code.when(condition):
-                self._value(line, f"item.{line.attribute}", "out")
-            if condition is not None and not line.ignorable:
-                with self.code.block(f"elif {_is_set(line)}:"):
-                    self.code.add(f'raise absent_fault("{self._label(line)}", version)')
-        self._run(together, ["x"] if self.flexible and not self.tagged else [])
+                self._value(field, f"item.{field.attribute}", "out")
+            if condition is not None and not field.ignorable:
+                with self.code.block(f"elif {_is_set(field)}:"):
+                    self.code.add(f'raise absent_fault("{self._label(field)}", version)')
+        self._run(fixed_fields, ["x"] if self.flexible and not self.tagged else [])
         if self.tagged:
             self._tags()
 
@@ -117,91 +117,91 @@ class _Writer:
         self, present: tuple[Field, ...], absent: tuple[Field, ...], tail: list[str]
     ) -> None:
         code = self.code
-        for line in absent:
-            self._refuse(line)
-        codes = [FIXED_CODES[line.type] for line in present] + tail
+        for field in absent:
+            self._refuse(field)
+        codes = [FIXED_CODES[field.type] for field in present] + tail
         if not codes:
             return
         if codes == ["x"]:
             code.add("out.append(0)")
             return
-        values = ", ".join(f"item.{line.attribute}" for line in present)
+        values = ", ".join(f"item.{field.attribute}" for field in present)
         code.add(f"out += {code.packer(codes)}({values})")
 
-    def _refuse(self, line: Field) -> None:
+    def _refuse(self, field: Field) -> None:
         """Emit code that raises if a field that these versions lack would be lost."""
-        if line.ignorable:
+        if field.ignorable:
             return
-        with self.code.block(f"if {_is_set(line)}:"):
-            self.code.add(f'raise absent_fault("{self._label(line)}", version)')
+        with self.code.block(f"if {_is_set(field)}:"):
+            self.code.add(f'raise absent_fault("{self._label(field)}", version)')
 
-    def _label(self, line: Field) -> str:
-        return f"{self.structure.name}.{line.attribute}"
+    def _label(self, field: Field) -> str:
+        return f"{self.structure.name}.{field.attribute}"
 
-    def _value(self, line: Field, source: str, out: str) -> None:
+    def _value(self, field: Field, source: str, out: str) -> None:
         """Emit code that writes the length and the content of a field of variable size."""
         code = self.code
-        compact = self.flexible and line.flexible
-        if line.structure and not line.array:
-            self._single(line, source, out)
+        compact = self.flexible and field.flexible
+        if field.structure and not field.array:
+            self._single(field, source, out)
             return
-        known_set = line.tag is not None and default_literal(line) == "None"
-        if not line.nullable or known_set:
-            self._content(line, source, out, compact)
+        known_set = field.tag is not None and default_literal(field) == "None"
+        if not field.nullable or known_set:
+            self._content(field, source, out, compact)
             return
-        local = f"values_{line.attribute}"
+        local = f"values_{field.attribute}"
         code.add(f"{local} = {source}")
         with code.block(f"if {local} is None:"):
-            strict = condition_of(line.nullable, line.versions & self.versions)
+            strict = condition_of(field.nullable, field.versions & self.versions)
             if strict is not None:
                 with code.block(f"if not ({strict}):"):
-                    code.add(f'raise null_value_fault("{self._label(line)}", version)')
-            self._null(line, out, compact)
+                    code.add(f'raise null_value_fault("{self._label(field)}", version)')
+            self._null(field, out, compact)
         with code.block("else:"):
-            self._content(line, local, out, compact)
+            self._content(field, local, out, compact)
 
-    def _null(self, line: Field, out: str, compact: bool) -> None:
+    def _null(self, field: Field, out: str, compact: bool) -> None:
         if compact:
             self.code.add(f"{out}.append(0)")
-        elif line.type == "string" and not line.array:
+        elif field.type == "string" and not field.array:
             self.code.add(f'{out} += b"\\xff\\xff"')
         else:
             self.code.add(f'{out} += b"\\xff\\xff\\xff\\xff"')
 
-    def _content(self, line: Field, local: str, out: str, compact: bool) -> None:
+    def _content(self, field: Field, local: str, out: str, compact: bool) -> None:
         code = self.code
-        if line.type == "records":
+        if field.type == "records":
             writer = "write_compact_records" if compact else "write_records"
             parts = "parts" if carries_parts(self.message, self.structure) else "None"
             code.add(f"{writer}({out}, {local}, {parts})")
             return
         content = local
-        if line.type == "string" and not line.array:
+        if field.type == "string" and not field.array:
             code.add(f"raw = {local}.encode()")
             content = "raw"
-        self._length(line, f"len({content})", out, compact)
-        if not line.array:
+        self._length(field, f"len({content})", out, compact)
+        if not field.array:
             code.add(f"{out} += {content}")
             return
         with code.block(f"if {content}:"):
-            if line.structure:
-                writer = function_name("write", line.type, self.flexible)
+            if field.structure:
+                writer = function_name("write", field.type, self.flexible)
                 parts = (
                     ", parts"
-                    if carries_parts(self.message, self.message.structures[line.type])
+                    if carries_parts(self.message, self.message.structures[field.type])
                     else ""
                 )
                 code.add(f"{writer}({out}, {content}, version{parts}, pacer)")
             else:
-                shape = "compact_string" if line.type == "string" and compact else line.type
+                shape = "compact_string" if field.type == "string" and compact else field.type
                 # One call of `struct` packs all numbers of an array, which needs no pause.
-                pacer = ", pacer" if line.type in ("string", "uuid") else ""
+                pacer = ", pacer" if field.type in ("string", "uuid") else ""
                 code.add(f"write_{shape}_array({out}, {content}{pacer})")
 
-    def _length(self, line: Field, length: str, out: str, compact: bool) -> None:
+    def _length(self, field: Field, length: str, out: str, compact: bool) -> None:
         code = self.code
         if not compact:
-            packer = code.packer(["h" if line.type == "string" and not line.array else "i"])
+            packer = code.packer(["h" if field.type == "string" and not field.array else "i"])
             code.add(f"{out} += {packer}({length})")
             return
         code.add(f"n = {length} + 1")
@@ -210,12 +210,12 @@ class _Writer:
         with code.block("else:"):
             code.add(f"write_uvarint({out}, n)")
 
-    def _single(self, line: Field, source: str, out: str) -> None:
+    def _single(self, field: Field, source: str, out: str) -> None:
         code = self.code
-        writer = function_name("write", line.type, self.flexible)
-        nested = self.message.structures[line.type]
+        writer = function_name("write", field.type, self.flexible)
+        nested = self.message.structures[field.type]
         parts = ", parts" if carries_parts(self.message, nested) else ""
-        if not line.nullable:
+        if not field.nullable:
             code.add(f"{writer}({out}, ({source},), version{parts}, pacer)")
             return
         with code.block(f"if {source} is None:"):
@@ -226,11 +226,11 @@ class _Writer:
 
     def _tags(self) -> None:
         code = self.code
-        for line in self.tagged:
-            condition = condition_of(line.versions, self.versions)
-            if condition is not None and not line.ignorable:
-                with code.block(f"if not ({condition}) and {_is_set(line)}:"):
-                    code.add(f'raise absent_fault("{self._label(line)}", version)')
+        for field in self.tagged:
+            condition = condition_of(field.versions, self.versions)
+            if condition is not None and not field.ignorable:
+                with code.block(f"if not ({condition}) and {_is_set(field)}:"):
+                    code.add(f'raise absent_fault("{self._label(field)}", version)')
         if len(self.tagged) == 1:
             with code.block(f"if {self._tag_test(self.tagged[0])}:"):
                 code.add("out.append(1)")
@@ -239,34 +239,34 @@ class _Writer:
                 code.add("out.append(0)")
             return
         code.add("tags = 0")
-        for line in self.tagged:
-            with code.block(f"if {self._tag_test(line)}:"):
+        for field in self.tagged:
+            with code.block(f"if {self._tag_test(field)}:"):
                 code.add("tags += 1")
         code.add("out.append(tags)")
         with code.block("if tags:"):
-            for line in self.tagged:
-                with code.block(f"if {self._tag_test(line)}:"):
-                    self._tagged_value(line)
+            for field in self.tagged:
+                with code.block(f"if {self._tag_test(field)}:"):
+                    self._tagged_value(field)
 
-    def _tagged_value(self, line: Field) -> None:
+    def _tagged_value(self, field: Field) -> None:
         code = self.code
-        if line.fixed:
-            packer = code.packer([FIXED_CODES[line.type]])
-            code.add(f"write_tagged(out, {line.tag}, {packer}(item.{line.attribute}))")
+        if field.fixed:
+            packer = code.packer([FIXED_CODES[field.type]])
+            code.add(f"write_tagged(out, {field.tag}, {packer}(item.{field.attribute}))")
             return
         code.add("content = bytearray()")
-        self._value(line, f"item.{line.attribute}", "content")
-        code.add(f"write_tagged(out, {line.tag}, content)")
+        self._value(field, f"item.{field.attribute}", "content")
+        code.add(f"write_tagged(out, {field.tag}, content)")
 
-    def _tag_test(self, line: Field) -> str:
-        condition = condition_of(line.versions, self.versions)
-        return (f"{condition} and " if condition else "") + _is_set(line)
+    def _tag_test(self, field: Field) -> str:
+        condition = condition_of(field.versions, self.versions)
+        return (f"{condition} and " if condition else "") + _is_set(field)
 
 
-def _is_set(line: Field) -> str:
+def _is_set(field: Field) -> str:
     """Return the expression that tests whether a field differs from its default."""
-    value = f"item.{line.attribute}"
-    default = default_literal(line)
+    value = f"item.{field.attribute}"
+    default = default_literal(field)
     if default == "None":
         return f"{value} is not None"
     if default == "False":
@@ -274,6 +274,6 @@ def _is_set(line: Field) -> str:
     if default == "True":
         return f"not {value}"
     # A tagged null must be written: a reader treats an absent tag as the empty default.
-    if default in ("[]", '""', 'b""') and not (line.nullable and line.tag is not None):
+    if default in ("[]", '""', 'b""') and not (field.nullable and field.tag is not None):
         return value
     return f"{value} != {default}"
