@@ -8,7 +8,8 @@ uses TLS, so that probes and scrapes keep their plain address. Everything has a 
                        logs; a new one displaces another (connection_slots.py), or receives a 503
     a request          HEAD_BYTES_MAX for its head, BODY_BYTES_MAX for the body that a route
                        ignores, REQUEST_SECONDS_MAX to receive all of it
-    the response       ANSWER_SECONDS_MAX until it begins, SEND_SECONDS_MAX for a peer to receive it
+    the response       `ANSWER_SECONDS_MAX` until it begins,
+                       SEND_SECONDS_MAX for a peer to receive it
     between requests   IDLE_SECONDS_MAX, then the connection is closed
 """
 

@@ -50,7 +50,7 @@ class Snapshot:
 class History:
     """The recent past of the cluster, from the pulses of all brokers.
 
-    A broker asks for pulses only while somebody looks at its console, and for WATCH_SECONDS after
+    A broker asks for pulses only while somebody looks at its console, and for `WATCH_SECONDS` after
     that. Prometheus is the place for a longer history.
     """
 

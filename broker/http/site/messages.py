@@ -246,7 +246,7 @@ class LogIn(Call[None]):
 
 
 class BeginSignOn(Call[str]):
-    """Returns the URL at which the user logs in. The provider sends the browser to SIGNED_ON."""
+    """Returns the URL at which the user logs in. The provider sends the browser to `SIGNED_ON`."""
 
     returns = str
     target: str

@@ -163,7 +163,7 @@ class _Waiting:
 
     @property
     def ahead(self) -> int:
-        """An upper bound on the retried letters within `ranges`, capped at RETRIED_MAX."""
+        """An upper bound on the retried letters within `ranges`, capped at `RETRIED_MAX`."""
         runs = (run for progress in self._progress.values() for run in progress.ahead)
         return min(sum(map(len, runs)), RETRIED_MAX)
 

@@ -44,9 +44,9 @@ class Found:
 class Listing:
     """Reads the records of a topic that a page's query selects.
 
-    The query may have `partition`, `from`, `until`, `format`, `schema` and CONDITIONS. `before` and
-    `after` are the cursors of later pages. `zone` applies to times without a time zone. `columns`
-    has the paths of fields to show.
+    The query may have `partition`, `from`, `until`, `format`, `schema` and `CONDITIONS`.
+    `before` and `after` are the cursors of later pages. `zone` applies to times without a time
+    zone. `columns` has the paths of fields to show.
     """
 
     def __init__(self, request: PageRequest, topic: str) -> None:

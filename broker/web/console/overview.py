@@ -21,7 +21,7 @@ LAGGING_MAX: Final = 10
 LETTER_TOPICS_MAX: Final = 5
 _LETTERS: Final = WaitingLetters()
 
-# The lines of a plot, as SVG paths in a box of WIDTH × HEIGHT. Pure.
+# The lines of a plot, as SVG paths in a box of `WIDTH` × `HEIGHT`. Pure.
 
 
 @dataclass(frozen=True, slots=True)

@@ -71,7 +71,7 @@ class Parser:
         """Return the identity of a schema. A text that no parser accepts is identified by the text
         itself.
 
-        Raises one of the errors in NO_VERDICT.
+        Raises one of the errors in `NO_VERDICT`.
         """
         if (found := self._digests.get(source)) is None:
             references = sorted(source.references)

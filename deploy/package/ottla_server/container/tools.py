@@ -231,5 +231,5 @@ REPLACED: Final = {
     "kafka-acls": "'ottla acl'",
     "kafka-configs": "'ottla config set', 'ottla quota set' or 'ottla user add'",
     "kafka-console-consumer": "'ottla consume'",
-    }
-    """The tools of Kafka that the image lacks, each with the commands of Ottla to use instead."""
+}
+"""The tools of Kafka that the image lacks, each with the commands of Ottla to use instead."""
