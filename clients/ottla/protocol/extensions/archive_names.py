@@ -26,8 +26,8 @@ CLOCK: Final = "/clock/"
 """
 CLOCK_ARGUMENTS: Final = "ottla.clock.arguments"
 CONFIRMATION: Final = "/confirmation/"
-"""The prefix of the call `serve-reads`, which has no arguments and returns a `Standing`. The call
-needs no controller.
+"""The prefix of the call `serve-reads`, which has no arguments and returns an `IsolationStatus`.
+The call needs no controller.
 """
 CONFIRMATION_ARGUMENTS: Final = "ottla.confirmation.arguments"
 HEALING: Final = "/healing/"
