@@ -22,3 +22,4 @@ def test_the_advice_leads_to_a_healthy_cluster(case, tmp_path):
         operator = Operator(site, case.kinds)
         operator.work()
     print(site.setup, *operator.diary, sep="\n")
+    assert operator.seen_kinds.issuperset(case.kinds)

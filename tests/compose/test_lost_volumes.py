@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 from ottla.tools.local.ports import free_ports
 from tests.compose.stack import BROKERS, CONTROLLERS, START, Stack
-from tests.support.archive.running_clients import outlive_cluster
+from tests.support.archive.running_clients import check_clients_outlive_cluster
 from tests.support.cluster.foreign_client import check_group_and_transaction
 from tests.support.cluster.operating import ottla
 
@@ -43,7 +43,9 @@ def test_the_steps_of_the_manual_bring_every_record_back(engine: Mapping[str, st
     try:
         stack.build()
         start()
-        outlive_cluster(stack.outside, f"http://127.0.0.1:{ports[4]}", lose_cluster, run)
+        check_clients_outlive_cluster(
+            stack.outside, f"http://127.0.0.1:{ports[4]}", lose_cluster, run
+        )
         check_group_and_transaction(stack.outside)
     finally:
         stack.remove()

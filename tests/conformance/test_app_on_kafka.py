@@ -4,7 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.app.app_stories import BROKER_SETTINGS, STORIES, run_selected
+from tests.support.app.app_stories import (
+    BROKER_SETTINGS,
+    STORIES,
+    assert_story_passed,
+    run_selected,
+)
 from tests.support.kafka.apache_kafka import ApacheKafka
 
 
@@ -19,4 +24,4 @@ def outcomes(request, tmp_path_factory):
 
 @pytest.mark.parametrize("story", STORIES)
 def test_listeners(outcomes, story):
-    outcomes[story].result()
+    assert_story_passed(outcomes[story])

@@ -31,7 +31,7 @@ class Project(Account):
             (self.folder / f"{name}.py").write_text("raise SystemExit(f'{__file__} was imported')")
         self.variables["PYTHONPATH"] = str(self.folder)
 
-    def check(self, ottla, python, *, shared=None):
+    def check_nodes_start(self, ottla, python, *, shared=None):
         """`shared` is a command that adds the server to the client's installation."""
         up = (ottla, "up", "--brokers", "1", "--detach", "--port", first_port(1))
         advice = self.advice(*up)
@@ -61,7 +61,7 @@ def test_pip_install_user(project, wheel, tmp_path):
     project.variables |= {"PYTHONUSERBASE": str(tmp_path), "PIP_BREAK_SYSTEM_PACKAGES": "1"}
     install = (*PIP, PYTHON, "install", "--user")
     project.run(*install, wheel)
-    project.check(tmp_path / "bin/ottla", PYTHON, shared=(*install, *WHEELS))
+    project.check_nodes_start(tmp_path / "bin/ottla", PYTHON, shared=(*install, *WHEELS))
 
 
 def test_pip_install_target_with_pythonpath_or_pytests_setting(project, wheel, tmp_path):
@@ -71,7 +71,7 @@ def test_pip_install_target_with_pythonpath_or_pytests_setting(project, wheel, t
     install = (*PIP, python, "install", "--target", target)
     project.run(*install, wheel)
     project.variables["PYTHONPATH"] += ":../../my libraries"
-    project.check(target / "bin/ottla", python, shared=(*install, *WHEELS))
+    project.check_nodes_start(target / "bin/ottla", python, shared=(*install, *WHEELS))
 
     del project.variables["PYTHONPATH"]
     project.run(*PIP, python, "install", "pytest")
@@ -82,20 +82,20 @@ def test_pip_install_target_with_pythonpath_or_pytests_setting(project, wheel, t
 def test_an_editable_installation_for_the_user(project, tmp_path):
     project.variables |= {"PYTHONUSERBASE": str(tmp_path), "PIP_BREAK_SYSTEM_PACKAGES": "1"}
     project.run(*PIP, PYTHON, "install", "--user", "-e", ROOT / "clients")
-    project.check(tmp_path / "bin/ottla", PYTHON)
+    project.check_nodes_start(tmp_path / "bin/ottla", PYTHON)
 
 
 def test_uv_tool(project, wheel, tmp_path):
     project.variables |= {"UV_TOOL_DIR": f"{tmp_path}/tools", "UV_TOOL_BIN_DIR": f"{tmp_path}/bin"}
     project.run("uv", "tool", "install", "--python", PYTHON, wheel)
-    project.check(tmp_path / "bin/ottla", tmp_path / "tools/ottla/bin/python")
+    project.check_nodes_start(tmp_path / "bin/ottla", tmp_path / "tools/ottla/bin/python")
 
 
 def test_pipx(project, wheel, tmp_path):
     for name in ("HOME", "BIN_DIR", "MAN_DIR"):
         project.variables[f"PIPX_{name}"] = str(tmp_path / name.lower())
     project.run("uv", "tool", "run", "--python", PYTHON, "pipx", "install", wheel)
-    project.check(tmp_path / "bin_dir/ottla", tmp_path / "home/venvs/ottla/bin/python")
+    project.check_nodes_start(tmp_path / "bin_dir/ottla", tmp_path / "home/venvs/ottla/bin/python")
 
 
 @pytest.mark.needs("micromamba")
@@ -105,4 +105,4 @@ def test_conda(project, wheel, tmp_path):
         "micromamba", "create", "-y", "-p", prefix, "-c", "conda-forge", "python=3.11", "pip"
     )
     project.run(prefix / "bin/pip", "install", wheel)
-    project.check(prefix / "bin/ottla", prefix / "bin/python")
+    project.check_nodes_start(prefix / "bin/ottla", prefix / "bin/python")

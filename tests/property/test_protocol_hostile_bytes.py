@@ -66,6 +66,7 @@ def test_mutated_messages_decode_or_raise_decode_errors(name: str, data: st.Data
     version = data.draw(st.integers(schema.versions.low, schema.versions.high))
     tree = project(schema, schema.root, data.draw(message_trees(schema)), version)
     encoded = build(schema, schema.root, tree).encode(version)
+    assert _decode(schema, version, encoded)
     source = random.Random(data.draw(st.integers(0, 2**32)))
     for _ in range(_MUTATIONS):
         _decode(schema, version, _mutated(source, encoded))

@@ -168,11 +168,13 @@ def test_codecs_round_trip(data: bytes, codec: Compression) -> None:
     assert decompress(compress(data, codec), codec) == data
 
 
-def only_decode_errors(read: Callable[[], object]) -> None:
+def assert_only_decode_errors(read: Callable[[], object]) -> None:
     try:
         read()
     except DecodeError:
         return
+    except Exception as error:
+        raise AssertionError(f"damaged bytes raise {error!r}, not DecodeError") from error
 
 
 def read_all(data: bytes | bytearray) -> None:
@@ -184,13 +186,13 @@ def read_all(data: bytes | bytearray) -> None:
 @settings(deadline=None, max_examples=examples(300))
 @given(st.binary(max_size=400))
 def test_garbage_raises_only_decode_errors(data: bytes) -> None:
-    only_decode_errors(lambda: read_all(data))
+    assert_only_decode_errors(lambda: read_all(data))
 
 
 @settings(deadline=None, max_examples=examples(300))
 @given(st.binary(max_size=300), codecs)
 def test_garbage_to_decompress_raises_only_decode_errors(data: bytes, codec: Compression) -> None:
-    only_decode_errors(lambda: decompress(data, codec, 100_000))
+    assert_only_decode_errors(lambda: decompress(data, codec, 100_000))
 
 
 @settings(deadline=None, max_examples=examples(300))
@@ -201,10 +203,10 @@ def test_damaged_batches_raise_only_decode_errors(
     data = build_batch(records, compression=codec)
     for _ in range(source.randrange(1, 4)):
         data[source.randrange(61, len(data))] = source.randrange(256)
-    only_decode_errors(lambda: read_all(data))
+    assert_only_decode_errors(lambda: read_all(data))
     data[source.randrange(17, 61)] = source.randrange(256)
-    only_decode_errors(lambda: read_all(data))
-    only_decode_errors(lambda: read_all(data[: source.randrange(len(data))]))
+    assert_only_decode_errors(lambda: read_all(data))
+    assert_only_decode_errors(lambda: read_all(data[: source.randrange(len(data))]))
 
 
 @settings(deadline=None, max_examples=examples(300, long=300))
@@ -262,4 +264,4 @@ def test_many_mutations_of_one_batch(codec: Compression) -> None:
         for _ in range(source.choice((1, 1, 2, 8))):
             data[source.randrange(len(data))] = source.choice((0, 1, 0x7F, 0x80, 0xFF))
         data[16] = 2
-        only_decode_errors(lambda data=data: read_all(data))  # type: ignore[misc]
+        assert_only_decode_errors(lambda data=data: read_all(data))  # type: ignore[misc]

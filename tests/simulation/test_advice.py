@@ -10,7 +10,7 @@ from tests.simulation.advice.stories import FAULTS, Story
 
 @pytest.mark.parametrize("seed", range(6 * len(FAULTS)))
 def test_the_advice_leads_out_of_one_or_two_faults(seed: int) -> None:
-    Story.draw(seed).run()
+    Story.draw(seed).check_advice()
 
 
 @pytest.mark.parametrize("name", PLANTED)
@@ -18,5 +18,5 @@ def test_wrong_advice_is_found_in_a_story_that_passes_without_it(name, monkeypat
     monkeypatch.chdir(tmp_path)
     fault = PLANTED[name]
     with fault.planted(), pytest.raises(AssertionError, match=fault.symptom):
-        fault.story.run()
-    assert fault.story.run().executed
+        fault.story.check_advice()
+    assert fault.story.check_advice().executed

@@ -116,7 +116,7 @@ class Story(Faults):
             for p in self.partitions
         ]
 
-    async def demand_service(self, *, transfers, adapt_s=ADAPT_S):
+    async def check_service(self, *, transfers, adapt_s=ADAPT_S):
         """Every partition commits again, and keeps its leader through preferred elections."""
         await asyncio.sleep(adapt_s)
         if any(len(partition.isr) < 2 for partition in self.partitions):
@@ -149,9 +149,9 @@ def test_a_controller_behind_a_closed_port_hands_over_each_time_it_is_elected(ru
         quorum = story.world.quorum
         faulty = quorum.voters[quorum.leader_id]
         story.close_port(story.active_node(is_combined=is_combined), rule)
-        await story.demand_service(transfers=1)
+        await story.check_service(transfers=1)
         quorum._install(faulty)
-        await story.demand_service(transfers=2)
+        await story.check_service(transfers=2)
 
     play(script)
 
@@ -161,7 +161,7 @@ def test_a_controller_that_cannot_dial_out_stays_active(rule):
     async def script(story):
         for target, source in story.links_to(story.active_node(is_combined=True)):
             story.world.network.block(source, target, rule)
-        await story.demand_service(transfers=0)
+        await story.check_service(transfers=0)
 
     play(script)
 
@@ -172,7 +172,7 @@ def test_a_controller_that_one_broker_cannot_reach_fences_it_without_delay():
         story.world.network.block("b1", controller, "dropped")
         await asyncio.sleep(1.2)
         assert story.world.oracle.state.brokers[1].fenced
-        await story.demand_service(transfers=0)
+        await story.check_service(transfers=0)
 
     play(script)
 
@@ -199,7 +199,7 @@ async def close_the_port_after_a_fencing(story):
     story.close_port(["b1"], "dropped")
     for process in followers:
         process.resume()
-    await story.demand_service(transfers=0)
+    await story.check_service(transfers=0)
 
 
 async def cut_the_last_follower_off(story):
@@ -210,7 +210,7 @@ async def cut_the_last_follower_off(story):
     world = story.world
     world.brokers[3].process.pause()
     world.network.block("b2", "b1", "refused")
-    await story.demand_service(transfers=0)
+    await story.check_service(transfers=0)
     assert {partition.leader_id for partition in story.partitions} == {2}
     world.brokers[3].process.resume()
     await asyncio.sleep(15)
@@ -219,7 +219,7 @@ async def cut_the_last_follower_off(story):
 
 async def lose_large_packets_of_a_leader(story):
     story.world.network.black_holes.add("b1")
-    await story.demand_service(transfers=0)
+    await story.check_service(transfers=0)
 
 
 async def lose_large_packets_to_the_followers(story):
@@ -233,12 +233,12 @@ async def lose_large_packets_of_the_controller(story):
     story.world.brokers[1].process.pause()
     await asyncio.sleep(1.5)
     story.world.brokers[1].process.resume()
-    await story.demand_service(transfers=1)
+    await story.check_service(transfers=1)
 
 
 async def close_the_port_of_the_controller(story):
     story.close_port(story.active_node(is_combined=True), "refused")
-    await story.demand_service(transfers=1)
+    await story.check_service(transfers=1)
 
 
 async def cut_the_controller_off_five_times(story):
@@ -264,7 +264,7 @@ async def connect_over_a_slow_line(story):
     for stream in [*network.streams]:
         if stream.kind == "replication":
             stream.break_off(at_once=True)
-    await story.demand_service(transfers=0)
+    await story.check_service(transfers=0)
     if story.leader_epochs != leader_epochs:
         raise Violation("a slow line has replaced a leader")
 

@@ -33,7 +33,8 @@ def test_a_planted_fault_is_found(planted: Planted) -> None:
 
 @pytest.mark.parametrize("planted", _SCRIPTS.values(), ids=lambda one: one.name)
 def test_the_same_run_passes_without_its_planted_fault(planted: Planted) -> None:
-    HistoryWorld(0, planted.settings(0)).run()
+    report = HistoryWorld(0, planted.settings(0)).run()
+    assert report.counts["histories: tiered records"] > 0
 
 
 def test_the_loser_of_a_race_takes_over_at_once_and_pins_its_own_manifest() -> None:

@@ -18,4 +18,4 @@ def test_nothing_acknowledged_is_lost(seed):
 
 @pytest.mark.parametrize("seed", [1, 4, 19])
 def test_the_printed_advice_leads_out(seed):
-    assert Story.draw(seed).run().executed
+    assert Story.draw(seed).check_advice().executed

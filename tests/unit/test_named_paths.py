@@ -34,6 +34,11 @@ def alternatives(pattern: str) -> Iterator[str]:
         yield from alternatives(pattern[: innermost.start()] + choice + pattern[innermost.end() :])
 
 
+def assert_paths_exist(*patterns: str) -> None:
+    """Assert that there is a pattern, and that each pattern matches."""
+    assert matching(*patterns), "the list of paths is empty: correct how the test reads it"
+
+
 def own_modules() -> list[str]:
     return [
         ".".join((package, *file.relative_to(ROOT / folder).with_suffix("").parts)).removesuffix(
@@ -57,16 +62,20 @@ def test_a_name_that_matches_nothing_fails():
 def test_the_paths_of_ruff_exist():
     ruff = TOOLS["ruff"]
     for pattern in ruff["lint"]["per-file-ignores"]:
-        matching(*alternatives(pattern))
-    matching(*(name if "/" in name else f"broker/**/{name}" for name in ruff["extend-exclude"]))
+        assert_paths_exist(*alternatives(pattern))
+    assert_paths_exist(
+        *(name if "/" in name else f"broker/**/{name}" for name in ruff["extend-exclude"])
+    )
     assert [folder for folder in ruff["src"] if not (ROOT / folder).is_dir()] == []
 
 
 def test_the_paths_of_mypy_exist():
     mypy = TOOLS["mypy"]
-    matching(*(folder.replace("$MYPY_CONFIG_FILE_DIR", ".") + "/*" for folder in mypy["mypy_path"]))
+    assert_paths_exist(
+        *(folder.replace("$MYPY_CONFIG_FILE_DIR", ".") + "/*" for folder in mypy["mypy_path"])
+    )
     excluded = re.fullmatch(r"/(.*)\\\.py", TABLE.shared["words"]["not_on_windows"])[1]
-    matching(*(f"clients/ottla/**/{name}.py" for name in alternatives(excluded)))
+    assert_paths_exist(*(f"clients/ottla/**/{name}.py" for name in alternatives(excluded)))
 
 
 def test_each_override_of_mypy_names_a_module_that_checked_code_imports():
@@ -91,15 +100,17 @@ def test_each_pattern_of_the_import_contracts_matches_a_module():
 
 
 def test_the_paths_of_the_packages_and_the_image_exist():
-    matching(*(path.lstrip("/") for path in TOOLS["hatch"]["build"]["targets"]["sdist"]["include"]))
-    matching(*re.findall(r"^!(.+)", (ROOT / ".dockerignore").read_text("utf-8"), re.M))
+    assert_paths_exist(
+        *(path.lstrip("/") for path in TOOLS["hatch"]["build"]["targets"]["sdist"]["include"])
+    )
+    assert_paths_exist(*re.findall(r"^!(.+)", (ROOT / ".dockerignore").read_text("utf-8"), re.M))
 
 
 def test_the_tests_and_folders_that_get_special_clusters_exist():
     folders = (*fast_clusters.CHEAP_FOLDERS, *fast_clusters.LONG_LEASE_FOLDERS)
     folders += checked_mode.CHECKED_FOLDERS
-    matching(*(f"tests/{folder}/**/test_*.py" for folder in folders))
-    matching(*(f"tests/**/test_{name}.py" for name in fast_clusters.FIRST))
+    assert_paths_exist(*(f"tests/{folder}/**/test_*.py" for folder in folders))
+    assert_paths_exist(*(f"tests/**/test_{name}.py" for name in fast_clusters.FIRST))
 
 
 def test_the_tests_and_modules_that_make_runs_exist():

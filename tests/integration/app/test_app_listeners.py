@@ -7,7 +7,13 @@ import asyncio
 import pytest
 
 from ottla.testing import Cluster, ErrorCode
-from tests.support.app.app_stories import BROKER_SETTINGS, STORIES, Scene, run_selected
+from tests.support.app.app_stories import (
+    BROKER_SETTINGS,
+    STORIES,
+    Scene,
+    assert_story_passed,
+    run_selected,
+)
 from tests.support.waiting import async_wait_until
 
 
@@ -24,7 +30,7 @@ def outcomes(request, cluster):
 
 @pytest.mark.parametrize("story", STORIES)
 def test_listeners(outcomes, story):
-    outcomes[story].result()
+    assert_story_passed(outcomes[story])
 
 
 @pytest.mark.parametrize("exactly_once", [False, True])

@@ -15,7 +15,7 @@ from ottla.app.engine.bookmark import Bookmark
 from ottla.client.admin import Admin
 from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
-from tests.support.app.app_stories import BROKER_SETTINGS, Scene
+from tests.support.app.app_stories import BROKER_SETTINGS, Scene, assert_story_passed
 from tests.support.waiting import async_wait_until, attempts
 
 LATEST = {"auto.offset.reset": "latest"}
@@ -248,7 +248,7 @@ async def members_in_conflict_get_advice(scene, admin, configs, advice):
 
 @pytest.mark.parametrize("name", STORIES)
 def test_group(outcomes, name):
-    outcomes[name].result()
+    assert_story_passed(outcomes[name])
 
 
 @pytest.mark.parametrize("unfinished", [(), (3, 40)])

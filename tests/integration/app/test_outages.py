@@ -13,7 +13,11 @@ from prometheus_client import REGISTRY
 
 from ottla.app import Record
 from ottla.testing import Cluster
-from tests.support.app.app_stories import Scene, assert_complete_and_in_key_order
+from tests.support.app.app_stories import (
+    Scene,
+    assert_complete_and_in_key_order,
+    assert_story_passed,
+)
 from tests.support.waiting import async_wait_until
 
 
@@ -246,4 +250,4 @@ def outcomes(request):
 
 @pytest.mark.parametrize("story", STORIES)
 def test_outages(outcomes, story):
-    outcomes[story].result()
+    assert_story_passed(outcomes[story])

@@ -66,6 +66,7 @@ async def test_a_process_responds_to_pings_while_its_interpreter_is_busy() -> No
                 pong = asyncio.Event()
                 context.ping(pong.set)
                 await pong.wait()
+        assert caller.returncode is None, "the caller has ended, so it is not busy"
     finally:
         caller.kill()
         await caller.wait()

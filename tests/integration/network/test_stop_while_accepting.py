@@ -8,6 +8,7 @@ import socket
 import uvloop
 
 from broker.rpc.server import GrpcServer
+from tests.support.waiting import async_wait_until
 
 
 def test_a_server_stops_cleanly_at_any_moment_of_a_new_connection() -> None:
@@ -18,6 +19,7 @@ def test_a_server_stops_cleanly_at_any_moment_of_a_new_connection() -> None:
             for _ in range(turns):
                 await asyncio.sleep(0)
             await server.stop(0)
+            await async_wait_until(lambda: not server._connections, "all connections to close")
 
     for turns in range(12):
         uvloop.run(test(turns))

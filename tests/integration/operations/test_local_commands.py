@@ -61,9 +61,10 @@ def test_commands_reach_a_node_whose_process_is_not_recorded(one):
     recorded = path.read_text()
     path.write_text(json.dumps({**json.loads(recorded), "processes": []}))
     try:
-        one.well("topic", "list")
+        listed = one.ottla("topic", "list")
     finally:
         path.write_text(recorded)
+    assert listed.code == 0, listed.error
 
 
 def test_the_life_of_a_cluster(user: User) -> None:

@@ -97,7 +97,8 @@ def test_sigterm_ends_a_starting_node_also_where_no_exception_can_pass() -> None
         cluster.stop(1)
         config = cluster.directory / "node-1" / "node.toml"
         command = [sys.executable, "-c", SIGNALLED, "--config", str(config)]
-        subprocess.run(command, timeout=SECONDS_MAX, check=True)
+        node = subprocess.run(command, timeout=SECONDS_MAX, check=False)
+        assert node.returncode == 0
 
 
 def test_a_metadata_folder_that_cannot_be_written_is_a_sentence(tmp_path: Path) -> None:

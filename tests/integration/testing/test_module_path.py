@@ -25,10 +25,14 @@ def test_a_cluster_starts_from_folders_that_were_added_at_run_time(tmp_path):
     write_modules(tmp_path, "broker", "controller", "storage", "grpc", "uvloop", "asyncio")
     folders = [sysconfig.get_path("purelib"), ROOT / "clients", ROOT / "deploy/package"]
     command = [sys._base_executable, "-c", PROGRAM, *folders]
-    subprocess.run(command, cwd=tmp_path, env={"PYTHONPATH": str(tmp_path)}, check=True, timeout=90)
+    environment = {"PYTHONPATH": str(tmp_path)}
+    done = subprocess.run(command, cwd=tmp_path, env=environment, check=False, timeout=90)
+    assert done.returncode == 0
 
 
 def test_the_servers_packages_precede_those_on_pythonpath(tmp_path):
     write_modules(tmp_path, "broker", "controller", "storage")
     program = "import ottla_server; ottla_server.add_to_path(); import broker, storage"
-    subprocess.run([sys.executable, "-c", program], env={"PYTHONPATH": str(tmp_path)}, check=True)
+    environment = {"PYTHONPATH": str(tmp_path)}
+    done = subprocess.run([sys.executable, "-c", program], env=environment, check=False)
+    assert done.returncode == 0

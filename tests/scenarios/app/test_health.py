@@ -18,7 +18,7 @@ from tests.support.app.app_stories import Scene
 from tests.support.in_loop import in_loop
 from tests.support.waiting import WaitTimeoutError, async_wait_until, wait_until
 
-wait = partial(async_wait_until, pause_seconds=0.05)
+wait_for = partial(async_wait_until, pause_seconds=0.05)
 OFFSET_COMMIT = struct.pack(">h", 8)
 LONG_SESSION = {"session.timeout.ms": 200_000, "group.instance.id": "a"}
 
@@ -64,10 +64,10 @@ async def test_a_stuck_listener_alerts_but_stays_alive_and_ready(cluster, api, e
     await app.send(topic, "waits")
     with cluster.fail(api, error) as fault:
         async with app:
-            await wait(lambda: problem in str(app.problems()), app.problems)
+            await wait_for(lambda: problem in str(app.problems()), app.problems)
             assert (app.alive(), app.ready(), seen) == (True, True, [])
             fault.undo()
-            await wait(lambda: seen and app.healthy(), app.problems)
+            await wait_for(lambda: seen and app.healthy(), app.problems)
 
 
 @pytest.mark.parametrize("kind", ["classic", "consumer", "queue"])
@@ -81,10 +81,10 @@ async def test_idle_members_and_those_without_partitions_are_healthy(cluster, ki
     async with first.transaction():  # the log ends with a marker, and the other one is empty
         await first.send(topic, "only")
     async with first, apps[1][0], apps[2][0]:
-        await wait(lambda: any(seen for _, seen in apps))
+        await wait_for(lambda: any(seen for _, seen in apps))
         reports.clear()
-        await wait(lambda: len(reports) > 50)
-        await wait(lambda: all(app.healthy() for app, _ in apps), first.problems)
+        await wait_for(lambda: len(reports) > 50)
+        await wait_for(lambda: all(app.healthy() for app, _ in apps), first.problems)
 
 
 class Network:
@@ -140,7 +140,7 @@ async def test_a_damaged_batch_is_neither_handled_nor_skipped(cluster, queue):
             await app.send(topic, value)
         network.damages = 1
         async with app:
-            await wait(lambda: len({*seen}) == 3, lambda: seen)
+            await wait_for(lambda: len({*seen}) == 3, lambda: seen)
     assert (sorted({*seen}), network.damages) == (values, 0)
 
 
@@ -152,11 +152,11 @@ async def test_a_listener_finds_a_broker_at_a_new_address(cluster):
         async with network.listening():
             await stack.enter_async_context(app)
             await app.send(topic, "before")
-            await wait(lambda: seen)
-            await wait(lambda: Scene(cluster.client_config, topic).committed() == 1)
+            await wait_for(lambda: seen)
+            await wait_for(lambda: Scene(cluster.client_config, topic).committed() == 1)
         async with network.listening():
             await app.send(topic, "after")
-            await wait(lambda: "after" in seen, app.problems)
+            await wait_for(lambda: "after" in seen, app.problems)
             await app.stop()
 
 
@@ -173,13 +173,13 @@ async def test_a_listener_that_finds_a_moved_broker_does_not_wait_for_its_old_se
             async with network.listening():
                 await stack.enter_async_context(app)
                 await app.send(topic, "before")
-                await wait(lambda: seen)
-                await wait(lambda: Scene(cluster.client_config, topic).committed() == 1)
+                await wait_for(lambda: seen)
+                await wait_for(lambda: Scene(cluster.client_config, topic).committed() == 1)
             async with network.listening():
                 await app.send(topic, "after")
-                await wait(lambda: "joins its group again" in caplog.text)
+                await wait_for(lambda: "joins its group again" in caplog.text)
                 with contextlib.suppress(WaitTimeoutError):
-                    await wait(lambda: "after" in seen, seconds_max=30)
+                    await wait_for(lambda: "after" in seen, seconds_max=30)
                 await app.stop()
     if "after" not in seen:
         pytest.fail("the partition still belongs to the old member")
@@ -200,15 +200,15 @@ async def test_a_listener_finds_a_broker_that_moves_during_a_commit(cluster, res
             network.loses_commits = True
             await stack.enter_async_context(app)
             await app.send(topic, "before")
-            await wait(lambda: network.lost_commits)
+            await wait_for(lambda: network.lost_commits)
         async with network.listening():
             network.loses_commits = False
             await app.send(topic, "after")
-            await wait(lambda: "after" in seen, app.problems)
+            await wait_for(lambda: "after" in seen, app.problems)
             await app.stop()
     assert seen[-2:] == ["before", "after"]
     # The process could not exit while a writer waits for the first consumer.
-    await wait(lambda: writer_threads() <= earlier_writers)
+    await wait_for(lambda: writer_threads() <= earlier_writers)
 
 
 @in_loop
@@ -219,15 +219,15 @@ async def test_a_commit_waits_for_a_coordinator_that_has_not_moved(cluster, monk
     async with network.listening() as bootstrap:
         app, seen = service(bootstrap, topic, config)
         async with app:
-            await wait(lambda: any('"steady"' in report for report in reports))
+            await wait_for(lambda: any('"steady"' in report for report in reports))
             network.loses_commits = True
             await app.send(topic, "once")
-            await wait(lambda: network.lost_commits)
+            await wait_for(lambda: network.lost_commits)
             with cluster.fail("FindCoordinator", "COORDINATOR_NOT_AVAILABLE"):
-                await wait(lambda: "has not responded" in str(app.problems()), app.problems)
+                await wait_for(lambda: "has not responded" in str(app.problems()), app.problems)
                 await asyncio.sleep(2 * member._PROBE_SECONDS)
                 network.loses_commits = False
-            await wait(lambda: Scene(cluster.client_config, topic).committed() == 1)
+            await wait_for(lambda: Scene(cluster.client_config, topic).committed() == 1)
     assert seen == ["once"]
     assert "joins its group again" not in caplog.text
 
@@ -245,9 +245,9 @@ async def test_a_call_that_hangs_asks_for_a_restart(cluster, queue):
     assert (app.alive(), app.ready()) == (True, False)
     async with app:
         await app.send(topic, "hangs")
-        await wait(lambda: not app.alive())
+        await wait_for(lambda: not app.alive())
         released.set()
-        await wait(app.alive)
+        await wait_for(app.alive)
     assert (app.alive(), app.ready()) == (True, False)
 
 

@@ -8,7 +8,7 @@ from ottla.client import Admin, Producer
 from ottla.client.model import OffsetSpec
 from ottla.testing import Cluster
 from tests.support.archive.restores import committed_records, restore
-from tests.support.archive.running_clients import outlive_cluster, register
+from tests.support.archive.running_clients import check_clients_outlive_cluster, register
 from tests.support.cluster.operating import ottla
 from tests.support.coordinators.transaction_requests import TOPIC, RawProducer, Step
 from tests.support.kafka.kafka_directories import KafkaFolder, batch, transaction
@@ -35,7 +35,9 @@ def test_every_record_returns_although_the_clients_keep_running(tmp_path):
         return done.output + done.error
 
     with FromTheSameFiles(3, archive=tmp_path) as cluster:
-        outlive_cluster(cluster.bootstrap, cluster.schema_registry_url, lose_cluster, run)
+        check_clients_outlive_cluster(
+            cluster.bootstrap, cluster.schema_registry_url, lose_cluster, run
+        )
 
 
 @pytest.mark.parametrize("topic", ["_schemas", "registry"])

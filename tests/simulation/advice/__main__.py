@@ -19,7 +19,7 @@ def main() -> int:
     for seed in range(options.first, options.first + options.seeds):
         story = Story.draw(seed)
         try:
-            diary = story.run().diary
+            diary = story.check_advice().diary
         except (AssertionError, Violation) as error:
             failed += 1
             print(f"seed {seed} fails: {', '.join(story.faults)}\n{error}\n", flush=True)

@@ -155,7 +155,7 @@ class Story:
         second = chance.choices(FAULTS, k=chance.choice((0, 1, 1)))
         return cls(seed, setup, [FAULTS[seed % len(FAULTS)], *second], chance.random() < 0.5)
 
-    def run(self) -> Operator:
+    def check_advice(self) -> Operator:
         """Raises AssertionError if the advice is wrong, or Violation if an invariant is broken."""
         site = SimulatedSite(self.setup, self.seed)
         site.world.has_one_history = self.has_invariants

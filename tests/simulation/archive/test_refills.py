@@ -56,8 +56,11 @@ async def test_old_disks_continue_from_the_archive(world: Story, rolled_back: tu
     await world.manifests(3)
     old = {one: world.brokers[one].disk.snapshot(world.random()) for one in rolled_back}
     await world.manifests(3)
+    committed_end = world.log(BACKED_UP).committed_end
     async with disks_replaced(world, old):
         await accept_loss(world)
+    for replica in world.log(BACKED_UP).replicas.values():
+        assert replica.end >= committed_end > 0
 
 
 @pytest.mark.parametrize("end", ["kill", "power cut", "stop", "another election"])

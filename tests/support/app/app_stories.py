@@ -108,6 +108,11 @@ def run_selected(request, config) -> dict[str, Future[None]]:
         return {one: pool.submit(asyncio.run, STORIES[one](Scene(config, one))) for one in names}
 
 
+def assert_story_passed(outcome: Future[None]) -> None:
+    """Wait for a story that runs in another thread, and raise its failure with the traceback."""
+    outcome.result()
+
+
 def assert_complete_and_in_key_order(numbers, count, keys):
     assert sorted(numbers, key=lambda n: n % keys) == sorted(range(count), key=lambda n: n % keys)
 

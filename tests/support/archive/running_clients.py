@@ -42,7 +42,7 @@ def register(url: str, kind: str) -> int:
         return int(json.load(response)["id"])
 
 
-def outlive_cluster(
+def check_clients_outlive_cluster(
     bootstrap: str,
     registry_url: str,
     lose_cluster: Callable[[], None],

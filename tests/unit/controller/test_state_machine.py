@@ -98,6 +98,8 @@ def test_events_cross_in_order_and_wait_for_the_receiver() -> None:
 def test_after_the_loop_has_closed_nothing_happens() -> None:
     loop = asyncio.new_event_loop()
     crossing = Crossing(loop)
-    crossing.connect(lambda event: None)
+    received: list[Event] = []
+    crossing.connect(received.append)
     loop.close()
     crossing.send(Applied(1, ()))
+    assert received == []

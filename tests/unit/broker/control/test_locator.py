@@ -185,7 +185,9 @@ def test_real_channels_are_made_on_demand() -> None:
         import grpc
 
         for credentials in (None, grpc.ssl_channel_credentials()):
-            await open_channel(credentials)("127.0.0.1:1").close()
+            channel = open_channel(credentials)("127.0.0.1:1")
+            assert channel.get_state(try_to_connect=False) is grpc.ChannelConnectivity.IDLE
+            await channel.close()
 
     asyncio.run(test())
 

@@ -105,8 +105,7 @@ def test_what_was_appended_before_a_topic_became_durable_is_synced_then() -> Non
             loop, synced = asyncio.get_running_loop(), asyncio.Event()
             led.usable_log.flush = lambda: loop.call_soon_threadsafe(synced.set)  # type: ignore[assignment, method-assign]
             node.tell(ConfigsChanged("topic", "topic", {"flush.messages": "1"}))
-            async with asyncio.timeout(SECONDS_MAX):
-                await synced.wait()
+            await async_wait_until(synced.is_set)
 
     asyncio.run(story())
 

@@ -342,6 +342,8 @@ async def test_noise_never_raises(seed: int) -> None:
         stranger.say(
             frame(rng.randint(0, 10), rng.choice((0, 1, 4, 5)), rng.randint(0, 5), payload)
         )
+    assert stranger.wire.is_closing()
+    assert stranger.calls == 0
 
 
 @in_loop

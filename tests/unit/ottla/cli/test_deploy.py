@@ -90,13 +90,16 @@ def test_a_second_init_keeps_the_cluster_and_another_folder_gets_a_new_one(deplo
     ],
 )
 def test_a_mistake_writes_nothing(deploy, line, refused):
+    before = contents()
     deploy(line, refused=refused)
+    assert contents() == before
 
 
 @pytest.mark.process
 def test_init_refuses_a_setting_that_the_server_refuses(deploy, monkeypatch):
     monkeypatch.setattr(cluster_folder, "server_is_installed", lambda: True)
     deploy(f"{INIT} --set num.partitons=3", refused="num.partitons")
+    assert not CLUSTER.exists()
 
 
 def test_no_host_name_lets_a_machine_act_as_another_node(deploy):
@@ -152,6 +155,7 @@ def test_a_lost_secret_is_never_made_anew(deploy, lost):
     deploy(INIT)
     (CLUSTER / lost).rename("elsewhere")
     deploy("add d.test", refused=lost)
+    assert not (CLUSTER / lost).exists()
 
 
 def test_update_renews_expired_certificates_in_a_copy_that_lost_its_modes(deploy):

@@ -92,6 +92,7 @@ def test_no_partition_has_two_replicas_on_a_machine(deploy, racks):
 )
 def test_a_mistake_writes_nothing(deploy, options, refused):
     deploy(f"{INIT} {options}", refused=refused)
+    assert list(Path().iterdir()) == []
 
 
 def test_only_resize_changes_the_number_of_brokers(deploy, monkeypatch):

@@ -133,4 +133,5 @@ def test_a_command_does_not_load_the_others(command: str) -> None:
         f"import sys, ottla.cli.main as main; assert main.run(['{command}', '--help']) == 0;"
         f"assert '{existing_module('ottla.cli.security.acl')}' not in sys.modules"
     )
-    subprocess.run([sys.executable, "-c", code], capture_output=True, check=True)
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, check=False)
+    assert done.returncode == 0, done.stderr

@@ -1,5 +1,7 @@
 from __future__ import annotations
 
+import pytest
+
 from ottla.client.options import ClientOptions
 
 
@@ -18,5 +20,6 @@ def test_single_steps_are_cut_to_the_deadline() -> None:
     )
 
 
-def test_unheard_retries() -> None:
+def test_retries_print_nothing_by_default(capsys: pytest.CaptureFixture[str]) -> None:
     ClientOptions().on_retry("nobody listens")
+    assert capsys.readouterr() == ("", "")

@@ -126,7 +126,8 @@ def test_a_witness_that_has_closed_an_idle_connection_still_counts(kafka) -> Non
     cluster.confirm()
     for connection in cluster._witnesses._connections.values():
         connection.transport.close()
-    cluster.confirm_once(None)
+    view = cluster.confirm_once(None)
+    assert [topic.name for topic in view.topics] == ["orders"]
 
 
 # ---- epochs that fall

@@ -78,4 +78,5 @@ def test_messages_are_imported_when_first_needed() -> None:
         "assert loaded() == ['ottla.protocol.messages.fetch_request'], loaded(); "
         f"assert '{existing_module('ottla.protocol.generation')}' not in sys.modules"
     )
-    subprocess.run([sys.executable, "-c", program], check=True)
+    done = subprocess.run([sys.executable, "-c", program], check=False)
+    assert done.returncode == 0

@@ -195,12 +195,14 @@ def test_damaged_descriptors_and_records_raise_only_the_two_errors():
         data[rng.randrange(len(data))] = rng.randrange(256)
         return bytes(data)
 
+    refused_schemas = refused_reads = 0
     for text in (ORDER, PROTO2):
         data = base64.b64decode(proto(text).serialized())
         for _ in range(30):
             try:
                 schema = proto(base64.b64encode(damaged(data)).decode())
             except InvalidSchema:
+                refused_schemas += 1
                 continue
             proto(schema.text(normalize=True))
     schema = proto(ORDER)
@@ -210,7 +212,10 @@ def test_damaged_descriptors_and_records_raise_only_the_two_errors():
             try:
                 read(damaged(record))
             except InvalidValue:
-                continue
+                refused_reads += 1
+    # Some damage leaves valid bytes, so both outcomes must occur.
+    assert 0 < refused_schemas < 2 * 30
+    assert 0 < refused_reads < 2 * 300
 
 
 def test_the_compiler_serves_threads_and_is_replaced_when_it_ends():

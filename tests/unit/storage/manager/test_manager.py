@@ -202,6 +202,8 @@ def test_closing_twice_is_harmless() -> None:
     disk.open()
     disk.manager.close()
     disk.manager.close()
+    disk.start()
+    assert disk.manager.directories[0].stop_state is StopState.CLEAN
 
 
 # Opening and deleting logs

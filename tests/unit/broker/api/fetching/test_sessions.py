@@ -154,9 +154,10 @@ def test_an_epoch_starts_again_at_1() -> None:
     client.fetch(asked("a"))
     client.cache._sessions[client.session_id].epoch = 2**31 - 1
     client.epoch = 2**31 - 1
-    client.fetch()
+    session_id = client.fetch().session_id
+    assert client.cache._sessions[session_id].epoch == 1
     client.epoch = 1
-    client.fetch()
+    assert client.fetch().session_id == session_id
 
 
 def test_a_session_that_forgot_everything_is_closed_and_says_so() -> None:

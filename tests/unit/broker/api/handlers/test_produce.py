@@ -251,7 +251,10 @@ def test_messages_for_people_only_where_the_version_has_a_field(fake_broker: Fak
     (partition,) = fake_broker.add_topic("t")
     partition.error = ProtocolError(ErrorCode.CORRUPT_MESSAGE, "wrong CRC")
     for version in range(3, 14):
-        call(fake_broker, request(0, acks=1), version).encode(version)
+        encoded = call(fake_broker, request(0, acks=1), version).encode(version)
+        (reply,) = ProduceResponse.decode(encoded, version).responses[0].partition_responses
+        assert reply.error_code == ErrorCode.CORRUPT_MESSAGE
+        assert reply.error_message == ("wrong CRC" if version >= 8 else None)
 
 
 @pytest.mark.parametrize("version", [9, 10, 13])

@@ -32,4 +32,5 @@ def test_a_new_process_loads_a_rare_kind_when_its_log_has_one() -> None:
     register_kind(load_share_kind)
     program = PROGRAM.format(stored=records.encode(TargetEpochRecord("g", 1, "share")))
     root = Path(records.__file__).parents[3]
-    subprocess.run([sys.executable, "-c", program], cwd=root, check=True, timeout=60)
+    done = subprocess.run([sys.executable, "-c", program], cwd=root, check=False, timeout=60)
+    assert done.returncode == 0

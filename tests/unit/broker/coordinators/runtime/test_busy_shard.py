@@ -81,7 +81,8 @@ async def test_a_session_does_not_expire_while_its_heartbeat_waits() -> None:
         beat = groups.heartbeat(HeartbeatRequest(other, 1, "fresh-", None))
         cluster.clock.advance(30_000)
         done.set()
-        await beat
+        await asyncio.wait([beat])
+        assert beat.exception() is None
 
 
 @in_loop
