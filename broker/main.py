@@ -21,16 +21,16 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from broker.control.errors import Superseded
 from broker.node.log_thread import logging_in_thread
-from broker.node.machine import brokers_of, check_no_broker_is_left_out
+from broker.node.machine import check_no_broker_is_left_out, derive_broker_settings
 from broker.node.output import log_grpc_output, log_uncaught_exceptions, seems_to_want_json
-from broker.node.reloading import reloaded, watch_sighup
-from broker.node.systemd import Notify, ServiceState, service_manager
+from broker.node.reloading import reload_settings, watch_sighup
+from broker.node.systemd import Notify, ServiceState, service_manager_notifier
 from broker.server.settings import NodeSettings
-from broker.server.settings.addresses import names_on_loopback
+from broker.server.settings.addresses import loopback_name_warnings
 from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
 from broker.server.settings.memory import fit_to_memory
-from broker.settings.loading import Loaded
+from broker.settings.loading import LoadedSettings
 from ottla import __version__
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import random_uuid, uuid_text
@@ -57,8 +57,8 @@ EXIT_USAGE = 2
 EXIT_SECONDS_MAX = 3.0
 STOP_SECONDS_MAX = 60.0
 """How long a stop may take after the leaderships have moved."""
-_ADD_USER = "OTTLA_ADD_USER"
-_PASSWORD_FILE = "OTTLA_ADD_USER_PASSWORD_FILE"
+_ADD_USER_VARIABLE = "OTTLA_ADD_USER"
+_PASSWORD_FILE_VARIABLE = "OTTLA_ADD_USER_PASSWORD_FILE"
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -147,7 +147,9 @@ def main(
 
         options = parser.parse_args(fork_nodes())
     prepares = options.initialize or options.format
-    if (options.add_user or options.password_file) and not (prepares or _joins(options.config)):
+    if (options.add_user or options.password_file) and not (
+        prepares or _is_auto_join_enabled(options.config)
+    ):
         parser.error(
             "--add-user and --password-file need --initialize or --format, or the setting "
             "controller.quorum.auto.join.enable"
@@ -157,13 +159,13 @@ def main(
     if options.new_cluster_id:
         print(uuid_text(random_uuid(random.SystemRandom())))  # noqa: T201
         return
-    signal.signal(signal.SIGTERM, _end_at_once)
-    user = options.add_user or os.environ.get(_ADD_USER)
-    password_file = options.password_file or os.environ.get(_PASSWORD_FILE)
+    signal.signal(signal.SIGTERM, _exit_immediately)
+    user = options.add_user or os.environ.get(_ADD_USER_VARIABLE)
+    password_file = options.password_file or os.environ.get(_PASSWORD_FILE_VARIABLE)
     if user or password_file:
         first_users = partial(_first_users, user, password_file)
-    read_nodes = partial(_nodes, options.config, options.brokers, options.local_nodes)
-    notify = None if options.exit_with_parent else service_manager()
+    read_nodes = partial(_load_nodes, options.config, options.brokers, options.local_nodes)
+    notify = None if options.exit_with_parent else service_manager_notifier()
     if not (options.format or options.check):
         signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])  # see reloading.py
         if seems_to_want_json(options.config):
@@ -171,11 +173,11 @@ def main(
             log_uncaught_exceptions()
     try:
         if options.format and not options.check:
-            _format(options.config, first_users)
+            _format_metadata_folder(options.config, first_users)
             return
         nodes = read_nodes()
         if options.check:
-            _check(nodes)
+            _check_and_print_settings(nodes)
             return
         node = nodes[0]
         if node.settings.process_log.is_json_output:  # before any check can fail
@@ -186,7 +188,7 @@ def main(
             # A controller that has lost its folder must not initialize a new cluster.
             if node is not nodes[0] or (is_restart and not node.settings.addresses.auto_join):
                 options.initialize, options.join, first_users = False, False, None
-        settings = _prepare(node, shares_output=len(nodes) > 1)
+        settings = _validate_and_configure_logging(node, shares_output=len(nodes) > 1)
     except ConfigError as error:
         _fail(str(error), EXIT_USAGE)
     try:
@@ -212,13 +214,13 @@ def main(
         _crash(error)
 
 
-def _joins(path: str) -> bool:
+def _is_auto_join_enabled(path: str) -> bool:
     with contextlib.suppress(ConfigError):
         return load_node_settings(path, dict(os.environ)).settings.addresses.auto_join
     return False
 
 
-def _end_at_once(*_: object) -> NoReturn:
+def _exit_immediately(*_: object) -> NoReturn:
     """Exit at once on a SIGTERM that arrives before the loop runs. Nothing is open yet.
 
     An exception would be lost in a finalizer, and would break a loop that is just starting.
@@ -236,16 +238,16 @@ def _fail(message: str, code: int) -> NoReturn:
 
 def _crash(error: Exception) -> NoReturn:
     """Exit after an unexpected failure. Prints one line, and writes the traceback to the log."""
-    causes = "; ".join(dict.fromkeys(_causes(error)))
+    causes = "; ".join(dict.fromkeys(_describe_causes(error)))
     logger.critical("this node stops: %s", causes, exc_info=error)
     _fail(f"this node stopped: {causes}; the traceback is in {_log_file()}", EXIT_FAILED)
 
 
-def _causes(error: BaseException) -> Iterator[str]:
+def _describe_causes(error: BaseException) -> Iterator[str]:
     """Yield a short description of each error, including those in nested exception groups."""
     if isinstance(error, BaseExceptionGroup):
         for inner in error.exceptions:
-            yield from _causes(inner)
+            yield from _describe_causes(inner)
     else:
         text = " ".join(str(error).split())
         yield f"{type(error).__name__}: {text}" if text else type(error).__name__
@@ -258,19 +260,21 @@ def _log_file() -> str:
     return "the log above"
 
 
-def _nodes(path: str, broker_count: int | None, local_nodes: int) -> list[Loaded[NodeSettings]]:
+def _load_nodes(
+    path: str, broker_count: int | None, local_nodes: int
+) -> list[LoadedSettings[NodeSettings]]:
     """Return the settings of each node that this command runs. `local_nodes` share the memory."""
     loaded = load_node_settings(path, dict(os.environ))
-    nodes = [loaded] if broker_count is None else brokers_of(loaded, broker_count)
+    nodes = [loaded] if broker_count is None else derive_broker_settings(loaded, broker_count)
     check_no_broker_is_left_out([node.settings for node in nodes])
     _, limit_bytes = limiting_cgroup() or (None, None)
     return [fit_to_memory(node, limit_bytes, max(len(nodes), local_nodes)) for node in nodes]
 
 
-def _check(nodes: Sequence[Loaded[NodeSettings]]) -> None:
+def _check_and_print_settings(nodes: Sequence[LoadedSettings[NodeSettings]]) -> None:
     warnings = [text for node in nodes for text in validate(node.settings, tries_grpc=True)]
-    warnings += names_on_loopback(nodes[0].settings)
-    for warning in dict.fromkeys([*_unknown_variables(nodes[0]), *warnings]):
+    warnings += loopback_name_warnings(nodes[0].settings)
+    for warning in dict.fromkeys([*_unknown_variable_warnings(nodes[0]), *warnings]):
         print(f"warning: {without_secrets(warning)}", file=sys.stderr)  # noqa: T201
     first = nodes[0].describe()
     print(*first, sep="\n")  # noqa: T201
@@ -280,32 +284,32 @@ def _check(nodes: Sequence[Loaded[NodeSettings]]) -> None:
 
 
 def _fork_brokers(
-    nodes: Sequence[Loaded[NodeSettings]], notify: Notify | None
-) -> tuple[Loaded[NodeSettings], bool, Notify | None]:
+    nodes: Sequence[LoadedSettings[NodeSettings]], notify: Notify | None
+) -> tuple[LoadedSettings[NodeSettings], bool, Notify | None]:
     """Fork and supervise the brokers. Returns only in a forked process.
 
     The result is that process's node, whether the node has run before, and the function that
     reports its state.
     """
     from broker.node.launcher import prepare_to_fork
-    from broker.node.supervisor import Forked, Supervisor
+    from broker.node.supervisor import ForkedBroker, Supervisor
 
     log = nodes[0].settings.process_log
     configure_logging(log.level, log.line_format)
     prepare_to_fork()
     by_id = {node.settings.node_id: node for node in nodes}
     outcome = Supervisor([*by_id], notify).run()
-    if isinstance(outcome, Forked):
+    if isinstance(outcome, ForkedBroker):
         return by_id[outcome.node_id], outcome.is_restart, outcome.notify
     if outcome.failure is not None:
         _fail(outcome.failure, EXIT_FAILED)
     raise SystemExit(0)
 
 
-def _unknown_variables(loaded: Loaded[NodeSettings]) -> list[str]:
+def _unknown_variable_warnings(loaded: LoadedSettings[NodeSettings]) -> list[str]:
     """Return a sentence for each unknown variable that no warning of `validate` explains."""
     explained = {word for remark in loaded.settings.remarks for word in re.findall(r"\w+", remark)}
-    explained |= {_ADD_USER, _PASSWORD_FILE}
+    explained |= {_ADD_USER_VARIABLE, _PASSWORD_FILE_VARIABLE}
     return [
         f"the variable {variable} names no setting and is ignored"
         for variable in loaded.unknown_variables
@@ -321,20 +325,20 @@ def _first_users(
     The password is read only when a folder is prepared, because its file may be gone at later
     starts.
     """
-    from controller.quorum.first_users import new_user
+    from controller.quorum.first_users import new_user_credentials
     from ottla.client.settings.cluster_settings import read_secret
 
     if not name or not password_file:
         raise ConfigError(
             "a first user needs a name and a password: set --add-user and --password-file, or "
-            f"{_ADD_USER} and {_PASSWORD_FILE}"
+            f"{_ADD_USER_VARIABLE} and {_PASSWORD_FILE_VARIABLE}"
         )
     if warning := invisible_warning("the name of the first user", name):
         logger.warning("%s", warning)
-    return new_user(name, read_secret(password_file, logger.warning))
+    return new_user_credentials(name, read_secret(password_file, logger.warning))
 
 
-def _format(path: str, first_users: FirstUsers | None) -> None:
+def _format_metadata_folder(path: str, first_users: FirstUsers | None) -> None:
     """Prepare the metadata folder; the start that comes later needs no --initialize."""
     from controller.quorum.bootstrap import format_joiner, format_voter
 
@@ -359,10 +363,12 @@ def _format(path: str, first_users: FirstUsers | None) -> None:
     print(f"{folder} is prepared for controller {settings.node_id}")  # noqa: T201
 
 
-def _prepare(loaded: Loaded[NodeSettings], *, shares_output: bool) -> NodeSettings:
+def _validate_and_configure_logging(
+    loaded: LoadedSettings[NodeSettings], *, shares_output: bool
+) -> NodeSettings:
     """Check and log the settings, and configure the process log from them."""
     settings = loaded.settings
-    warnings = validate(settings) + names_on_loopback(settings)
+    warnings = validate(settings) + loopback_name_warnings(settings)
     log = settings.process_log
     try:
         configure_logging(
@@ -380,18 +386,18 @@ def _prepare(loaded: Loaded[NodeSettings], *, shares_output: bool) -> NodeSettin
             f"log.file: cannot write {log.file} ({error.strerror}); choose another file"
         ) from None
     if shares_output and log.line_format == "text":  # JSON has the node in each line
-        logging.getLogger().handlers[0].addFilter(partial(_name_node, settings.node_id))
+        logging.getLogger().handlers[0].addFilter(partial(_prefix_node_id, settings.node_id))
     logger.info("ottla-server %s, process %d", __version__, os.getpid())
     for line in loaded.describe():
         logger.info("setting %s", line)
-    for sentence in _unknown_variables(loaded):
+    for sentence in _unknown_variable_warnings(loaded):
         logger.info("%s", sentence)
     for warning in warnings:
         logger.warning("%s", warning)
     return settings
 
 
-def _name_node(node_id: int, record: logging.LogRecord) -> bool:
+def _prefix_node_id(node_id: int, record: logging.LogRecord) -> bool:
     record.name = f"node-{node_id} {record.name}"
     return True
 
@@ -461,22 +467,22 @@ def _run(
             try:
                 await asyncio.to_thread(reopen_log_file, log_handler)
                 node.parts.reload(
-                    await asyncio.to_thread(reloaded, node.parts.settings, read_settings)
+                    await asyncio.to_thread(reload_settings, node.parts.settings, read_settings)
                 )
             finally:
                 service.end_reload()
 
     async def announce(node: Node, report: Callable[[int], None]) -> None:
-        while not node.parts.has_formed():  # noqa: ASYNC110  (readiness has no event)
+        while not node.parts.has_joined_cluster():  # noqa: ASYNC110  (readiness has no event)
             await asyncio.sleep(0.05)
         report(settings.node_id)
 
     async def run(node: Node, stop: asyncio.Event, sighup: asyncio.Event) -> None:
         async with contextlib.AsyncExitStack() as stack:
             if test_control is not None:
-                from broker.node.testing.channel import controlled
+                from broker.node.testing.channel import serve_test_control
 
-                await stack.enter_async_context(controlled(node.parts, test_control))
+                await stack.enter_async_context(serve_test_control(node.parts, test_control))
             side_tasks = [reload(node, sighup)]
             if notify is not None:
                 side_tasks.append(node.report(service))
@@ -491,24 +497,24 @@ def _run(
     with logging_in_thread():
         uvloop.run(serve())
     # Everything is closed. A gRPC thread that is stuck in a call must not keep the process alive.
-    _after(EXIT_SECONDS_MAX, partial(os._exit, 0))
+    _call_later_in_thread(EXIT_SECONDS_MAX, partial(os._exit, 0))
 
 
 def _on_stop_signal(stop: asyncio.Event, settings: NodeSettings, service: ServiceState) -> None:
     if not stop.is_set():
         seconds_max = settings.control.shutdown_ms_max / 1000 + STOP_SECONDS_MAX
         service.stop(seconds_max + EXIT_SECONDS_MAX)
-        _after(seconds_max, _abandon_stop)
+        _call_later_in_thread(seconds_max, _force_exit)
     stop.set()
 
 
-def _abandon_stop() -> None:
+def _force_exit() -> None:
     """End the process as a crash does, because a disk that hangs would block the stop forever."""
-    _after(1.0, partial(os._exit, EXIT_FAILED))  # the log may be on that disk
+    _call_later_in_thread(1.0, partial(os._exit, EXIT_FAILED))  # the log may be on that disk
     logger.critical("this node ends without closing its logs: check whether a disk hangs")
 
 
-def _after(seconds: float, action: Callable[[], object]) -> None:
+def _call_later_in_thread(seconds: float, action: Callable[[], object]) -> None:
     timer = threading.Timer(seconds, action)
     timer.daemon = True
     timer.start()

@@ -22,11 +22,11 @@ from ottla.core.errors import ErrorCode, ProtocolError
 _NODE_NAME: Final = re.compile(r"node-\d+")
 NODE_NAMES_FEATURE: Final = "ottla.node.names"
 """Marks a cluster that was created at level 27 or later. Clients neither see nor change it."""
-NAMELESS: Final = (
+NO_NODE_NAME_FAULT: Final = (
     "its certificate contains no DNS name node-ID, such as node-1 for node.id=1; add the name, or "
     "set internal.ssl.node.name.required=false on all nodes"
 )
-SENT_BY_ITSELF: Final = frozenset(
+COMMANDS_ABOUT_SENDER: Final = frozenset(
     {
         "register_broker",
         "shut_down_broker",
@@ -47,7 +47,7 @@ WARNINGS_MAX: Final = 16
 class Caller(Protocol):
     """The node that makes a call, as far as its connection proves it."""
 
-    def fault_as(self, node_id: int) -> str | None:
+    def identity_fault(self, node_id: int) -> str | None:
         """Return why the caller may not act as this node, or None if it may."""
         ...
 
@@ -55,7 +55,7 @@ class Caller(Protocol):
 class PlaintextCaller:
     """A caller that cannot prove anything, because the listener does not use TLS."""
 
-    def fault_as(self, node_id: int) -> str | None:
+    def identity_fault(self, node_id: int) -> str | None:
         return None
 
 
@@ -83,9 +83,9 @@ def check_sender(command: pb.Command, caller: Caller) -> None:
     reason. For any other command, it is CLUSTER_AUTHORIZATION_FAILED.
     """
     kind = command.WhichOneof("kind")
-    if kind not in SENT_BY_ITSELF:
+    if kind not in COMMANDS_ABOUT_SENDER:
         return
-    fault = caller.fault_as(getattr(command, kind).broker_id)
+    fault = caller.identity_fault(getattr(command, kind).broker_id)
     if fault is not None:
         raise ProtocolError(
             ErrorCode.INVALID_REGISTRATION
@@ -97,7 +97,7 @@ def check_sender(command: pb.Command, caller: Caller) -> None:
 
 def check_session(broker_id: int, caller: Caller) -> None:
     """Raise CLUSTER_AUTHORIZATION_FAILED if the caller may not hold the session of this broker."""
-    fault = caller.fault_as(broker_id)
+    fault = caller.identity_fault(broker_id)
     if fault is not None:
         raise ProtocolError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, fault)
 

@@ -105,7 +105,7 @@ def channel_options(ping_ms_max: int = PING_MS_MAX) -> list[tuple[str, object]]:
 
     They cannot change later, so a long-distance link gets the longest time-out.
     """
-    ping_ms = max(ping_ms_max, distance.SILENCE_MS_MAX if distance.is_far() else 0)
+    ping_ms = max(ping_ms_max, distance.SILENCE_MS_MAX if distance.has_distant_peer() else 0)
     return [(name, ping_ms if name in _PING_TIMEOUTS else value) for name, value in CHANNEL_OPTIONS]
 
 

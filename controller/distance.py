@@ -19,13 +19,13 @@ from typing import Final
 
 from ottla.core.system.operating_system import read_tcp_state
 
-ROUND_TRIPS: Final = 30
+TIMEOUT_ROUND_TRIPS: Final = 30
 """The shortest time-out, in round trips. TCP can retransmit a packet four times in this time."""
 SILENCE_MS_MAX: Final = 9_000
 """The upper limit of `silence_ms_min()`. It equals Kafka's broker.session.timeout.ms."""
-NEAR_MS: Final = 10
+NEAR_ROUND_TRIP_MS: Final = 10
 """A round trip up to this long extends no time-out."""
-NOISE_MS: Final = 100
+ROUND_TRIP_NOISE_MS: Final = 100
 """Delayed acknowledgements can add this much to the recent round trips of an idle link."""
 
 _round_trips_ms: dict[object, float] = {}
@@ -34,8 +34,10 @@ _round_trips_ms: dict[object, float] = {}
 def measure(owner: object, connection: socket.socket) -> None:
     """Record the round trip of a connection, until `owner` measures again or calls `forget`."""
     state = read_tcp_state(connection)
-    round_trip_ms = max(state.shortest_round_trip_ms, state.recent_round_trip_ms - NOISE_MS)
-    if round_trip_ms > NEAR_MS:
+    round_trip_ms = max(
+        state.shortest_round_trip_ms, state.recent_round_trip_ms - ROUND_TRIP_NOISE_MS
+    )
+    if round_trip_ms > NEAR_ROUND_TRIP_MS:
         _round_trips_ms[owner] = round_trip_ms
     else:
         forget(owner)
@@ -45,10 +47,10 @@ def forget(owner: object) -> None:
     _round_trips_ms.pop(owner, None)
 
 
-def is_far() -> bool:
+def has_distant_peer() -> bool:
     return bool(_round_trips_ms)
 
 
 def silence_ms_min() -> int:
     longest_ms = max(_round_trips_ms.copy().values(), default=0)
-    return min(int(ROUND_TRIPS * longest_ms), SILENCE_MS_MAX)
+    return min(int(TIMEOUT_ROUND_TRIPS * longest_ms), SILENCE_MS_MAX)

@@ -10,12 +10,12 @@ from typing import Final, assert_never
 
 from controller.generated import control_pb2 as pb
 from controller.metadata.codec import record_message
-from controller.metadata.staging import by_step, replay, replay_at_once
+from controller.metadata.staging import replay, replay_atomically, split_into_steps
 from controller.metadata.state import (
     BrokerRegistration,
     BrokerUnregistered,
     ClusterState,
-    ControllerInOffice,
+    ControllerActivated,
     PartitionsChanged,
     Record,
 )
@@ -52,9 +52,9 @@ class Change:
 def chunks_of(records: Iterable[Record]) -> Iterator[bytes]:
     """Yield the records as encoded `SessionResponse` messages with no other field.
 
-    A message contains the records of at most one step (`by_step`).
+    A message contains the records of at most one step (`split_into_steps`).
     """
-    for part in by_step(records):
+    for part in split_into_steps(records):
         chunk, size = pb.SessionResponse(), 0
         for message in map(record_message, part):
             if size >= CHUNK_BYTES:
@@ -135,16 +135,16 @@ class MetadataImage:
         and later events wait for it."""
         self._events.append(self.apply(event))
         if len(self._events) == 1:
-            self._continue()
+            self._apply_queued_events()
 
-    def _continue(self) -> None:
+    def _apply_queued_events(self) -> None:
         for _ in range(EVENTS_PER_TURN):
             if next(self._events[0], "done") is None:
                 break
             self._events.popleft()
             if not self._events:
                 return
-        asyncio.get_running_loop().call_soon(self._continue)
+        asyncio.get_running_loop().call_soon(self._apply_queued_events)
 
     def apply(self, event: Event) -> Steps[None]:
         """Apply one event in steps. The image changes within a single step."""
@@ -155,7 +155,7 @@ class MetadataImage:
         def note(record: Record, before: ClusterState) -> None:
             if isinstance(record, BrokerRegistration | BrokerUnregistered):
                 brokers.append(record)
-            elif isinstance(record, ControllerInOffice):
+            elif isinstance(record, ControllerActivated):
                 epochs.append(record.controller_epoch)
             elif isinstance(record, PartitionsChanged):
                 old_leaders.update(_replaced_leaders(record, before))
@@ -163,13 +163,13 @@ class MetadataImage:
         match event:
             case Applied(index, records):
                 change = yield from _encode(index, records)
-                yield from replay_at_once(self.state, records, note)
+                yield from replay_atomically(self.state, records, note)
                 self._epoch_starts.extend(
                     (controller_epoch, self.offset) for controller_epoch in epochs
                 )
                 self.applied_index = index
                 if records:
-                    self._remember(change)
+                    self._add_to_history(change)
             case Restored(offset, records):
                 state = ClusterState()
                 yield from replay(state, records, note)
@@ -190,7 +190,7 @@ class MetadataImage:
                     removed(broker.broker_id)
         self.changed.fire()
 
-    def _remember(self, change: Change) -> None:
+    def _add_to_history(self, change: Change) -> None:
         self.offset = change.offset
         self._history.append(change)
         self._history_bytes += change.size
@@ -208,7 +208,7 @@ class MetadataImage:
         self._history_start = offset
         self.offset = offset
 
-    def has_passed(self, controller_epoch: int, offset: int) -> bool:
+    def has_reached(self, controller_epoch: int, offset: int) -> bool:
         """Return whether this metadata was at `offset` in `controller_epoch`, as far as the image
         knows.
 
@@ -251,7 +251,7 @@ def _replaced_leaders(record: PartitionsChanged, before: ClusterState) -> Iterat
 
 def _encode(offset: int, records: Iterable[Record]) -> Steps[Change]:
     chunks: list[bytes] = []
-    for part in by_step(records):
+    for part in split_into_steps(records):
         if chunks:
             yield
         chunks.extend(chunks_of(part))

@@ -17,13 +17,13 @@ import grpc.aio
 
 from controller.active.active_controller import ActiveController
 from controller.active.expiry import purge_expired_topics, remove_expired_tokens
-from controller.active.fencing import Refuses, Responds, refuses, responds
+from controller.active.fencing import RefusalProbe, ResponseProbe, make_refusal_probe, responds
 from controller.active.registrations import (
     RefusedRegistrations,
     check_data_is_known,
     check_id_is_free,
     check_level,
-    check_nothing_is_forgotten,
+    check_no_metadata_lost,
 )
 from controller.active.session_streams import SessionContext, SessionStreams
 from controller.active.sessions import Sessions
@@ -38,7 +38,7 @@ from controller.decisions.upgrades import Software, finalize_fault
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc, metadata_pb2
 from controller.image import MetadataImage
-from controller.metadata.rules import RULES_FEATURE, level_fault, rules_of
+from controller.metadata.rules import METADATA_VERSION_FEATURE, finalized_level, level_fault
 from controller.mover.mover import Mover
 from controller.quorum.metadata_log import (
     CommandTooLarge,
@@ -50,13 +50,13 @@ from controller.quorum.metadata_log import (
     WatchedVoter,
 )
 from controller.settings import ControllerSettings
-from controller.state_machine import Crossing
+from controller.state_machine import EventBridge
 from ottla.core.clock import Clock, ClusterTime
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, encode_problems
 from ottla.core.levels import Level
 from storage.process.interpreter import compute_in_thread
-from storage.process.tasks import single_error
+from storage.process.tasks import unwrap_single_error
 
 logger = logging.getLogger(__name__)
 
@@ -81,20 +81,20 @@ class ControllerService(control_pb2_grpc.ControlServicer):
     def __init__(
         self,
         log: MetadataLog,
-        crossing: Crossing,
+        crossing: EventBridge,
         settings: ControllerSettings,
         clock: Clock,
         *,
         voters: QuorumAdmin | None = None,
         first_users: Sequence[metadata_pb2.ScramCredentialRecord] = (),
         rng: random.Random | None = None,
-        dial: Refuses | None = None,
-        knock: Responds = responds,
+        dial: RefusalProbe | None = None,
+        knock: ResponseProbe = responds,
         stored_time: ClusterTime | None = None,
     ) -> None:
         self.image = MetadataImage()
         self.sessions = Sessions()
-        self._refused = RefusedRegistrations()
+        self._refused_registrations = RefusedRegistrations()
         self._log = log
         self._quorum = voters
         self._settings = settings
@@ -104,7 +104,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             clock,
             rng or random.SystemRandom(),
             self._supports_levels,
-            level=lambda: rules_of(self.image.state),
+            level=lambda: finalized_level(self.image.state),
             full_broker_ids=self.sessions.full_broker_ids,
         )
         self.active = ActiveController(
@@ -113,7 +113,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             self.sessions,
             settings,
             clock,
-            dial or refuses(settings.redial_ms),
+            dial or make_refusal_probe(settings.redial_ms),
             knock,
             self._voter_levels,
             first_users,
@@ -121,7 +121,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         self._voters = VoterCalls(
             voters, settings.cluster_id, self.active, self.image, self.sessions
         )
-        other_clocks = dict if voters is None else voters.other_clocks
+        other_clocks = dict if voters is None else voters.other_voter_clocks
         self.time = TimeService(settings.node_id, clock, self.active, other_clocks, stored_time)
         self._streams = SessionStreams(
             log, self.active, self.image, self.sessions, self.time, clock
@@ -142,7 +142,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
     async def run(self) -> None:
         """Run until cancelled. Raises ConfigError if the metadata belongs to another cluster."""
         try:
-            with single_error():
+            with unwrap_single_error():
                 async with asyncio.TaskGroup() as group:
                     group.create_task(self.active.run())
                     group.create_task(self._streams.run())
@@ -163,7 +163,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
                         )
                     )
         finally:
-            self.sessions.end_all(self.active.not_controller())
+            self.sessions.end_all(self.active.not_controller_error())
 
     def problems(self) -> Iterator[Problem]:
         """Yield the current problems of this controller."""
@@ -171,14 +171,14 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             yield from self._watch.problems()
         yield from self.disk_problems()
         yield from self.mover.problems()
-        yield from self._refused.problems(self._clock.now_ms())
+        yield from self._refused_registrations.problems(self._clock.now_ms())
 
     # ---- Locate
 
     async def Locate(  # noqa: N802
         self, request: pb.LocateRequest, context: object
     ) -> pb.LocateResponse:
-        has_successors = rules_of(self.image.state) >= Level.SUCCESSORS
+        has_successors = finalized_level(self.image.state) >= Level.SUCCESSORS
         if has_successors and self._is_from_broker(request, cast(Caller, context)):
             self.active.searches.note(request.broker_id, self._clock.now_ms())
         may_become_active = self.active.leader_id in (None, self._settings.node_id)
@@ -201,7 +201,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         return (
             request.HasField("broker_id")
             and request.cluster_id == self._settings.cluster_id
-            and caller.fault_as(request.broker_id) is None
+            and caller.identity_fault(request.broker_id) is None
         )
 
     # ---- voters
@@ -267,13 +267,15 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         result reports.
         """
         await compute_in_thread(partial(import_module, "controller.mover.calls"))
-        from controller.mover.calls import call
+        from controller.mover.calls import call_mover
 
         self.active.check_caller(request.cluster_id, 0)
         if (fault := level_fault(self.image.state, Level.GOALS, "this needs")) is not None:
             raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
         commits = not request.validate_only
-        result = await call(self.mover, request.action, request.arguments_json, commits=commits)
+        result = await call_mover(
+            self.mover, request.action, request.arguments_json, commits=commits
+        )
         await self._streams.wait_applied(self.image.offset, self._settings.brokers_wait_ms)
         return result
 
@@ -286,12 +288,12 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             check_sender(request.command, cast(Caller, context))
             return await self._execute(request)
         except ProtocolError as error:
-            return self._failed(error, outcome_unknown=False)
+            return self._error_response(error, outcome_unknown=False)
         except (ProposalLost, TimeoutError) as error:
             lost = ProtocolError(ErrorCode.REQUEST_TIMED_OUT, f"the outcome is unknown: {error}")
-            return self._failed(lost, outcome_unknown=True)
+            return self._error_response(lost, outcome_unknown=True)
 
-    def _failed(self, error: ProtocolError, *, outcome_unknown: bool) -> pb.ExecuteResponse:
+    def _error_response(self, error: ProtocolError, *, outcome_unknown: bool) -> pb.ExecuteResponse:
         return pb.ExecuteResponse(
             error_code=error.code,
             message=error.message or "",
@@ -354,8 +356,10 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         """Return whether the command raises metadata.version to a level that this release and all
         nodes support. Raises INVALID_UPDATE_VERSION with the nodes that do not.
         """
-        current_level = rules_of(self.image.state)
-        wanted = [update.level for update in command.updates if update.name == RULES_FEATURE]
+        current_level = finalized_level(self.image.state)
+        wanted = [
+            update.level for update in command.updates if update.name == METADATA_VERSION_FEATURE
+        ]
         if not wanted or not current_level < max(wanted) <= Level.LATEST:
             return False  # the decision refuses what is out of range
         sessions = {session.broker_id: session.software for session in self.sessions.all()}
@@ -380,18 +384,18 @@ class ControllerService(control_pb2_grpc.ControlServicer):
                 was_heard=silent_ms is not None and silent_ms < self._settings.lease_ms,
             )
             check_data_is_known(self.image.state, self.image.offset, command, request.topic_ids)
-            check_nothing_is_forgotten(self.image, command.broker_id, request.seen)
+            check_no_metadata_lost(self.image, command.broker_id, request.seen)
         except ProtocolError as error:
-            self._refused.note(command, error, now_ms)
+            self._refused_registrations.note(command, error, now_ms)
             raise
-        self._refused.forget(command)
+        self._refused_registrations.forget(command)
 
     async def _propose(self, command: metadata_pb2.Command, timeout_ms: int) -> metadata_pb2.Result:
         """Propose a command. Returns its result once the image contains the command."""
         try:
             proposal = await self._log.propose(command.SerializeToString(), timeout_ms)
         except NotLeader:
-            raise self.active.not_controller() from None
+            raise self.active.not_controller_error() from None
         except QuorumBusy as error:
             raise ProtocolError(ErrorCode.THROTTLING_QUOTA_EXCEEDED, str(error)) from None
         except CommandTooLarge as error:
@@ -400,7 +404,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             ) from None
         result = metadata_pb2.Result.FromString(proposal.result)
         if result.error_code == ErrorCode.STALE_CONTROLLER_EPOCH:
-            raise self.active.not_controller()
+            raise self.active.not_controller_error()
         await self.image.wait_index(proposal.index)
         return result
 

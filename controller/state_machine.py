@@ -20,15 +20,15 @@ from typing import Final
 from google.protobuf.message import DecodeError as ProtobufError
 
 from controller.decisions.commands import decide
-from controller.decisions.decision import Decision, refused
+from controller.decisions.decision import Decision, error_result
 from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, encode_snapshot
 from controller.metadata.mirror_state import MirrorSecurity
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, Record
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
-from storage.process.interpreter import computing
+from storage.process.interpreter import short_gil_switch_interval
 from storage.process.slicing import no_pauses
 
 logger = logging.getLogger(__name__)
@@ -55,7 +55,7 @@ class Restored:
 Event = Applied | Restored
 
 
-class Crossing:
+class EventBridge:
     """Carries events from the quorum's thread to a receiver on the event loop, in order.
 
     Many events share one wake-up of the loop. After the loop has closed they are dropped.
@@ -107,7 +107,7 @@ class MetadataStateMachine:
     Without `crossing`, the changes are not passed on.
     """
 
-    def __init__(self, crossing: Crossing | None = None) -> None:
+    def __init__(self, crossing: EventBridge | None = None) -> None:
         self._crossing = crossing
         self._state = ClusterState()
         self._offset = 0
@@ -117,7 +117,7 @@ class MetadataStateMachine:
     def apply(self, index: int, term: int, command: bytes) -> bytes:
         """Decide `command` and apply its records. Returns the encoded Result."""
         before, offered = self._link_secrets(), set[str]()
-        with computing():
+        with short_gil_switch_interval():
             decision = self._decide(index, command, offered)
             for record in decision.records:
                 self._state.replay(record)
@@ -153,22 +153,22 @@ class MetadataStateMachine:
             fault = ProtocolError(
                 ErrorCode.UNKNOWN_SERVER_ERROR, "the controller failed; see its log"
             )
-        return Decision(refused(fault))
+        return Decision(error_result(fault))
 
     @property
     def level(self) -> int:
         """The finalized level. Any thread may read it."""
-        return rules_of(self._state)
+        return finalized_level(self._state)
 
     def _check_level(self) -> None:
-        if (fault := THIS_RELEASE.fault_at(self.level)) is not None:
+        if (fault := THIS_RELEASE.level_support_fault(self.level)) is not None:
             raise ConfigError(fault)
 
-    @computing()
+    @short_gil_switch_interval()
     def snapshot(self) -> bytes:
         return encode_snapshot(self._state, self._offset)
 
-    @computing()
+    @short_gil_switch_interval()
     def restore(self, data: bytes) -> None:
         """Replace the state with a snapshot. Raises DecodeError if `data` does not come from
         `snapshot`.

@@ -6,7 +6,7 @@ from typing import Final
 
 HALF_LIFE_MS: Final = 15_000
 """The weight of an observed delay halves in this time."""
-MARGIN: Final = 6
+DELAY_MARGIN_FACTOR: Final = 6
 """A peer may be this many times later than usual."""
 STUCK_MS_MIN: Final = 5_000
 STUCK_MS_MAX: Final = 30_000
@@ -44,13 +44,15 @@ class UsualDelay:
 
     def timeout_ms(self, now_ms: float, least_ms: float, most_ms: float) -> float:
         """Return how long to wait for a message, within the inclusive bounds."""
-        return min(max(least_ms, MARGIN * self._second_ms * self._weight(now_ms)), most_ms)
+        return min(
+            max(least_ms, DELAY_MARGIN_FACTOR * self._second_ms * self._weight(now_ms)), most_ms
+        )
 
     def _weight(self, now_ms: float) -> float:
         return float(0.5 ** ((now_ms - self._noted_at_ms) / HALF_LIFE_MS))
 
 
-class Stall:
+class StallDetector:
     """Measures how long another thread has been at the same step of its work. Pure.
 
     The thread is stuck after STUCK_MS_MIN. If its steps are usually slow, the limit grows up to
@@ -72,7 +74,9 @@ class Stall:
                 limit_ms = self._usual.timeout_ms(now_ms, STUCK_MS_MIN, STUCK_MS_MAX)
                 self.is_stuck = self.is_stuck or self.duration_ms >= limit_ms
         elif self.duration_ms:
-            if MARGIN * self.duration_ms > STUCK_MS_MIN:  # a shorter step raises no limit
+            if (
+                DELAY_MARGIN_FACTOR * self.duration_ms > STUCK_MS_MIN
+            ):  # a shorter step raises no limit
                 self._usual.note(self.duration_ms, now_ms)
             self.duration_ms, self.is_stuck = 0.0, False
         self._step, self._observed_at_ms = step, now_ms

@@ -25,9 +25,9 @@ from typing import Final
 _PIP: Final = (sys.executable, "-m", "pip", "--disable-pip-version-check")
 _INSTALL: Final = ("install", "-q", "-c", "constraints.txt")
 _PIP_INSTALL: Final = (*_PIP, *_INSTALL, "--no-compile", "--no-user")
-_SECTIONS: Final = ("global", "install", ":env:")
+_PIP_CONFIG_SECTIONS: Final = ("global", "install", ":env:")
 """The sections of pip's settings. A later section overrides an earlier one."""
-_VARIABLES: Final = {
+_UV_VARIABLE_BY_PIP_SETTING: Final = {
     "cert": "SSL_CERT_FILE",
     "client-cert": "SSL_CLIENT_CERT",
     "default-timeout": "UV_HTTP_TIMEOUT",
@@ -43,8 +43,8 @@ _VARIABLES: Final = {
 
 Options would be unsafe: an address may contain a password, and all users can read a command line.
 """
-_SEPARATORS: Final = {"extra-index-url": " ", "find-links": ",", "trusted-host": " "}
-_IRRELEVANT: Final = {
+_LIST_SEPARATORS: Final = {"extra-index-url": " ", "find-links": ",", "trusted-host": " "}
+_IGNORED_PIP_SETTINGS: Final = {
     "break-system-packages",
     "cache-dir",
     "config-file",
@@ -55,7 +55,7 @@ _IRRELEVANT: Final = {
     "root-user-action",
     "user",
 }
-_OWN_VARIABLES: Final = ("UV_CACHE_DIR", "UV_LINK_MODE", "UV_NO_CACHE")
+_PRESERVED_UV_VARIABLES: Final = ("UV_CACHE_DIR", "UV_LINK_MODE", "UV_NO_CACHE")
 """The user's settings of uv that apply. They do not change what is installed."""
 
 
@@ -82,7 +82,7 @@ def pip_settings() -> dict[str, str]:
     command = [*_PIP, "config", "list", "-vvv"]
     lines = subprocess.check_output(command, text=True).splitlines()
     settings = {}
-    for section in _SECTIONS:
+    for section in _PIP_CONFIG_SECTIONS:
         for line in lines:
             if line.startswith(f"{section}."):
                 name, _, literal = line.removeprefix(f"{section}.").partition("=")
@@ -96,15 +96,17 @@ def uv_environment(settings: Mapping[str, str]) -> dict[str, str] | None:
     environment = {
         name: value
         for name, value in os.environ.items()
-        if not name.startswith("UV_") or name in _OWN_VARIABLES
+        if not name.startswith("UV_") or name in _PRESERVED_UV_VARIABLES
     }
     # Like pip, trust the machine's authorities, and look for a version in all indexes.
     environment |= {"UV_SYSTEM_CERTS": "1", "UV_INDEX_STRATEGY": "unsafe-best-match"}
     for name, value in settings.items():
-        if name in _VARIABLES:
-            separator = _SEPARATORS.get(name)
-            environment[_VARIABLES[name]] = separator.join(value.split()) if separator else value
-        elif name not in _IRRELEVANT:
+        if name in _UV_VARIABLE_BY_PIP_SETTING:
+            separator = _LIST_SEPARATORS.get(name)
+            environment[_UV_VARIABLE_BY_PIP_SETTING[name]] = (
+                separator.join(value.split()) if separator else value
+            )
+        elif name not in _IGNORED_PIP_SETTINGS:
             return None
     return environment
 

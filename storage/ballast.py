@@ -28,17 +28,17 @@ T = TypeVar("T")
 
 PIECE_BYTES: Final = 512 << 10
 PIECES_MAX: Final = 16
-_DISK_SHARE: Final = 32  # on a small disk, the ballast uses at most 1/32 of the space
+_DISK_SIZE_DIVISOR: Final = 32  # on a small disk, the ballast uses at most 1/32 of the space
 
 
 def with_ballast(vfs: Vfs, directory: str, work: Callable[[], T], *, is_routine: bool = False) -> T:
     """Call `work`. While the disk is full, remove a piece of the ballast and call `work` again.
 
     `work` must be safe to repeat, so it must not sync data that it does not write again. Work that
-    `is_routine` recurs on a full disk, so it leaves half of the pieces for the steps that free
+    `is_routine_marker` recurs on a full disk, so it leaves half of the pieces for the steps that free
     space.
     """
-    numbers = _removable(vfs, directory, is_routine=is_routine)
+    numbers = _removable_pieces(vfs, directory, is_routine=is_routine)
     while True:
         try:
             return work()
@@ -54,36 +54,36 @@ def fill_ballast(vfs: Vfs, directory: str, *, reserve_bytes: int = 0) -> None:
     """
     with contextlib.suppress(OSError):
         paths = [_path(directory, number) for number in range(_piece_count(vfs, directory))]
-        if not paths or _is_whole(vfs, paths[-1]):
+        if not paths or _has_full_size(vfs, paths[-1]):
             return
         if vfs.free_bytes(directory) < 2 * reserve_bytes + 4 * len(paths) * PIECE_BYTES:
             return
         vfs.mkdirs(os.path.join(directory, names.BALLAST))
         piece = os.urandom(PIECE_BYTES)
         for path in paths:
-            if not _is_whole(vfs, path):
+            if not _has_full_size(vfs, path):
                 with contextlib.closing(vfs.open(path, OpenMode.CREATE)) as file:
                     write_all(file, piece)
 
 
-def spare_bytes(vfs: Vfs, directory: str) -> int:
+def spare_ballast_bytes(vfs: Vfs, directory: str) -> int:
     """Return how many bytes routine work may still free, or 0 if the disk fails. Blocks."""
     with contextlib.suppress(OSError):
-        numbers = _removable(vfs, directory, is_routine=True)
+        numbers = _removable_pieces(vfs, directory, is_routine=True)
         return PIECE_BYTES * sum(vfs.exists(_path(directory, number)) for number in numbers)
     return 0
 
 
-def free_spare(vfs: Vfs, directory: str) -> None:
-    """Free `spare_bytes` at once, for work that cannot be repeated cheaply.
+def free_spare_ballast(vfs: Vfs, directory: str) -> None:
+    """Free `spare_ballast_bytes` at once, for work that cannot be repeated cheaply.
 
     Blocks. Raises OSError.
     """
-    for number in _removable(vfs, directory, is_routine=True):
+    for number in _removable_pieces(vfs, directory, is_routine=True):
         _remove(vfs, directory, number)
 
 
-def _removable(vfs: Vfs, directory: str, *, is_routine: bool) -> Iterator[int]:
+def _removable_pieces(vfs: Vfs, directory: str, *, is_routine: bool) -> Iterator[int]:
     """Yield the numbers of the pieces that may be removed.
 
     This is a generator, so that successful work costs no further system call.
@@ -93,10 +93,10 @@ def _removable(vfs: Vfs, directory: str, *, is_routine: bool) -> Iterator[int]:
 
 
 def _piece_count(vfs: Vfs, directory: str) -> int:
-    return min(PIECES_MAX, vfs.total_bytes(directory) // _DISK_SHARE // PIECE_BYTES)
+    return min(PIECES_MAX, vfs.total_bytes(directory) // _DISK_SIZE_DIVISOR // PIECE_BYTES)
 
 
-def _is_whole(vfs: Vfs, path: str) -> bool:
+def _has_full_size(vfs: Vfs, path: str) -> bool:
     """Whether a piece has its full size. Pieces are not synced, so a power cut may shorten them."""
     if not vfs.exists(path):
         return False

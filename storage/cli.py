@@ -86,7 +86,12 @@ def verify(
     """
     from storage.inspection import show
     from storage.inspection.check_inputs import CheckOptions
-    from storage.inspection.compare import all_together, by_name, by_topic_id, compare_replicas
+    from storage.inspection.compare import (
+        compare_replicas,
+        group_all_together,
+        group_by_name,
+        group_by_topic_id,
+    )
     from storage.inspection.directory_check import check_directories
     from storage.inspection.selection import select_logs
     from storage.vfs import OsVfs
@@ -99,16 +104,20 @@ def verify(
         directories = check_directories(
             vfs, selections, options, on_log=progress.log, progress=progress.read
         )
-        group_of = by_topic_id
+        group_of = group_by_topic_id
         if compare:
-            group_of = by_name if any(selection.whole for selection in selections) else all_together
+            group_of = (
+                group_by_name
+                if any(selection.whole for selection in selections)
+                else group_all_together
+            )
         comparisons = compare_replicas(
-            vfs, directories, group_of=group_of, on_log=progress.compared
+            vfs, directories, group_of=group_of, on_log=progress.on_compare
         )
     except ConfigError as error:
         raise typer.BadParameter(str(error)) from None
     except OSError as error:
-        fail(_sentence(error))
+        fail(_error_text(error))
         raise typer.Exit(PROBLEMS_FOUND) from None
     if json_output:
         print_json(
@@ -133,8 +142,8 @@ def verify(
             if verbose or comparison.differs:
                 say(comparison.sentence())
         if comparisons and not verbose:
-            say(show.agreement(comparisons))
-        say(show.summary(directories, sum(c.differs for c in comparisons)))
+            say(show.agreement_line(comparisons))
+        say(show.summary_line(directories, sum(c.differs for c in comparisons)))
     errors = sum(
         d.findings.errors + sum(log.findings.errors for log in d.logs) for d in directories
     )
@@ -210,7 +219,7 @@ def dump(
 
       ottla log dump --archive s3://backups/ottla --records orders-0
     """
-    from storage.inspection.dump import dump_file, limited
+    from storage.inspection.dump import dump_file, limit_rows
     from storage.inspection.rows import dump_checkpoints, row_json, row_text
     from storage.vfs import OsVfs
 
@@ -234,7 +243,7 @@ def dump(
                     from_offset=from_offset,
                     records=records,
                 )
-                rows = limited(rows, max_rows, "record" if records else "batch")
+                rows = limit_rows(rows, max_rows, "record" if records else "batch")
             elif checkpoints:
                 rows = dump_checkpoints(vfs, path)
             else:
@@ -251,7 +260,7 @@ def dump(
             raise typer.BadParameter(str(error)) from None
         except (OttlaError, OSError) as error:
             flush()
-            fail(_sentence(error))
+            fail(_error_text(error))
             is_intact = False
     flush()
     if not is_intact:
@@ -311,14 +320,14 @@ def replay(
         except ConfigError as error:
             raise typer.BadParameter(str(error)) from None
         except (DumpError, OSError) as error:
-            problem = _sentence(error)
+            problem = _error_text(error)
     say(f"Wrote {written:,} records to {to}.")
     if problem is not None:
         fail(problem)
         raise typer.Exit(PROBLEMS_FOUND)
 
 
-def _sentence(error: Exception) -> str:
+def _error_text(error: Exception) -> str:
     if isinstance(error, OSError) and error.filename:
         return f"{error.filename}: {error.strerror}"
     return str(error)
@@ -339,7 +348,7 @@ class _Progress:
         self._current = folder.path
         self.read(0)
 
-    def compared(self, name: str) -> None:
+    def on_compare(self, name: str) -> None:
         self._current = f"comparing {name}"
         self.read(0)
 

@@ -132,10 +132,12 @@ class LogConfig:
         default = cls()
 
         def number(name: str, otherwise: int) -> int:
-            return _number(configs.get(name), otherwise, int, f"{name} must be a whole number")
+            return _parse_number(
+                configs.get(name), otherwise, int, f"{name} must be a whole number"
+            )
 
         def ratio(name: str, otherwise: float) -> float:
-            return _number(configs.get(name), otherwise, float, f"{name} must be a number")
+            return _parse_number(configs.get(name), otherwise, float, f"{name} must be a number")
 
         def limit(name: str, otherwise: int | None) -> int | None:
             value = number(name, -1 if otherwise is None else otherwise)
@@ -205,7 +207,7 @@ class LogConfig:
         )
 
 
-def _number(text: str | None, fallback: _N, convert: Callable[[str], _N], rule: str) -> _N:
+def _parse_number(text: str | None, fallback: _N, convert: Callable[[str], _N], rule: str) -> _N:
     if text is None:
         return fallback
     try:

@@ -16,9 +16,9 @@ from ottla.core.health.remedies import inspection_step
 from ottla.core.health.steps import Action, Step, command_step, manual_step
 
 FAILURES_MIN: Final = 3
-LASTING_MS: Final = 60_000
+REPORT_AFTER_MS: Final = 60_000
 """Work is reported this long after the first of at least FAILURES_MIN failures in a row."""
-GRACE_MS: Final = 3_600_000
+FORGET_AFTER_MS: Final = 3_600_000
 """A failure is forgotten if its retry is this late, since the work is then no longer due."""
 LOGS_MAX: Final = 1_000
 """The most logs that are tracked for each kind of work."""
@@ -34,21 +34,25 @@ class Task(Enum):
     UPLOAD = "the upload to the archive"
 
 
-def _mend(text: str) -> Step:
+def _investigation_step(text: str) -> Step:
     return manual_step(Action.INVESTIGATE, text)
 
 
-_STEPS: Final = {
+_OPERATOR_STEPS: Final = {
     Task.COMPACTION: [
-        _mend(
+        _investigation_step(
             "mend that before the disk fills; compaction retries by itself, and at once after a "
             "change of the topic's settings"
         )
     ],
-    Task.RETENTION: [_mend("mend that before the disk fills; retention retries by itself")],
-    Task.SCRUB: [_mend("mend that"), command_step("run {}", "scrub")],
+    Task.RETENTION: [
+        _investigation_step("mend that before the disk fills; retention retries by itself")
+    ],
+    Task.SCRUB: [_investigation_step("mend that"), command_step("run {}", "scrub")],
     Task.UPLOAD: [
-        _mend("mend that before the disk fills, since retention keeps all that is not archived"),
+        _investigation_step(
+            "mend that before the disk fills, since retention keeps all that is not archived"
+        ),
         inspection_step("{} shows the progress", "backup", "status"),
     ],
 }
@@ -105,7 +109,7 @@ class FailingWork:
             failures[log] = _Failures(
                 count=before.count + 1 if before else 1,
                 first_ms=before.first_ms if before else now_ms,
-                expires_ms=now_ms + retry_ms + GRACE_MS,
+                expires_ms=now_ms + retry_ms + FORGET_AFTER_MS,
                 error=str(error)[:_ERROR_CHARACTERS_MAX],
                 is_wanted=is_wanted,
             )
@@ -124,12 +128,12 @@ class FailingWork:
             lasting = {
                 f"{log.topic}-{log.partition}": failures.error
                 for log, failures in current.items()
-                if failures.count >= FAILURES_MIN and now_ms - failures.first_ms >= LASTING_MS
+                if failures.count >= FAILURES_MIN and now_ms - failures.first_ms >= REPORT_AFTER_MS
             }
             if lasting:
                 yield Problem.with_steps(
                     ProblemKind.BACKGROUND_WORK_FAILS,
                     f"{task.value} keeps failing for {named('partition', sorted(lasting))}: "
                     f"{lasting[min(lasting)]}",
-                    *_STEPS[task],
+                    *_OPERATOR_STEPS[task],
                 )

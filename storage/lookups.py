@@ -18,7 +18,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import (
     AT_ONCE,
     SLICED,
-    Brief,
+    BriefPace,
     Pace,
     TooLong,
     Work,
@@ -26,8 +26,8 @@ from storage.process.slicing import (
     no_pauses,
     wait,
 )
-from storage.process.threads import readers
-from storage.vfs import NotCached, from_cache
+from storage.process.threads import reader_pool
+from storage.vfs import NotCached, run_from_page_cache
 
 T = TypeVar("T")
 
@@ -78,15 +78,15 @@ class _NotComputed(Exception):
         self.compute = compute
 
 
-class _LookUp(threading.local):
+class _LookupState(threading.local):
     outcomes: dict[Hashable, Any] | None = None
     """The results and errors of the computations that the running look-up has waited for."""
 
 
-_running: Final = _LookUp()
+_current_lookup: Final = _LookupState()
 
 
-async def when_cached(look_up: Callable[[], T], wait_ms_max: int | None = None) -> T:
+async def run_lookup(look_up: Callable[[], T], wait_ms_max: int | None = None) -> T:
     """Return the result of `look_up`. Whenever it lacks data, load that and run it again.
 
     Other tasks run between the calls, but not between the last call and the return. `wait_ms_max`
@@ -101,7 +101,7 @@ async def when_cached(look_up: Callable[[], T], wait_ms_max: int | None = None) 
             loads += 1
             try:
                 await asyncio.wrap_future(
-                    readers.submit(missing.file.pread, missing.size, missing.position)
+                    reader_pool.submit(missing.file.pread, missing.size, missing.position)
                 )
             except OSError:
                 break  # the look-up meets the same error, and handles it
@@ -119,20 +119,20 @@ async def when_cached(look_up: Callable[[], T], wait_ms_max: int | None = None) 
     return look_up()
 
 
-def patiently(look_up: Callable[[], T]) -> T:
+def run_lookup_or_pause(look_up: Callable[[], T]) -> T:
     """Return the result of `look_up`, and pause the current `Work` if the look-up has to wait.
 
-    Outside a `Work`, this raises TooLong instead, as `briefly` does.
+    Outside a `Work`, this raises TooLong instead, as `run_lookup_without_waiting` does.
     """
     try:
-        return briefly(look_up)
+        return run_lookup_without_waiting(look_up)
     except TooLong:
         if current_work() is None:
             raise
-    return wait(when_cached(look_up))
+    return wait(run_lookup(look_up))
 
 
-def briefly(look_up: Callable[[], T]) -> T:
+def run_lookup_without_waiting(look_up: Callable[[], T]) -> T:
     """Return the result of `look_up`, or raise TooLong if it has to wait."""
     try:
         return _attempt(look_up, {})
@@ -144,18 +144,18 @@ def briefly(look_up: Callable[[], T]) -> T:
         raise
 
 
-def computed(key: Hashable, compute: Callable[[Pace], T]) -> T:
+def compute_for_lookup(key: Hashable, compute: Callable[[Pace], T]) -> T:
     """Run a part of a look-up that may take long, and return its result.
 
     Equal keys must mean equal results. The log may change or close while `compute` runs. `compute`
     may therefore use only files that are already open, and only their committed batches.
     """
-    outcomes = _running.outcomes
+    outcomes = _current_lookup.outcomes
     if outcomes is None:
         return compute(AT_ONCE)
     if key not in outcomes:
         try:
-            return compute(Brief())
+            return compute(BriefPace())
         except TooLong:
             raise _NotComputed(key, compute) from None
     if isinstance(outcomes[key], Exception):
@@ -165,8 +165,8 @@ def computed(key: Hashable, compute: Callable[[Pace], T]) -> T:
 
 @no_pauses
 def _attempt(look_up: Callable[[], T], outcomes: dict[Hashable, Any]) -> T:
-    _running.outcomes = outcomes
+    _current_lookup.outcomes = outcomes
     try:
-        return from_cache(look_up)
+        return run_from_page_cache(look_up)
     finally:
-        _running.outcomes = None
+        _current_lookup.outcomes = None

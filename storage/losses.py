@@ -12,7 +12,7 @@ from typing import Final
 from ottla.core.health.problems import NAMES_MAX, Problem, ProblemKind
 from ottla.core.health.steps import command_step
 
-REPORTED_MS: Final = 86_400_000
+REPORT_DURATION_MS: Final = 86_400_000
 LOSSES_MAX: Final = 1_000
 """Only this many of the latest losses are remembered."""
 
@@ -23,7 +23,7 @@ class RecentLosses:
 
     def note(self, clause: str, now_ms: int) -> None:
         """Note a loss. `clause` names the partition, the records and the reason."""
-        self._expires_ms[clause] = now_ms + REPORTED_MS
+        self._expires_ms[clause] = now_ms + REPORT_DURATION_MS
         if len(self._expires_ms) > LOSSES_MAX:
             del self._expires_ms[next(iter(self._expires_ms))]
 

@@ -39,8 +39,8 @@ INDEX_SUFFIXES = (INDEX_SUFFIX, TIME_INDEX_SUFFIX, TRANSACTION_INDEX_SUFFIX)
 TRANSACTION_SUM_SUFFIX = ".txnsum"
 OFFSETS_SUFFIX = ".offsets"
 CHECKSUMS_SUFFIX = ".checksums"
-CHECK_SUFFIXES = (TRANSACTION_SUM_SUFFIX, OFFSETS_SUFFIX, CHECKSUMS_SUFFIX)
-DERIVED_SUFFIXES = (*INDEX_SUFFIXES, *CHECK_SUFFIXES)
+VERIFICATION_SUFFIXES = (TRANSACTION_SUM_SUFFIX, OFFSETS_SUFFIX, CHECKSUMS_SUFFIX)
+DERIVED_SUFFIXES = (*INDEX_SUFFIXES, *VERIFICATION_SUFFIXES)
 SEGMENT_SUFFIXES = (LOG_SUFFIX, *DERIVED_SUFFIXES)
 DAMAGE_SUFFIX = ".damage"
 REPLAY_SUFFIX = ".replay"
@@ -55,8 +55,8 @@ DELETED_START_SUFFIX = ".start" + DELETED_SUFFIX
 CLEANED_SUFFIX = ".cleaned"
 SWAP_SUFFIX = ".swap"
 TEMPORARY_SUFFIX = ".tmp"
-UNCLEAN = "unclean"
-MOVING = "moving"
+UNCLEAN_MARKER = "unclean"
+MOVING_MARKER = "moving"
 MANIFEST = "manifest"
 PARTITION_METADATA = "partition.metadata"
 META_PROPERTIES = "meta.properties"
@@ -75,11 +75,11 @@ DIVERGED_ENDING = "-diverged"
 _FILE_NAME_LENGTH_MAX = 255
 _LOG_FILE = re.compile(r"(\d{20})\.log")
 _FOLDER = re.compile(r"([a-zA-Z0-9._-]+)-(0|[1-9]\d{0,9})")
-_SET_ASIDE = re.compile(
+_SET_ASIDE_FOLDER = re.compile(
     rf"{_FOLDER.pattern}\.[0-9a-f]{{32}}({STRAY_ENDING}|{DAMAGED_ENDING}|{DIVERGED_ENDING})"
 )
-_RETIRED = re.compile(rf"{_FOLDER.pattern}\.[0-9a-f]{{32}}-[a-z]+")
-_KEPT = re.compile(rf"{_FOLDER.pattern}\.([0-9a-f]{{32}}){KEPT_ENDING}")
+_RETIRED_FOLDER = re.compile(rf"{_FOLDER.pattern}\.[0-9a-f]{{32}}-[a-z]+")
+_KEPT_FOLDER = re.compile(rf"{_FOLDER.pattern}\.([0-9a-f]{{32}}){KEPT_ENDING}")
 
 
 def segment_name(base_offset: int) -> str:
@@ -118,19 +118,19 @@ def parse_folder(name: str) -> tuple[str, int] | None:
 
 def parse_kept(name: str) -> tuple[str, int, Uuid] | None:
     """Return (topic, partition, topic id) of a kept folder, or None for any other name."""
-    match = _KEPT.fullmatch(name)
+    match = _KEPT_FOLDER.fullmatch(name)
     return (match[1], int(match[2]), bytes.fromhex(match[3])) if match else None
 
 
 def partition_of_set_aside(name: str) -> int | None:
     """Return the partition of a stray, damaged or diverged folder, or None for any other name."""
-    match = _SET_ASIDE.fullmatch(name)
+    match = _SET_ASIDE_FOLDER.fullmatch(name)
     return int(match[2]) if match else None
 
 
 def partition_of_retired(name: str) -> int | None:
     """Return the partition in a name that `retired_name` made, or None for any other name."""
-    match = _RETIRED.fullmatch(name)
+    match = _RETIRED_FOLDER.fullmatch(name)
     return int(match[2]) if match else None
 
 
@@ -139,7 +139,7 @@ def parse_set_aside(name: str) -> tuple[str, int] | None:
 
     A long topic name may be shortened.
     """
-    match = _SET_ASIDE.fullmatch(name)
+    match = _SET_ASIDE_FOLDER.fullmatch(name)
     return (match[1], int(match[2])) if match else None
 
 

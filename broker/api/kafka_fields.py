@@ -6,7 +6,7 @@
     tags       nothing                  after each structure; 0 if there are none
 
 A reader receives a position, and returns the value and the position after it. It raises one of
-`UNUSUAL` for a null, a malformed value, or a value beyond the limits of the direct codecs. The
+`FALLBACK_ERRORS` for a null, a malformed value, or a value beyond the limits of the direct codecs. The
 generated codec then decodes the request.
 """
 
@@ -21,7 +21,7 @@ from typing import Final, TypeAlias
 
 from ottla.protocol.wire import write_uvarint
 
-UNUSUAL: Final = (struct.error, IndexError, ValueError)
+FALLBACK_ERRORS: Final = (struct.error, IndexError, ValueError)
 TEXT_BYTES_MAX: Final = 255
 _TOPIC_ID_BYTES: Final = 16
 _COUNT: Final = Struct(">I")
@@ -51,7 +51,7 @@ def _read_classic_count(body: Bytes, at: int) -> tuple[int, int]:
 
 
 def _read_classic_text(body: Bytes, at: int) -> tuple[str, int]:
-    return _text_of(body, at + _LENGTH.size, _LENGTH.unpack_from(body, at)[0])
+    return _decode_text(body, at + _LENGTH.size, _LENGTH.unpack_from(body, at)[0])
 
 
 def _read_compact_count(body: Bytes, at: int) -> tuple[int, int]:
@@ -68,30 +68,30 @@ def _read_compact_count(body: Bytes, at: int) -> tuple[int, int]:
 
 def _read_compact_text(body: Bytes, at: int) -> tuple[str, int]:
     length, at = _read_compact_count(body, at)
-    return _text_of(body, at, length)
+    return _decode_text(body, at, length)
 
 
-def _text_of(body: Bytes, at: int, length: int) -> tuple[str, int]:
+def _decode_text(body: Bytes, at: int, length: int) -> tuple[str, int]:
     if length > TEXT_BYTES_MAX:
         raise ValueError("longer than any name of a topic")
     return str(body[at : at + length], "utf-8"), at + length
 
 
 @lru_cache(maxsize=4_096)
-def _compact_count(count: int) -> bytes:
+def _encode_compact_count(count: int) -> bytes:
     out = bytearray()
     write_uvarint(out, count + 1)
     return bytes(out)
 
 
 @lru_cache(maxsize=4_096)
-def _compact_text(text: str) -> bytes:
+def _encode_compact_text(text: str) -> bytes:
     data = text.encode()
-    return _compact_count(len(data)) + data
+    return _encode_compact_count(len(data)) + data
 
 
 @lru_cache(maxsize=4_096)
-def _classic_text(text: str) -> bytes:
+def _encode_classic_text(text: str) -> bytes:
     data = text.encode()
     return _LENGTH.pack(len(data)) + data
 
@@ -100,15 +100,15 @@ CLASSIC: Final = Encoding(
     _read_classic_count,
     _read_classic_text,
     _COUNT.pack,
-    _classic_text,
+    _encode_classic_text,
     null_text=b"\xff\xff",
     no_tags=b"",
 )
 FLEXIBLE: Final = Encoding(
     _read_compact_count,
     _read_compact_text,
-    _compact_count,
-    _compact_text,
+    _encode_compact_count,
+    _encode_compact_text,
     null_text=b"\0",
     no_tags=b"\0",
 )

@@ -19,14 +19,14 @@ from ottla.protocol.api import ApiKey
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from controller.metadata.state import PartitionMetadata
-    from storage.process.measures import Subject
+    from storage.process.measures import ErrorSubject
 
-LASTING_MS: Final = 60_000
-PAUSE_MS_MAX: Final = 20_000
+REPORTED_AFTER_MS: Final = 60_000
+ERROR_GAP_MS_MAX: Final = 20_000
 """A refusal has ended after this time without an error. Clients retry far more often."""
 REFUSALS_MAX: Final = 2_000
 """The most refusals that are tracked. Further refusals are tracked once others have ended."""
-_CODES: Final = frozenset(
+_REFUSAL_CODES: Final = frozenset(
     {
         ErrorCode.NOT_LEADER_OR_FOLLOWER,
         ErrorCode.LEADER_NOT_AVAILABLE,
@@ -44,7 +44,7 @@ _CODES: Final = frozenset(
 )
 """The retriable errors that a healthy leader does not return. It does return others all the time,
 such as CONCURRENT_TRANSACTIONS."""
-_OF_TRANSACTIONS: Final = frozenset(
+_TRANSACTION_APIS: Final = frozenset(
     {
         ApiKey.INIT_PRODUCER_ID,
         ApiKey.ADD_PARTITIONS_TO_TXN,
@@ -71,16 +71,16 @@ class LastingRefusals:
         self._refusals: dict[tuple[ApiKey, int, bytes, int], _Refusal] = {}
         """The current refusals, by API, error code, topic id and partition index."""
 
-    def note(self, api_key: ApiKey, code: int, subject: Subject) -> None:
+    def note(self, api_key: ApiKey, code: int, subject: ErrorSubject) -> None:
         """Note that a request about `subject` has received this error."""
-        if code not in _CODES:
+        if code not in _REFUSAL_CODES:
             return
         partition = self._partition_of(api_key, subject)
         if partition is None or partition.leader_id != self._services.node_id:
             return
         key, now_ms = (api_key, code, partition.topic_id, partition.index), self._now_ms()
         refusal = self._refusals.get(key)
-        if refusal is not None and now_ms - refusal.last_ms <= PAUSE_MS_MAX:
+        if refusal is not None and now_ms - refusal.last_ms <= ERROR_GAP_MS_MAX:
             refusal.last_ms = now_ms
         elif refusal is not None or len(self._refusals) < REFUSALS_MAX:
             self._refusals[key] = _Refusal(now_ms, now_ms)
@@ -91,12 +91,12 @@ class LastingRefusals:
         self._refusals = {
             key: refusal
             for key, refusal in self._refusals.items()
-            if now_ms - refusal.last_ms <= PAUSE_MS_MAX
+            if now_ms - refusal.last_ms <= ERROR_GAP_MS_MAX
         }
         apis: defaultdict[int, set[str]] = defaultdict(set)
         partitions: defaultdict[int, set[str]] = defaultdict(set)
         for (api_key, code, topic_id, index), refusal in self._refusals.items():
-            if refusal.last_ms - refusal.first_ms >= LASTING_MS and topic_id in topics:
+            if refusal.last_ms - refusal.first_ms >= REPORTED_AFTER_MS and topic_id in topics:
                 apis[code].add(api_key.name.title().replace("_", ""))
                 partitions[code].add(f"{topics[topic_id].name}-{index}")
         for code in sorted(apis):
@@ -106,10 +106,10 @@ class LastingRefusals:
                 f"{named('partition', sorted(partitions[code]))}, and has refused "
                 f"{', '.join(sorted(apis[code]))} requests there with {ErrorCode(code).name} for "
                 "more than a minute",
-                *self._steps(),
+                *self._remedy_steps(),
             )
 
-    def _steps(self) -> Iterator[Step]:
+    def _remedy_steps(self) -> Iterator[Step]:
         confirmation, node_id = self._services.confirmation, self._services.node_id
         if confirmation is None or confirmation.standing is None:
             yield manual_step(Action.WAIT, "resolve the other findings of the doctor first")
@@ -125,7 +125,7 @@ class LastingRefusals:
     def _now_ms(self) -> int:
         return self._services.clock.now_ms()
 
-    def _partition_of(self, api_key: ApiKey, subject: Subject) -> PartitionMetadata | None:
+    def _partition_of(self, api_key: ApiKey, subject: ErrorSubject) -> PartitionMetadata | None:
         services = self._services
         match subject:
             case (str(name), int(index)):
@@ -133,7 +133,7 @@ class LastingRefusals:
                 return services.metadata.state.partition(topic_id, index) if topic_id else None
             case (bytes(topic_id), int(index)):
                 return services.metadata.state.partition(topic_id, index)
-            case str(key) if api_key in _OF_TRANSACTIONS:
+            case str(key) if api_key in _TRANSACTION_APIS:
                 return services.transactions.partition_of(key)
             case str(key):
                 return services.groups.partition_of(key)
@@ -142,7 +142,7 @@ class LastingRefusals:
 
 def coordinator_key(api_key: ApiKey, request: object) -> str | None:
     """Return the group or the transactional id that decides which coordinator serves a request."""
-    if api_key in _OF_TRANSACTIONS:
+    if api_key in _TRANSACTION_APIS:
         old_id = getattr(request, "v3_and_below_transactional_id", None)
         return getattr(request, "transactional_id", old_id) or None
     if api_key is ApiKey.OFFSET_FETCH and (groups := getattr(request, "groups", None)):

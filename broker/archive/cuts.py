@@ -32,13 +32,13 @@ CATCH_UP_MS_MAX: Final = 10_000
 REFILLING: Final = -2
 """The value that a leader reports as its high watermark while it waits for the archive."""
 
-Call: TypeAlias = Callable[[int, pb.Request, int], Awaitable[bytes]]
+BrokerCall: TypeAlias = Callable[[int, pb.Request, int], Awaitable[bytes]]
 """Sends a request to a broker, by its id and with a timeout in ms, and returns the response. Raises
 ProtocolError.
 """
 
 
-class Position(NamedTuple):
+class LeaderOffsets(NamedTuple):
     """The offsets that a partition's leader reports for a cut."""
 
     leader_id: int
@@ -68,7 +68,7 @@ class Cut:
     """The offsets of all partitions at one consistent moment of the cluster."""
 
     timestamp_ms: int
-    positions: dict[PartitionKey, Position] = field(default_factory=dict)
+    positions: dict[PartitionKey, LeaderOffsets] = field(default_factory=dict)
     """The positions by topic id and index, for the partitions whose leader responded."""
     obstacle: str | None = None
     """Why the positions do not form a restore point. Each position is committed even then."""
@@ -76,7 +76,7 @@ class Cut:
     """The local start offset of each leader that waits for the archive, and so has no position."""
 
 
-class Cutter:
+class CutReader:
     """Takes cuts: reads the offsets of all partitions as one consistent state.
 
     `topics` returns the topics to read. `is_backed_up` selects those that a restore point needs.
@@ -84,7 +84,7 @@ class Cutter:
 
     def __init__(
         self,
-        call: Call,
+        call: BrokerCall,
         state: Callable[[], ClusterState],
         catch_up: Callable[[int], Awaitable[None]],
         topics: Callable[[], list[TopicMetadata]],
@@ -106,7 +106,10 @@ class Cutter:
         transactions = self._state().topic_named(TRANSACTION_TOPIC)
         requests = [
             await Work(
-                partial(_requests, [topic for topic in topics if topic.internal is internal])
+                partial(
+                    _build_offset_requests,
+                    [topic for topic in topics if topic.internal is internal],
+                )
             )
             for internal in (True, False)
         ]
@@ -115,21 +118,21 @@ class Cutter:
             leaders = {partition.leader_id for partition in transactions.partitions}
             coordinator_ids = {leader_id for leader_id in leaders if leader_id is not None}
         release = pb.Request(release=pb.Release(token=token))
-        held_epochs = await self._on_holders(
+        held_epochs = await self._call_coordinators(
             cut, coordinator_ids, pb.Request(hold=pb.Hold(token=token))
         )
         if cut.obstacle is not None:  # no commit waits for a cut that has failed
-            await self._on_holders(cut, coordinator_ids, release)
+            await self._call_coordinators(cut, coordinator_ids, release)
             coordinator_ids = set()
         for by_leader in requests:
-            await asyncio.gather(*(self._read(cut, *item) for item in by_leader.items()))
-        if held_epochs != await self._on_holders(cut, coordinator_ids, release):
+            await asyncio.gather(*(self._read_offsets(cut, *item) for item in by_leader.items()))
+        if held_epochs != await self._call_coordinators(cut, coordinator_ids, release):
             cut.obstacle = cut.obstacle or "a coordinator of transactions has moved"
         await self._catch_up(CATCH_UP_MS_MAX)
         cut.obstacle = await Work(partial(self._check, cut, held_epochs))
         return cut
 
-    async def _on_holders(
+    async def _call_coordinators(
         self, cut: Cut, coordinator_ids: set[int], request: pb.Request
     ) -> dict[int, int]:
         """Send a hold or a release to the transaction coordinators.
@@ -151,7 +154,7 @@ class Cutter:
         await asyncio.gather(*map(call, sorted(coordinator_ids)))
         return epochs
 
-    async def _read(self, cut: Cut, leader_id: int, request: pb.Request) -> None:
+    async def _read_offsets(self, cut: Cut, leader_id: int, request: pb.Request) -> None:
         try:
             offsets = pb.Offsets.FromString(await self._call(leader_id, request, CALL_MS_MAX))
         except ProtocolError:
@@ -167,7 +170,7 @@ class Cutter:
                 ):
                     number, (deleted_below, high_watermark, size) = next(rows)
                     start_offset = offsets.local_start_offsets.get(number, deleted_below)
-                    position = Position(
+                    position = LeaderOffsets(
                         leader_id,
                         leader_epoch,
                         start_offset,
@@ -207,7 +210,7 @@ class Cutter:
         return cut.obstacle
 
 
-def _requests(topics: Iterable[TopicMetadata]) -> dict[int, pb.Request]:
+def _build_offset_requests(topics: Iterable[TopicMetadata]) -> dict[int, pb.Request]:
     """Build the request that reads the offsets from each leader, by the leader's id."""
     requests: dict[int, pb.Request] = {}
     for topic in topics:

@@ -33,11 +33,11 @@ from storage.archive.manifests import (
 from storage.archive.store import ArchiveError, DamagedObject, MissingObject, Store
 from storage.generated.archive_pb2 import Head, Manifest, Member, Pin
 
-SEEDING: Final = "-seeding"
+SEEDING_PIN_SUFFIX: Final = "-seeding"
 """The suffix in the name of a pin that lasts only until its restore is finished."""
 
 
-def _take_over(condition: str, *, loses_records: bool = False) -> list[Step]:
+def _take_over_steps(condition: str, *, loses_records: bool = False) -> list[Step]:
     """Return the alternative that takes the archive over. A preview comes before a loss."""
     words = ("backup", "take-over")
     if not loses_records:
@@ -48,11 +48,13 @@ def _take_over(condition: str, *, loses_records: bool = False) -> list[Step]:
     ]
 
 
-OWN_ARCHIVE: Final = manual_step(Action.CHANGE_SETTINGS, "give it its own ottla.archive.url")
-AFTER_DOWNLOAD: Final = (
+USE_OWN_ARCHIVE_STEP: Final = manual_step(
+    Action.CHANGE_SETTINGS, "give it its own ottla.archive.url"
+)
+STEPS_AFTER_DOWNLOAD: Final = (
     manual_step(Action.WAIT, "that is intended after a restore with --download"),
-    *_take_over("to back this cluster up once its topics serve"),
-    OWN_ARCHIVE.only_if("otherwise"),
+    *_take_over_steps("to back this cluster up once its topics serve"),
+    USE_OWN_ARCHIVE_STEP.only_if("otherwise"),
 )
 
 
@@ -74,8 +76,8 @@ class ForeignArchive(MembershipError):
         command_step("run {}", "restore").only_if(
             "if this cluster is empty and replaces the other one"
         ),
-        *_take_over("to back this cluster up beside the other one"),
-        OWN_ARCHIVE.only_if("otherwise"),
+        *_take_over_steps("to back this cluster up beside the other one"),
+        USE_OWN_ARCHIVE_STEP.only_if("otherwise"),
     )
 
 
@@ -87,7 +89,7 @@ class DivergedHistory(ForeignArchive):
     """The archive has continued without this cluster."""
 
     steps = (
-        *_take_over("to keep this cluster's state and back it up"),
+        *_take_over_steps("to keep this cluster's state and back it up"),
         manual_step(Action.INVESTIGATE, "restore the archive into an empty cluster").only_if(
             "to return to the archive's state"
         ),
@@ -99,7 +101,7 @@ class RetiredHistory(ForeignArchive):
 
     steps = (
         manual_step(Action.STOP_NODE, "stop this cluster if it is replaced"),
-        *_take_over("to back it up again", loses_records=True),
+        *_take_over_steps("to back it up again", loses_records=True),
     )
 
 
@@ -111,7 +113,7 @@ class OlderArchive(MembershipError, DamagedObject):
             Action.REPAIR_ARCHIVE,
             "set ottla.archive.url to the current archive, or copy the rest of it",
         ),
-        *_take_over("if that is lost", loses_records=True),
+        *_take_over_steps("if that is lost", loses_records=True),
     )
 
 
@@ -133,12 +135,12 @@ def history_id(state: ClusterState) -> str:
     return state.cluster_id if head is None else layout.owner_of(head.manifest_key)
 
 
-async def is_highest(store: Store, head: ArchiveHead) -> bool:
+async def is_highest_head(store: Store, head: ArchiveHead) -> bool:
     """Return whether a head is published and has no successor, without listing the store."""
     owner_id = layout.owner_of(head.manifest_key)
     return (
-        await _published(store, owner_id, head.generation + 1) is None
-        and await _published(store, owner_id, head.generation) == head.manifest_key
+        await _read_published_key(store, owner_id, head.generation + 1) is None
+        and await _read_published_key(store, owner_id, head.generation) == head.manifest_key
     )
 
 
@@ -168,7 +170,7 @@ async def check_owner(store: Store, cluster_id: str, head: ArchiveHead | None) -
             )
         return False
     highest = await highest_head(store, own_id)
-    expected, found = head.manifest_key, await _published(store, own_id, highest)
+    expected, found = head.manifest_key, await _read_published_key(store, own_id, highest)
     if highest < head.generation:
         try:
             manifest = await read_message(store, Manifest, head.manifest_key)
@@ -186,7 +188,7 @@ async def check_owner(store: Store, cluster_id: str, head: ArchiveHead | None) -
     return found == head.manifest_key
 
 
-async def _published(store: Store, owner_id: str, generation: int) -> str | None:
+async def _read_published_key(store: Store, owner_id: str, generation: int) -> str | None:
     """Return the key of the manifest that a head names.
 
     Returns None if the head is missing, and an empty string if it is damaged.
@@ -206,7 +208,7 @@ async def _has_history(store: Store, owner_id: str) -> bool:
     )
 
 
-async def is_used(store: Store, cluster_id: str) -> bool:
+async def is_history_id_used(store: Store, cluster_id: str) -> bool:
     """Return whether a history has had this id.
 
     If that history is retired, the sweeps of its successor delete all objects under the id.

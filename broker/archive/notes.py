@@ -17,9 +17,11 @@ class Notes:
         self._names.setdefault(sentence, {})[name] = None
 
     def sentences(self) -> tuple[str, ...]:
-        return tuple(text.replace("{}", listed([*names])) for text, names in self._names.items())
+        return tuple(
+            text.replace("{}", join_names([*names])) for text, names in self._names.items()
+        )
 
 
-def listed(names: list[str]) -> str:
+def join_names(names: list[str]) -> str:
     more = len(names) - NAMES_MAX
     return ", ".join(names[:NAMES_MAX]) + (f" and {more} more" if more > 0 else "")

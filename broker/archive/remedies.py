@@ -7,7 +7,7 @@ from typing import Final
 from ottla.core.health.remedies import inspection_step
 from ottla.core.health.steps import command_step
 
-GIVE_UP_OBJECTS: Final = (
+ABANDON_OBJECTS_STEPS: Final = (
     inspection_step("{} lists what that costs", "backup", "repair").only_if(
         "if they are lost for good"
     ),

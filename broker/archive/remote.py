@@ -16,28 +16,28 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
-from broker.archive.remedies import GIVE_UP_OBJECTS
+from broker.archive.remedies import ABANDON_OBJECTS_STEPS
 from broker.archive.selection import wants_backup
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.remedies import inspection_step
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.levels import Level
 from storage.archive.reading import ArchivedRecords, ArchiveReader
-from storage.log.retention import NO_HOLD, Hold
+from storage.log.retention import NO_ARCHIVE_HOLD, ArchiveHold
 from storage.lookups import NotDownloaded, Waiters, wake
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.transaction_index import AbortedTransaction
 
 if TYPE_CHECKING:
-    from broker.archive.uploads.continuity import Comparisons
+    from broker.archive.uploads.continuity import LogComparisons
     from broker.archive.view import ArchiveView
     from broker.control.metadata_cache import MetadataCache
     from ottla.core.clock import Clock
     from storage.generated.archive_pb2 import Partition as Archived
     from storage.log.log import Log, LogSlice
-    from storage.segments.search import Found
+    from storage.segments.search import TimestampAndOffset
 
 MANIFEST_WAIT_MS: Final = 1_000
 
@@ -51,7 +51,7 @@ class RemoteTier:
         metadata: MetadataCache,
         clock: Clock,
         cache_bytes: int,
-        comparisons: Comparisons | None = None,
+        comparisons: LogComparisons | None = None,
     ) -> None:
         self.view = view
         self.metadata = metadata
@@ -60,20 +60,20 @@ class RemoteTier:
         self._waiters: Waiters = {}
         view.subscribe(lambda: wake(self._waiters))
 
-    def hold(self, log: Log) -> Hold:
+    def hold(self, log: Log) -> ArchiveHold:
         """Return which records retention and compaction must leave in `log`."""
         state, config = self.metadata.state, log.config
-        if rules_of(state) < Level.ARCHIVE:
-            return NO_HOLD
+        if finalized_level(state) < Level.ARCHIVE:
+            return NO_ARCHIVE_HOLD
         is_suspended = log.topic_id in state.restores
         if not (config.is_tiered or wants_backup(state, log.topic, config)):
-            return Hold(is_suspended=is_suspended)
+            return ArchiveHold(is_suspended=is_suspended)
         # A later manifest may have dropped the topic, so an old view proves nothing.
         is_sure = self.view.is_current and self.view.is_owned
         archived = self.archived(log, config.is_tiered) if is_sure else None
         if archived is None:
-            return Hold(0, is_suspended)
-        end_offset = _matching_end(archived, log) if self._is_compared(archived, log) else 0
+            return ArchiveHold(0, is_suspended)
+        end_offset = _matching_end(archived, log) if self._matches_archive(archived, log) else 0
         if config.is_tiered or config.compacts:
             # The archive must have a transaction's marker first. A replica whose log begins inside
             # the transaction does not know where the transaction began. A restore may also abort
@@ -81,10 +81,10 @@ class RemoteTier:
             opened = (transaction.first_offset for transaction in archived.open_transactions)
             end_offset = min([end_offset, *opened])
         if not config.is_tiered:
-            return Hold(end_offset, is_suspended)
-        return Hold(end_offset, is_suspended, self.open(log).log_start_offset)
+            return ArchiveHold(end_offset, is_suspended)
+        return ArchiveHold(end_offset, is_suspended, self.open(log).log_start_offset)
 
-    def _is_compared(self, archived: Archived, log: Log) -> bool:
+    def _matches_archive(self, archived: Archived, log: Log) -> bool:
         if self._comparisons is None or not archived.extents:
             return True
         info = self.metadata.state.partition(log.topic_id, log.partition)
@@ -112,7 +112,7 @@ class RemoteTier:
             return None
         return topic.partitions[log.partition] if topic.is_tiered or not must_be_tiered else None
 
-    def no_manifest(self, log: Log) -> NotDownloaded:
+    def manifest_needed_error(self, log: Log) -> NotDownloaded:
         """Return the error for a look-up that needs a newer manifest."""
         view = self.view
         return NotDownloaded(
@@ -129,7 +129,7 @@ class RemoteTier:
                 f"{named('object', keys)}",
                 inspection_step("list all damaged objects with {}", "backup", "verify"),
                 manual_step(Action.REPAIR_ARCHIVE, "restore them from a copy of the archive"),
-                *GIVE_UP_OBJECTS,
+                *ABANDON_OBJECTS_STEPS,
             )
 
     def close(self) -> None:
@@ -139,7 +139,14 @@ class RemoteTier:
 class TieredLog:
     """Reads a partition as `Log` does, but from both tiers. Reads may raise NotDownloaded."""
 
-    __slots__ = ("_archived", "_is_known", "_is_leader", "_log", "_tier", "log_start_offset")
+    __slots__ = (
+        "_archived",
+        "_is_leader",
+        "_is_start_offset_known",
+        "_log",
+        "_tier",
+        "log_start_offset",
+    )
 
     def __init__(self, tier: RemoteTier, log: Log, is_leader: bool) -> None:
         self._tier = tier
@@ -148,20 +155,22 @@ class TieredLog:
         self._archived = archived = tier.archived(log, True)
         state = tier.metadata.state
         start_offset = state.archive_floors.get((log.topic_id, log.partition), 0)
-        self._is_known = True
+        self._is_start_offset_known = True
         if archived is not None:
             start_offset = max(start_offset, archived.start_offset)
         elif start_offset < log.log_start_offset:
             restore = state.restores.get(log.topic_id)
-            self._is_known = tier.view.is_current and (restore is None or restore.is_download)
-            if self._is_known:  # the archive has nothing that the log lacks
+            self._is_start_offset_known = tier.view.is_current and (
+                restore is None or restore.is_download
+            )
+            if self._is_start_offset_known:  # the archive has nothing that the log lacks
                 start_offset = log.log_start_offset
         self.log_start_offset = min(start_offset, log.log_end_offset)
         """The start offset that clients see. It may be too low until `check_known` passes."""
 
     def check_known(self) -> None:
-        if not self._is_known:
-            raise self._tier.no_manifest(self._log)
+        if not self._is_start_offset_known:
+            raise self._tier.manifest_needed_error(self._log)
 
     def archived_end_offset(self) -> int | None:
         """Return the end offset in the archive (exclusive).
@@ -208,10 +217,10 @@ class TieredLog:
                 f"{log.topic}-{log.partition} starts at {self.log_start_offset}, above {offset}",
             )
         if offset < log.log_start_offset:
-            found = self._remote(offset + 1).read(offset, max_bytes)
+            found = self._archived_records(offset + 1).read(offset, max_bytes)
             if found is not None:
                 return found if at_least_one or found.size <= max_bytes else None
-            self._remote(log.log_start_offset)  # the gap may end before the local start
+            self._archived_records(log.log_start_offset)  # the gap may end before the local start
             offset = log.log_start_offset
         return log.read(offset, max_bytes, end_offset=end_offset, at_least_one=at_least_one)
 
@@ -228,7 +237,9 @@ class TieredLog:
                 transaction.last_offset,
                 transaction.first_offset,
             )
-            for transaction in self._remote(remote_end).aborted_transactions(offset, remote_end)
+            for transaction in self._archived_records(remote_end).aborted_transactions(
+                offset, remote_end
+            )
         }
         if end_offset > local_start:
             # List each transaction once: librdkafka forgets one entry at each marker.
@@ -250,36 +261,36 @@ class TieredLog:
                 is_seeded = log.topic_id in tier.metadata.state.restores
                 is_sure = self._is_leader and tier.view.is_current
                 if not (is_seeded and is_sure and archived.end_offset == log.log_start_offset):
-                    raise tier.no_manifest(log)
+                    raise tier.manifest_needed_error(log)
                 first_offset = opened.first_offset
                 yield AbortedTransaction(
                     opened.producer_id, first_offset, archived.end_offset, first_offset
                 )
 
-    def offset_for_timestamp(self, timestamp_ms: int, end_offset: int) -> Found | None:
+    def offset_for_timestamp(self, timestamp_ms: int, end_offset: int) -> TimestampAndOffset | None:
         log = self._log
         if self.log_start_offset < log.log_start_offset:
-            found = self._remote(log.log_start_offset).find_timestamp(timestamp_ms)
+            found = self._archived_records(log.log_start_offset).find_timestamp(timestamp_ms)
             if found is not None:
                 _, offset, _ = found
                 return found if offset < end_offset else None
         return log.offset_for_timestamp(timestamp_ms, end_offset, self.log_start_offset)
 
-    def max_timestamp_offset(self, end_offset: int) -> Found | None:
+    def max_timestamp_offset(self, end_offset: int) -> TimestampAndOffset | None:
         log = self._log
         found = log.max_timestamp_offset(end_offset)
         if self.log_start_offset >= log.log_start_offset:
             return found
-        return self._remote(log.log_start_offset).find_max_timestamp(found)
+        return self._archived_records(log.log_start_offset).find_max_timestamp(found)
 
-    def _remote(self, end_offset: int) -> ArchivedRecords:
+    def _archived_records(self, end_offset: int) -> ArchivedRecords:
         """Return the records that only the archive has.
 
         Raises NotDownloaded unless this broker's copy of the manifest reaches `end_offset`.
         """
         archived, log = self._archived, self._log
         if archived is None or archived.end_offset < end_offset:
-            raise self._tier.no_manifest(log)
+            raise self._tier.manifest_needed_error(log)
         return ArchivedRecords(
             self._tier.reader, archived.extents, self.log_start_offset, log.log_start_offset
         )

@@ -22,10 +22,10 @@ if TYPE_CHECKING:
     from broker.archive.service import Archive
     from storage.archive.store import Store
 
-PINS_SECONDS_MAX: Final = 2.0
+LIST_PINS_TIMEOUT_SECONDS: Final = 2.0
 
 
-def described(cluster_id: str, points: Iterable[pb.RestorePoint]) -> list[RestorePoint]:
+def describe_points(cluster_id: str, points: Iterable[pb.RestorePoint]) -> list[RestorePoint]:
     return [
         RestorePoint(
             cluster_id=cluster_id,
@@ -42,7 +42,7 @@ async def all_points(store: Store, cluster_id: str | None) -> list[RestorePoint]
     """Return the points of one cluster, or of all if `cluster_id` is None. Raises ArchiveError."""
     points: list[RestorePoint] = []
     for owner_id, found in await list_points(store, cluster_id):
-        points += await Work(partial(described, owner_id, found))
+        points += await Work(partial(describe_points, owner_id, found))
     return points
 
 
@@ -52,7 +52,7 @@ async def pin_notes(archive: Archive) -> list[str]:
         return []
     own_ids = (manifest.cluster_id, *manifest.retired_cluster_ids)
     try:
-        async with asyncio.timeout(PINS_SECONDS_MAX):
+        async with asyncio.timeout(LIST_PINS_TIMEOUT_SECONDS):
             members = await cluster_ids(archive.store)
             pins = await list_pins(archive.store, members)
     except (TimeoutError, ArchiveError):
@@ -111,7 +111,7 @@ def status_of(
     manifest, status = archive.view.manifest or pb.Manifest(), archive.status()
     cluster_id, deletions = manifest.cluster_id or cluster_id, manifest.deletions
     complete = [point for point in manifest.points if not point.lacks]
-    oldest_and_latest = described(cluster_id, [*complete[:1], *complete[-1:]])
+    oldest_and_latest = describe_points(cluster_id, [*complete[:1], *complete[-1:]])
     topics = [topic for topic in paced(manifest.topics) if topic.name not in INTERNAL_TOPICS]
     return BackupStatus(
         url=archive.store.url,
@@ -134,7 +134,7 @@ def status_of(
         lag_offsets=status.lag,
         obstacle=status.obstacle,
         problems=tuple(map(str, archive.problems())),
-        expired_points=tuple(described(cluster_id, deletions.expired_points)),
+        expired_points=tuple(describe_points(cluster_id, deletions.expired_points)),
         notes=(*notes, *_deletion_notes(manifest)),
         refusal=str(archive.view.refusal or ""),
     )

@@ -11,17 +11,17 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from broker.archive.cuts import CATCH_UP_MS_MAX
-from broker.archive.manifests.coordinator import Cluster, Coordinator, coordinator_id
+from broker.archive.manifests.coordinator import ArchiveCoordinator, ClusterAccess, coordinator_id
 from broker.archive.manifests.maintenance import Maintenance
-from broker.archive.membership import AFTER_DOWNLOAD, ForeignArchive, OlderArchive, history_id
+from broker.archive.membership import STEPS_AFTER_DOWNLOAD, ForeignArchive, OlderArchive, history_id
 from broker.archive.refill.refill_transactions import Transactions, list_unfinished
 from broker.archive.refill.refilling import Refills
-from broker.archive.remedies import GIVE_UP_OBJECTS
+from broker.archive.remedies import ABANDON_OBJECTS_STEPS
 from broker.archive.remote import RemoteTier
 from broker.archive.restore.restoring import RestoreHost, Restorer
-from broker.archive.uploads.continuity import Comparisons
+from broker.archive.uploads.continuity import LogComparisons
 from broker.archive.uploads.early_uploads import EarlyUploads
-from broker.archive.uploads.uploader import Commits, Uploader
+from broker.archive.uploads.uploader import CommitHolder, Uploader
 from broker.archive.view import ArchiveView
 from broker.generated import archiving_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -52,15 +52,15 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 FLUSH_MS_MAX: Final = 5_000
-PATIENCE_MS_MIN: Final = 5_000
+REPORTED_OUTAGE_MS_MIN: Final = 5_000
 """The shortest interruption of the archive that is reported as a problem. A failover interrupts the
 archive for a moment.
 """
-_PROBED: Final = ("heads", "pins", "clusters")
+_PROBED_FOLDERS: Final = ("heads", "pins", "clusters")
 
 
 @dataclass(slots=True)
-class Counts:
+class StoreRequestCounts:
     """Counts this broker's requests to the store."""
 
     requests: int = 0
@@ -94,7 +94,7 @@ class Archive:
         metadata: MetadataCache,
         client: ControllerClient,
         replicas: ReplicaManager,
-        commits: Commits,
+        commits: CommitHolder,
         transport: Transport,
         reader: SliceReader,
         clock: Clock,
@@ -103,12 +103,12 @@ class Archive:
         transactions: Transactions | None = None,
     ) -> None:
         self.settings = settings
-        self.counts = Counts()
+        self.counts = StoreRequestCounts()
         self.store: Store = _CountedStore(store, self.counts)
         self.view = ArchiveView(self.store, self._committed_key)
         self.view.is_owned = False  # until `run` has checked it
         self._catch_up = client.catch_up.wait
-        self._comparisons = Comparisons(self.store, reader)
+        self._comparisons = LogComparisons(self.store, reader)
         self.remote = RemoteTier(
             self.view, metadata, clock, settings.cache_bytes, self._comparisons
         )
@@ -120,7 +120,7 @@ class Archive:
         self._metadata = metadata
         self._transport = transport
         self._clock = clock
-        cluster = Cluster(
+        cluster = ClusterAccess(
             cluster_id=cluster_id,
             node_id=node_id,
             state=lambda: metadata.state,
@@ -130,7 +130,7 @@ class Archive:
             call=self._call,
             topic_defaults=lambda: self.restorer.topic_defaults(),
         )
-        self.coordinator = Coordinator(cluster, self.view, settings, clock, chance)
+        self.coordinator = ArchiveCoordinator(cluster, self.view, settings, clock, chance)
         self.maintenance = Maintenance(cluster, self.coordinator, self.view, clock)
         self.restorer = Restorer(
             maintenance=self.maintenance,
@@ -150,7 +150,7 @@ class Archive:
             clock,
             self.coordinator.new_data_key,
             self._check_store,
-            self._refills.begin_late,
+            self._refills.begin_late_refill,
         )
         self._early_uploads = EarlyUploads(
             self._uploader, self.view, replicas, cluster.state, clock, settings.lag_ms_max
@@ -220,7 +220,7 @@ class Archive:
         error = self.view.refusal or own_error or self.view.error
         missing = coordinator.sweeper.missing if coordinator.has_role else []
         since_ms = coordinator.failing_since_ms
-        patience_ms = max(self.settings.lag_ms_max // 2, PATIENCE_MS_MIN)
+        patience_ms = max(self.settings.lag_ms_max // 2, REPORTED_OUTAGE_MS_MIN)
         now_ms = self._clock.now_ms()
         is_late = now_ms - coordinator.succeeded_ms > self.settings.lag_ms_max + patience_ms
         is_late |= since_ms is not None and now_ms - since_ms > patience_ms
@@ -228,7 +228,7 @@ class Archive:
             yield Problem.with_steps(
                 ProblemKind.ARCHIVE_FOREIGN,
                 f"{error}, so nothing is backed up and retention deletes nothing",
-                *(AFTER_DOWNLOAD if self.restorer.reservations.is_drill else error.steps),
+                *(STEPS_AFTER_DOWNLOAD if self.restorer.reservations.is_drill else error.steps),
             )
         elif isinstance(error, OlderArchive):
             yield Problem.with_steps(ProblemKind.ARCHIVE_DAMAGED, str(error), *error.steps)
@@ -243,7 +243,7 @@ class Archive:
                     "brokers see the same files there",
                 ),
                 manual_step(Action.REPAIR_ARCHIVE, "bring missing objects back"),
-                *GIVE_UP_OBJECTS,
+                *ABANDON_OBJECTS_STEPS,
             )
         elif isinstance(self.view.error, StoreError) or is_late:
             cause = error or coordinator.obstacle or "the store or a leader is very slow"
@@ -296,7 +296,7 @@ class Archive:
 
 
 class _CountedStore:
-    def __init__(self, store: Store, counts: Counts) -> None:
+    def __init__(self, store: Store, counts: StoreRequestCounts) -> None:
         self._store = store
         self._counts = counts
         self.object_bytes_max = store.object_bytes_max
@@ -332,6 +332,8 @@ class _CountedStore:
             yield
         except ArchiveError as error:
             # Heads, pins and members are looked for before they are written.
-            is_probe = isinstance(error, MissingObject) and error.key.split("/")[-2] in _PROBED
+            is_probe = (
+                isinstance(error, MissingObject) and error.key.split("/")[-2] in _PROBED_FOLDERS
+            )
             self._counts.errors += not is_probe
             raise

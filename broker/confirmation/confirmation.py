@@ -10,27 +10,27 @@ from typing import Final, Protocol
 
 from broker.confirmation import questions
 from broker.confirmation.machine import TICK_MS, ConfirmationMachine
-from broker.confirmation.verdict import Survey, Verdict
+from broker.confirmation.verdict import Verdict, VerdictSummary
 from broker.control.metadata_cache import MetadataCache
 from broker.generated.links_pb2 import RoleQuestion
 from broker.rpc.links import Transport
 from controller import distance
-from controller.active.fencing import Refuses
+from controller.active.fencing import RefusalProbe
 from controller.generated import control_pb2 as pb
 from controller.image import Signal
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import BrokerRegistration
 from ottla.core.errors import ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.core.levels import Level
-from storage.process.tasks import repeat, start_in
+from storage.process.tasks import repeat, start_in_group
 
 logger = logging.getLogger(__name__)
 
-PATIENCE_MS_MIN: Final = 5_000
+RESPONSE_TIMEOUT_MS_MIN: Final = 5_000
 """How long other nodes may take to respond. A longer lease or a long-distance link extends it."""
-CONTROLLER_FIRST_MS: Final = 50
+PEER_QUERY_DELAY_MS: Final = 50
 """The other brokers are asked if the controller does not respond within this time."""
 OVERDUE_MS: Final = 2 * TICK_MS
 """Once a confirmation is this late, the other brokers are asked even if no request waits."""
@@ -60,7 +60,7 @@ class Confirmation:
         control: Control,
         peers: Transport,
         *,
-        refuses: Refuses,
+        refuses: RefusalProbe,
         now_ms: Callable[[], int],
         heartbeat_ms: int,
         patience_ms: int,
@@ -69,7 +69,7 @@ class Confirmation:
         """The latest verdict of the other brokers, or None while the controller still has time to
         respond.
         """
-        self.survey = Survey()
+        self.survey = VerdictSummary()
         """The summary of the latest verdict for all replicas of this broker."""
         self.is_refusing = False
         """Whether even the requests that need no confirmation have to consult the latest verdict.
@@ -78,22 +78,22 @@ class Confirmation:
         """Called when `is_refusing`, or what the broker refuses, has changed."""
         self.on_isolation: Callable[[], None] = lambda: None
         """Called when `is_isolated` has changed."""
-        self._was_isolated_at_consent = False
+        self._was_isolated_at_override = False
         self.wait_count = 0
         self._node_id = node_id
         self._metadata = metadata
         self._control = control
         self._peers = peers
-        self._refuses = refuses
+        self._refuses_connections = refuses
         self._now_ms = now_ms
         self._heartbeat_ms = heartbeat_ms
-        self._patience_ms_min = patience_ms
+        self._response_timeout_ms_min = patience_ms
         self._machine = ConfirmationMachine(node_id)
         self._changed = Signal()
         self._ticket: int | None = None
         """The latest ticket, until a controller confirms it."""
         self._has_asked_controller = False
-        self._askers: dict[int, asyncio.Task[None]] = {}
+        self._peer_query_tasks: dict[int, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
 
     # ---- for requests
@@ -105,7 +105,10 @@ class Confirmation:
     def is_confirmed(self) -> bool:
         """Whether a request that has arrived may be served at once."""
         now_ms = self._now_ms()
-        if now_ms < self._machine.renew_ms or rules_of(self._metadata.state) < Level.CONFIRMATIONS:
+        if (
+            now_ms < self._machine.renew_ms
+            or finalized_level(self._metadata.state) < Level.CONFIRMATIONS
+        ):
             return True
         self._ask_controller()
         return now_ms < self._machine.until_ms
@@ -122,12 +125,12 @@ class Confirmation:
         ticket = self._ticket = machine.number
         if machine.unconfirmed_ms > self._heartbeat_ms + OVERDUE_MS:
             self._ask_peers()
-        timer = asyncio.get_running_loop().call_later(CONTROLLER_FIRST_MS / 1000, self._ask_peers)
+        timer = asyncio.get_running_loop().call_later(PEER_QUERY_DELAY_MS / 1000, self._ask_peers)
         try:
             while machine.confirmed_number <= ticket and not self.is_confirmed():
                 brokers, offset = metadata.state.brokers, metadata.applied_offset
                 verdict = machine.verdict(
-                    ticket, brokers, offset, self._patience_ms, is_read=is_read
+                    ticket, brokers, offset, self._response_timeout_ms, is_read=is_read
                 )
                 if verdict is not None:
                     return verdict
@@ -136,17 +139,17 @@ class Confirmation:
             timer.cancel()
         return None
 
-    def assume_survivor(self) -> None:
+    def declare_silent_brokers_dead(self) -> None:
         """Treat the silent brokers as dead on an operator's order, so that this broker serves
         reads.
         """
-        self._was_isolated_at_consent = self.is_isolated
-        self._machine.on_consent()
-        self._conclude()
+        self._was_isolated_at_override = self.is_isolated
+        self._machine.on_operator_override()
+        self._update_verdict()
 
     def serving_reasons(self) -> Iterator[str]:
         """Yield why this broker should get no new clients, even after an operator's override."""
-        if self.is_isolated or self._was_isolated_at_consent:
+        if self.is_isolated or self._was_isolated_at_override:
             yield from map(str, self.problems())
 
     def problems(self) -> Iterator[Problem]:
@@ -157,7 +160,7 @@ class Confirmation:
                 "or report it as fenced, so it sends its clients away",
                 *isolation_steps(self._node_id),
             )
-        elif self._machine.has_consent:
+        elif self._machine.has_operator_override:
             yield Problem.with_steps(
                 ProblemKind.BROKER_ISOLATED,
                 f"an operator has declared the silent brokers dead, so broker {self._node_id} "
@@ -176,7 +179,7 @@ class Confirmation:
         """Return the number of a heartbeat that is about to be sent, or 0 below
         Level.CONFIRMATIONS.
         """
-        if rules_of(self._metadata.state) < Level.CONFIRMATIONS:
+        if finalized_level(self._metadata.state) < Level.CONFIRMATIONS:
             return 0
         return self._machine.on_heartbeat(self._now_ms())
 
@@ -192,11 +195,11 @@ class Confirmation:
             position = (response.controller_epoch, granted.offset)
             self._machine.on_confirmed(granted.number, position, granted.duration_ms)
             self._has_asked_controller = False
-            while self._askers:
-                self._askers.popitem()[1].cancel()
+            while self._peer_query_tasks:
+                self._peer_query_tasks.popitem()[1].cancel()
             if self._ticket is not None and self._machine.confirmed_number > self._ticket:
                 self._ticket = None
-            self._conclude()
+            self._update_verdict()
 
     # ---- asking
 
@@ -209,11 +212,11 @@ class Confirmation:
             self._group = None
 
     @property
-    def _patience_ms(self) -> int:
-        return max(self._patience_ms_min, distance.silence_ms_min())
+    def _response_timeout_ms(self) -> int:
+        return max(self._response_timeout_ms_min, distance.silence_ms_min())
 
     def _tick(self) -> None:
-        if rules_of(self._metadata.state) < Level.CONFIRMATIONS:
+        if finalized_level(self._metadata.state) < Level.CONFIRMATIONS:
             return
         self._machine.on_tick()
         self._has_asked_controller = False
@@ -221,17 +224,19 @@ class Confirmation:
             self._ticket = self._machine.number
         if self._ticket is not None:
             self._ask_peers()
-            self._conclude()
+            self._update_verdict()
 
-    def _conclude(self) -> None:
+    def _update_verdict(self) -> None:
         metadata = self._metadata
         state = metadata.state
-        verdict = self._machine.standing(state.brokers, metadata.applied_offset, self._patience_ms)
-        self._was_isolated_at_consent &= self._machine.has_consent
+        verdict = self._machine.standing(
+            state.brokers, metadata.applied_offset, self._response_timeout_ms
+        )
+        self._was_isolated_at_override &= self._machine.has_operator_override
         if verdict != self.standing:  # a survey reads all partitions
             was_isolated, was_refusing = self.is_isolated, self.is_refusing
             self.standing = verdict
-            self.survey = Survey() if verdict is None else verdict.survey(state)
+            self.survey = VerdictSummary() if verdict is None else verdict.survey(state)
             self.is_refusing = verdict is not None and (
                 verdict.is_cut_off or self.survey.refuses_partition
             )
@@ -248,11 +253,13 @@ class Confirmation:
 
     def _ask_peers(self) -> None:
         for peer_id in self._metadata.state.brokers:
-            is_asked = peer_id in self._askers and not self._askers[peer_id].done()
+            is_asked = (
+                peer_id in self._peer_query_tasks and not self._peer_query_tasks[peer_id].done()
+            )
             if is_asked or not self._lacks_outcome(peer_id):
                 continue
-            if (task := start_in(self._group, self._ask_until_outcome(peer_id))) is not None:
-                self._askers[peer_id] = task
+            if (task := start_in_group(self._group, self._ask_until_outcome(peer_id))) is not None:
+                self._peer_query_tasks[peer_id] = task
 
     def _lacks_outcome(self, peer_id: int) -> bool:
         if self._ticket is None or peer_id == self._node_id:
@@ -266,7 +273,7 @@ class Confirmation:
         """
         while self._lacks_outcome(peer_id) and (peer := self._metadata.state.brokers.get(peer_id)):
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(self._patience_ms / 1000):
+                async with asyncio.timeout(self._response_timeout_ms / 1000):
                     await self._ask_peer(peer)
 
     async def _ask_peer(self, peer: BrokerRegistration) -> None:
@@ -284,13 +291,13 @@ class Confirmation:
             response = await self._peers.call(peer.broker_id, question.SerializeToString())
             report = questions.decode_report(response, previous_report)
         except ProtocolError as error:
-            if not await self._refuses(peer.internal_host, peer.internal_port):
+            if not await self._refuses_connections(peer.internal_host, peer.internal_port):
                 logger.debug("broker %d does not report on this one: %s", peer.broker_id, error)
                 await asyncio.sleep(RETRY_MS / 1000)
                 return
             report = None
         self._machine.on_outcome(peer.broker_id, number, report)
-        self._conclude()
+        self._update_verdict()
 
 
 def isolation_steps(broker_id: int) -> tuple[Step, ...]:

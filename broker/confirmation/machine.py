@@ -50,7 +50,7 @@ class ConfirmationMachine:
         self.unconfirmed_ms = 0
         """The time since the latest confirmation arrived."""
         self._node_id = node_id
-        self._sent: deque[tuple[int, int]] = deque(maxlen=HEARTBEATS_MAX)
+        self._sent_heartbeats: deque[tuple[int, int]] = deque(maxlen=HEARTBEATS_MAX)
         self._handover = (0, 0)
         """The controller epoch and the offset of the latest announced handover."""
         self._peers: dict[int, _Peer] = {}
@@ -62,7 +62,7 @@ class ConfirmationMachine:
     def on_heartbeat(self, now_ms: int) -> int:
         """Return the number of a heartbeat that is about to be sent."""
         self.number += 1
-        self._sent.append((self.number, now_ms))
+        self._sent_heartbeats.append((self.number, now_ms))
         return self.number
 
     def on_confirmed(self, number: int, position: tuple[int, int], duration_ms: int) -> None:
@@ -70,11 +70,15 @@ class ConfirmationMachine:
 
         The metadata at `position`, a controller epoch and an offset, must be applied.
         """
-        while self._sent and self._sent[0][0] < number:
-            self._sent.popleft()
-        if not self._sent or self._sent[0][0] != number or position < self._handover:
+        while self._sent_heartbeats and self._sent_heartbeats[0][0] < number:
+            self._sent_heartbeats.popleft()
+        if (
+            not self._sent_heartbeats
+            or self._sent_heartbeats[0][0] != number
+            or position < self._handover
+        ):
             return
-        _, sent_ms = self._sent.popleft()
+        _, sent_ms = self._sent_heartbeats.popleft()
         self.until_ms, self.renew_ms = sent_ms + duration_ms, sent_ms + 2 * duration_ms // 3
         self.confirmed_number = number
         self.unconfirmed_ms = 0
@@ -106,14 +110,14 @@ class ConfirmationMachine:
     def report_of(self, peer_id: int) -> Report | None:
         return self._peers[peer_id].report if peer_id in self._peers else None
 
-    def on_consent(self) -> None:
+    def on_operator_override(self) -> None:
         """Count the silent brokers as dead, until a controller or one of them responds."""
         self._declared_dead = {
             peer_id for peer_id, peer in self._peers.items() if peer.silent_ms >= FENCED_SILENCE_MS
         }
 
     @property
-    def has_consent(self) -> bool:
+    def has_operator_override(self) -> bool:
         return bool(self._declared_dead)
 
     def on_tick(self) -> None:
@@ -134,13 +138,13 @@ class ConfirmationMachine:
         """
         if self.unconfirmed_ms < patience_ms:
             return None
-        silent = self._silent(brokers, patience_ms)
+        silent = self._silent_broker_ids(brokers, patience_ms)
         outcomes = {
             peer_id: peer.report
             for peer_id, peer in self._peers.items()
             if peer.number and peer_id in brokers and peer_id not in silent
         }
-        return self._verdict_of(outcomes, brokers, offset, patience_ms)
+        return self._build_verdict(outcomes, brokers, offset, patience_ms)
 
     def verdict(
         self,
@@ -160,13 +164,13 @@ class ConfirmationMachine:
         outcomes = {
             peer: self._peers[peer].report for peer in others if self.has_outcome(peer, ticket)
         }
-        if others - self._silent(brokers, patience_ms) - outcomes.keys():
+        if others - self._silent_broker_ids(brokers, patience_ms) - outcomes.keys():
             return None
-        verdict = self._verdict_of(outcomes, brokers, offset, patience_ms)
+        verdict = self._build_verdict(outcomes, brokers, offset, patience_ms)
         if verdict.is_survivor:
             is_unanimous = is_read and others <= outcomes.keys()
         else:
-            is_unanimous = self._unfenced(brokers) <= outcomes.keys()
+            is_unanimous = self._unfenced_peer_ids(brokers) <= outcomes.keys()
         is_unanimous &= verdict.is_metadata_current
         return verdict if is_unanimous or self.unconfirmed_ms >= patience_ms else None
 
@@ -176,7 +180,7 @@ class ConfirmationMachine:
         """Whether the cluster may have continued without this broker, and changed its metadata."""
         if self.unconfirmed_ms < patience_ms:
             return False
-        silent = self._silent(brokers, patience_ms)
+        silent = self._silent_broker_ids(brokers, patience_ms)
         reports = [
             peer.report
             for peer_id, peer in self._peers.items()
@@ -185,10 +189,10 @@ class ConfirmationMachine:
         if any(report.is_fenced and report.offset >= offset for report in reports):
             return True
         # Fenced brokers may be gone for good. If nobody responds, they may also have returned.
-        counted = silent & self._unfenced(brokers) if reports else silent
+        counted = silent & self._unfenced_peer_ids(brokers) if reports else silent
         return len(counted - self._declared_dead) > len(reports)
 
-    def _verdict_of(
+    def _build_verdict(
         self,
         outcomes: Mapping[int, Report | None],
         brokers: Mapping[int, BrokerRegistration],
@@ -203,18 +207,22 @@ class ConfirmationMachine:
             reports,
             dead=frozenset(outcomes.keys() - reports.keys()),
             silent=frozenset(
-                self._silent(brokers, patience_ms) - outcomes.keys() - self._declared_dead
+                self._silent_broker_ids(brokers, patience_ms)
+                - outcomes.keys()
+                - self._declared_dead
             ),
-            is_survivor=is_alone or 2 * len(reports) < len(self._unfenced(brokers)),
+            is_survivor=is_alone or 2 * len(reports) < len(self._unfenced_peer_ids(brokers)),
             is_cut_off=self.is_cut_off(brokers, offset, patience_ms),
         )
 
-    def _unfenced(self, brokers: Mapping[int, BrokerRegistration]) -> set[int]:
+    def _unfenced_peer_ids(self, brokers: Mapping[int, BrokerRegistration]) -> set[int]:
         return {broker_id for broker_id, broker in brokers.items() if not broker.fenced} - {
             self._node_id
         }
 
-    def _silent(self, brokers: Mapping[int, BrokerRegistration], patience_ms: int) -> set[int]:
+    def _silent_broker_ids(
+        self, brokers: Mapping[int, BrokerRegistration], patience_ms: int
+    ) -> set[int]:
         return {
             peer_id
             for peer_id, peer in self._peers.items()

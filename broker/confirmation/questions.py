@@ -9,15 +9,15 @@ from broker.control.metadata_cache import MetadataCache
 from broker.generated.links_pb2 import RoleQuestion, RoleReport
 from controller.metadata.staging import RECORDS_PER_STEP
 from controller.metadata.state import PartitionMetadata
-from storage.process.slicing import Steps, each, run_steps
+from storage.process.slicing import Steps, run_steps, steps_for_each
 
 
 async def respond(metadata: MetadataCache, payload: bytes) -> bytes:
-    report = await run_steps(_report(metadata, RoleQuestion.FromString(payload)))
+    report = await run_steps(_build_report(metadata, RoleQuestion.FromString(payload)))
     return report.SerializeToString()
 
 
-def _report(metadata: MetadataCache, question: RoleQuestion) -> Steps[RoleReport]:
+def _build_report(metadata: MetadataCache, question: RoleQuestion) -> Steps[RoleReport]:
     requester = metadata.state.brokers.get(question.broker_id)
     is_live = (
         requester is not None
@@ -35,7 +35,7 @@ def _report(metadata: MetadataCache, question: RoleQuestion) -> Steps[RoleReport
             )
 
     if is_live and report.offset > question.known_offset:
-        yield from each([*metadata.state.partitions()], add_if_led, RECORDS_PER_STEP)
+        yield from steps_for_each([*metadata.state.partitions()], add_if_led, RECORDS_PER_STEP)
     return report
 
 

@@ -25,7 +25,7 @@ class Report:
     """
 
 
-class Survey(NamedTuple):
+class VerdictSummary(NamedTuple):
     """Summarizes a verdict for all replicas of the broker."""
 
     serves_partition: bool = True
@@ -70,17 +70,21 @@ class Verdict:
             for replica in successors
         )
 
-    def covers_committed(self, state: ClusterState, partition: PartitionMetadata) -> bool:
+    def allows_committed_access(self, state: ClusterState, partition: PartitionMetadata) -> bool:
         """Whether clients may stay for committed records, the first offset and `acks=all`.
 
         A successor contradicts none of these, so one other in-sync replica is enough.
         """
         if partition.leader_id != self.node_id:
-            is_heard = self.silent.isdisjoint(partition.isr) or self._has_witness(partition)
+            is_heard = self.silent.isdisjoint(partition.isr) or self._is_confirmed_by_replica(
+                partition
+            )
             return is_heard and self.fenced_by is None
-        return self.covers(state, partition, is_read=True) or self._has_witness(partition)
+        return self.covers(state, partition, is_read=True) or self._is_confirmed_by_replica(
+            partition
+        )
 
-    def _has_witness(self, partition: PartitionMetadata) -> bool:
+    def _is_confirmed_by_replica(self, partition: PartitionMetadata) -> bool:
         """Whether another in-sync replica confirms the leader epoch."""
         is_reported = any(replica in self.reports for replica in partition.isr)
         return is_reported and not self._is_contradicted(partition)
@@ -125,27 +129,27 @@ class Verdict:
         return bool(self.silent) and any(
             not self.silent.isdisjoint(possible_successors(state, partition))
             if partition.leader_id == self.node_id
-            else not self.covers_committed(state, partition)
+            else not self.allows_committed_access(state, partition)
             for partition in state.partitions()
             if self.node_id in partition.replicas
         )
 
-    def survey(self, state: ClusterState) -> Survey:
+    def survey(self, state: ClusterState) -> VerdictSummary:
         """Apply the verdict to each replica of this broker, and summarize the results."""
         if self.fenced_by is not None:
-            return Survey(serves_partition=False, refuses_partition=True, is_isolated=True)
+            return VerdictSummary(serves_partition=False, refuses_partition=True, is_isolated=True)
         if self.is_metadata_current and not self.silent:
-            return Survey()
+            return VerdictSummary()
         serves = refuses = has_witness = False
         for partition in state.partitions():
             if self.node_id not in partition.replicas:
                 continue
-            if not self.covers_committed(state, partition):
+            if not self.allows_committed_access(state, partition):
                 refuses = True
             elif partition.leader_id == self.node_id:
                 serves = True
-                has_witness = has_witness or self._has_witness(partition)
-        return Survey(serves, refuses, is_isolated=self.is_cut_off and not has_witness)
+                has_witness = has_witness or self._is_confirmed_by_replica(partition)
+        return VerdictSummary(serves, refuses, is_isolated=self.is_cut_off and not has_witness)
 
 
 def possible_successors(state: ClusterState, partition: PartitionMetadata) -> list[int]:

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from itertools import takewhile
 from typing import Final
 
-from broker.control.commands import CommandOutcome, Commands, in_parts
+from broker.control.commands import CommandOutcome, CommandSender, split_for_commands
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import NewPartitions, NewTopic, TopicResult, Undelete
 from controller.decisions.bounds import check_values
@@ -26,8 +26,8 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid, random_uuid
 from storage.process.slicing import paced
 
-OWN_METADATA_MS: Final = 2_000
-_NOT_FOUND: Final = (ErrorCode.UNKNOWN_TOPIC_ID, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+LOCAL_METADATA_WAIT_MS: Final = 2_000
+_NOT_FOUND_CODES: Final = (ErrorCode.UNKNOWN_TOPIC_ID, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
 
 class TopicAdmin:
@@ -42,7 +42,7 @@ class TopicAdmin:
     def __init__(
         self,
         broker_id: int,
-        commands: Commands,
+        commands: CommandSender,
         cache: MetadataCache,
         topic_defaults: Mapping[str, str],
         rng: random.Random,
@@ -116,7 +116,7 @@ class TopicAdmin:
         deletes a topic that was created later under the same name.
         """
         results: list[TopicResult] = []
-        for part in in_parts(names):
+        for part in split_for_commands(names):
             results += await self._delete_topics(part, timeout_ms)
         return results
 
@@ -179,7 +179,7 @@ class TopicAdmin:
         by_name = {name: topic_id for topic_id, name in deleted_names.items()}
         for position, result in enumerate(results):
             topic_id = result.topic_id or by_name.get(result.name, b"")
-            if result.error_code in _NOT_FOUND and topic_id in deleted_names:
+            if result.error_code in _NOT_FOUND_CODES and topic_id in deleted_names:
                 results[position] = pb.TopicResult(name=deleted_names[topic_id], topic_id=topic_id)
         return results
 
@@ -208,7 +208,7 @@ class TopicAdmin:
         outcome = await self._commands.execute(command, timeout_ms, wait_for_brokers=changes)
         if changes:
             with contextlib.suppress(ProtocolError):
-                await self._cache.wait_offset(outcome.offset, OWN_METADATA_MS)
+                await self._cache.wait_offset(outcome.offset, LOCAL_METADATA_WAIT_MS)
         return outcome
 
     def _result(self, result: pb.TopicResult, configs: Mapping[str, str]) -> TopicResult:

@@ -6,8 +6,8 @@ import contextlib
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from broker.control.admin import OWN_METADATA_MS
-from broker.control.commands import PART_ITEMS_MAX, Commands, in_parts
+from broker.control.admin import LOCAL_METADATA_WAIT_MS
+from broker.control.commands import PART_ITEMS_MAX, CommandSender, split_for_commands
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import RestoredTopic
 from controller.decisions.topic_commands import PARTITIONS_MAX
@@ -29,7 +29,7 @@ class ArchiveAdmin:
     unknown.
     """
 
-    def __init__(self, commands: Commands, cache: MetadataCache) -> None:
+    def __init__(self, commands: CommandSender, cache: MetadataCache) -> None:
         self._commands = commands
         self._cache = cache
 
@@ -52,7 +52,7 @@ class ArchiveAdmin:
 
         The keys of `floors` are a topic id and a partition index.
         """
-        for part in in_parts([*floors.items()]):
+        for part in split_for_commands([*floors.items()]):
             message = pb.RaiseArchiveFloors()
             for (topic_id, index), offset in part:
                 message.floors.add(topic_id=topic_id, index=index, offset=offset)
@@ -66,14 +66,14 @@ class ArchiveAdmin:
         If one topic is refused, all are refused. Many topics need several commands, which are all
         validated first. After a failure between two commands, a repeated call continues the work.
         """
-        parts = [_restore_message(part, next_producer_id) for part in _parts(topics)]
+        parts = [_restore_message(part, next_producer_id) for part in _split_into_commands(topics)]
         for is_validation in (True,) if validate_only else (True, False):
             for message in parts:
                 message.creation.validate_only = is_validation
                 await self._execute(pb.Command(restore_topics=message), TIMEOUT_MS)
 
     async def finish_restores(self, topic_ids: Sequence[Uuid]) -> None:
-        for part in in_parts(topic_ids):
+        for part in split_for_commands(topic_ids):
             message = pb.RestoredTopics(topic_ids=part)
             await self._execute(pb.Command(finish_restores=message), TIMEOUT_MS)
 
@@ -82,7 +82,7 @@ class ArchiveAdmin:
 
         Raises INVALID_REQUEST if a restore is not finished.
         """
-        for part in in_parts(topic_ids):
+        for part in split_for_commands(topic_ids):
             message = pb.RestoredTopics(topic_ids=part)
             await self._execute(pb.Command(release_restores=message), TIMEOUT_MS)
 
@@ -91,10 +91,10 @@ class ArchiveAdmin:
     ) -> None:
         outcome = await self._commands.execute(command, timeout_ms, wait_for_brokers=on_all_brokers)
         with contextlib.suppress(ProtocolError):
-            await self._cache.wait_offset(outcome.offset, OWN_METADATA_MS)
+            await self._cache.wait_offset(outcome.offset, LOCAL_METADATA_WAIT_MS)
 
 
-def _parts(topics: Sequence[RestoredTopic]) -> Iterator[list[RestoredTopic]]:
+def _split_into_commands(topics: Sequence[RestoredTopic]) -> Iterator[list[RestoredTopic]]:
     """Split the topics into one or more parts, each within the limits of one command."""
     part: list[RestoredTopic] = []
     partition_count = 0

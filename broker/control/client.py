@@ -14,12 +14,12 @@ import grpc
 from broker.control import producer_ranges
 from broker.control.admin import TopicAdmin
 from broker.control.archive_admin import ArchiveAdmin
-from broker.control.commands import Commands, in_parts
+from broker.control.commands import CommandSender, split_for_commands
 from broker.control.config_admin import ConfigAdmin, FeatureAdmin, QuotaAdmin
 from broker.control.errors import Superseded
-from broker.control.locator import KnownController, Locator, OpenChannel, open_channel
+from broker.control.locator import ControllerLocator, KnownController, OpenChannel, open_channel
 from broker.control.log_end_reports import LogPositions
-from broker.control.metadata_cache import CatchUp, MetadataCache, MetadataDelta
+from broker.control.metadata_cache import MetadataCache, MetadataCatchUp, MetadataDelta
 from broker.control.partition_admin import PartitionAdmin
 from broker.control.partition_reports import PartitionReports
 from broker.control.replica_reports import ReplicaStates
@@ -38,11 +38,11 @@ from broker.control.set_aside_reports import SetAsideReports
 from broker.control.settings import ControlSettings
 from broker.control.time_receiver import TimeReceiver
 from broker.control.voters import VoterAdmin
-from controller.active.registrations import UNHEARD, problem_of
+from controller.active.registrations import NO_SESSION_SUFFIX, problem_of
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import endpoint_messages, missed_marker_message
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import MissedMarker, PartitionMetadata
 from controller.timeouts import UsualDelay
 from ottla.core.clock import Clock
@@ -51,7 +51,7 @@ from ottla.core.health.problems import Problem
 from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
 from storage.directories.directory import StopState
-from storage.process.tasks import single_error
+from storage.process.tasks import unwrap_single_error
 
 __all__ = [
     "BrokerIdentity",
@@ -66,21 +66,21 @@ __all__ = [
 
 logger = logging.getLogger(__name__)
 
-REGISTER_MS: Final = 5_000
-PRODUCER_IDS_MS: Final = 5_000
-MISSED_MARKERS_MS: Final = 5_000
+REGISTER_TIMEOUT_MS: Final = 5_000
+PRODUCER_IDS_TIMEOUT_MS: Final = 5_000
+MISSED_MARKERS_TIMEOUT_MS: Final = 5_000
 _STOP_STATES: Final = {
     StopState.CLEAN: pb.STOP_STATE_CLEAN,
     StopState.PROCESS_CRASH: pb.STOP_STATE_PROCESS_CRASH,
     StopState.UNCLEAN: pb.STOP_STATE_UNCLEAN,
 }
-DUPLICATE_MS_MAX: Final = 15_000
+DUPLICATE_ID_RETRY_MS_MAX: Final = 15_000
 """How long a broker retries its registration while a live process has the same id.
 
 This is longer than the usual leases, after which a dead predecessor is fenced. A second process
 must not wait forever, because it would get the id when the first process restarts.
 """
-REFUSED_PAUSE_MS: Final = 250
+REGISTRATION_RETRY_MS: Final = 250
 
 
 class ControllerClient:
@@ -131,27 +131,27 @@ class ControllerClient:
         self._ready = ready
         self._clock = clock
         self._rng = rng
-        self._has_drawn_producer_ids = False
+        self._has_producer_id_range = False
         self._refusal: Problem | None = None
         """Why the controller refuses the registration."""
         self._session: ControlSession | None = None
-        self._time = TimeReceiver(identity.broker_id, clock)
-        self._delay = UsualDelay()
-        self._locator = Locator(
+        self._time_receiver = TimeReceiver(identity.broker_id, clock)
+        self._usual_delay = UsualDelay()
+        self._locator = ControllerLocator(
             identity.cluster_id,
             settings,
             channels or open_channel(credentials),
             rng,
             identity.broker_id,
         )
-        self.commands = Commands(identity.cluster_id, settings, clock, rng)
+        self.commands = CommandSender(identity.cluster_id, settings, clock, rng)
         self._admin = TopicAdmin(
             identity.broker_id, self.commands, cache, settings.topic_defaults, rng
         )
         self.configs = ConfigAdmin(self.commands, cache, settings.topic_defaults)
         self.quotas = QuotaAdmin(self.commands, cache)
         self.acls = AclAdmin(self.commands, cache)
-        self.catch_up = CatchUp(self.commands, cache)
+        self.catch_up = MetadataCatchUp(self.commands, cache)
         self.users = UserAdmin(self.commands, cache)
         self.tokens = TokenAdmin(self.commands, cache, rng)
         self.features = FeatureAdmin(self.commands, cache)
@@ -163,14 +163,14 @@ class ControllerClient:
             identity,
             self.commands,
             cache,
-            broker_epoch=self._epoch,
+            broker_epoch=self._require_broker_epoch,
             timeout_ms=settings.alter_partitions_ms,
             log_positions=log_positions or _no_positions,
             replica_states=replica_states or dict,
             replicas_changed=replicas_changed or asyncio.Event(),
-            untold_folders=self._untold_folders,
+            untold_folders=self._unreported_folders,
         )
-        self.logs_opened: Callable[[], Awaitable[None]] = partial(asyncio.sleep, 0)
+        self.wait_for_new_logs: Callable[[], Awaitable[None]] = partial(asyncio.sleep, 0)
         """Waits until the new logs are open, so that a client's first request finds a created
         topic.
         """
@@ -181,7 +181,7 @@ class ControllerClient:
         """Returns the brokers that this broker cannot follow. Its partitions do not return to them.
         """
         self.confirmation: ConfirmationListener | None = None
-        self._disks_wanted = asyncio.Event()
+        self._disk_report_requested = asyncio.Event()
         cache.subscribe(self._on_delta)
 
     @property
@@ -196,7 +196,7 @@ class ControllerClient:
             yield self._refusal
         yield from self._locator.problems()
         yield from self.reports.log_ends.problems()
-        yield from self._time.problems()
+        yield from self._time_receiver.problems()
 
     # ---- running
 
@@ -208,7 +208,7 @@ class ControllerClient:
         registration, and another ConfigError if this node cannot be part of the cluster.
         """
         try:
-            with single_error():
+            with unwrap_single_error():
                 async with asyncio.TaskGroup() as group:
                     group.create_task(self._connect(waits_for_id))
                     group.create_task(self.reports.isr.run())
@@ -240,15 +240,15 @@ class ControllerClient:
             if end_reason.code is ErrorCode.INVALID_REGISTRATION:
                 raise ConfigError(end_reason.message or str(end_reason))
             self._refusal = problem_of(end_reason)
-            waits = waits_for_id or (end_reason.message or "").endswith(UNHEARD)
+            waits = waits_for_id or (end_reason.message or "").endswith(NO_SESSION_SUFFIX)
             if end_reason.code is not ErrorCode.DUPLICATE_BROKER_REGISTRATION or waits:
                 duplicate_since_ms = None
             elif duplicate_since_ms is None:
                 duplicate_since_ms = self._clock.now_ms()
-            elif self._clock.now_ms() - duplicate_since_ms >= DUPLICATE_MS_MAX:
+            elif self._clock.now_ms() - duplicate_since_ms >= DUPLICATE_ID_RETRY_MS_MAX:
                 raise ConfigError(str(self._refusal))
             if self._refusal is not None:
-                await asyncio.sleep(REFUSED_PAUSE_MS / 1000)
+                await asyncio.sleep(REGISTRATION_RETRY_MS / 1000)
                 continue
             logger.info(
                 "session with controller %d at %s ended: %s",
@@ -288,7 +288,7 @@ class ControllerClient:
         controller_epoch, offset = self._cache.inherited_position
         response = await self.commands.execute(
             command,
-            REGISTER_MS,
+            REGISTER_TIMEOUT_MS,
             wait_for_brokers=False,
             topic_ids=identity.topic_ids,
             seen=control_pb2.MetadataPosition(controller_epoch=controller_epoch, offset=offset),
@@ -305,10 +305,10 @@ class ControllerClient:
             self._cache,
             cluster_id=self._identity.cluster_id,
             broker_id=self._identity.broker_id,
-            broker_epoch=self._epoch(),
+            broker_epoch=self._require_broker_epoch(),
             heartbeat_ms=self._settings.heartbeat_ms,
             silence_ms=self._settings.silence_ms,
-            delay=self._delay,
+            delay=self._usual_delay,
             is_ready=self._is_ready,
             has_successor=lambda: self._locator.has_successor(controller),
             on_response=self._on_response,
@@ -323,15 +323,15 @@ class ControllerClient:
 
     def _is_ready(self) -> bool:
         can_serve = self._ready is None or self._ready.is_set()
-        return can_serve and (self.unfenced.is_set() or self._untold_folders() is None)
+        return can_serve and (self.unfenced.is_set() or self._unreported_folders() is None)
 
-    def _untold_folders(self) -> pb.SetAsideReport | None:
-        return None if self._set_aside is None else self._set_aside.untold()
+    def _unreported_folders(self) -> pb.SetAsideReport | None:
+        return None if self._set_aside is None else self._set_aside.pending_report()
 
     def _on_response(self, response: control_pb2.SessionResponse) -> None:
-        self._time.receive(response)
+        self._time_receiver.receive(response)
         if response.wants_disks:
-            self._disks_wanted.set()
+            self._disk_report_requested.set()
 
     async def _report_disks(self) -> None:
         """Measure and report the disks whenever the controller asks.
@@ -339,8 +339,8 @@ class ControllerClient:
         A disk that hangs blocks this task, but not the heartbeats.
         """
         while True:
-            await self._disks_wanted.wait()
-            self._disks_wanted.clear()
+            await self._disk_report_requested.wait()
+            self._disk_report_requested.clear()
             if self.measure_disks is not None and (session := self._session) is not None:
                 session.report(await self.measure_disks())
 
@@ -367,7 +367,7 @@ class ControllerClient:
         else:
             self.unfenced.clear()
 
-    def _epoch(self) -> int:
+    def _require_broker_epoch(self) -> int:
         """Return this broker's epoch, or raise REQUEST_TIMED_OUT if it is not registered yet."""
         if self.broker_epoch is None:
             raise ProtocolError(
@@ -398,7 +398,7 @@ class ControllerClient:
         results = await self._admin.create_topics(
             topics, validate_only=validate_only, timeout_ms=timeout_ms
         )
-        await self.logs_opened()
+        await self.wait_for_new_logs()
         return results
 
     async def delete_topics(
@@ -413,39 +413,43 @@ class ControllerClient:
         results = await self._admin.create_partitions(
             topics, validate_only=validate_only, timeout_ms=timeout_ms
         )
-        await self.logs_opened()
+        await self.wait_for_new_logs()
         return results
 
-    def must_draw_producer_ids(self) -> bool:
+    def needs_new_producer_id_range(self) -> bool:
         """Whether the next block of producer ids needs a new random range (producer_ranges.py).
 
         If so, earlier blocks must not be used.
         """
-        can_draw = rules_of(self._cache.state) >= Level.PRODUCER_ID_RANGES
-        return can_draw and not self._has_drawn_producer_ids
+        can_draw = finalized_level(self._cache.state) >= Level.PRODUCER_ID_RANGES
+        return can_draw and not self._has_producer_id_range
 
     async def allocate_producer_ids(self) -> tuple[int, int]:
         """Return (first, count) of a block of producer ids that no other broker receives."""
-        if self.must_draw_producer_ids():
-            drawn = producer_ranges.draw(self._cache.state.next_producer_id, self._rng)
+        if self.needs_new_producer_id_range():
+            drawn = producer_ranges.random_range_start(
+                self._cache.state.next_producer_id, self._rng
+            )
             # A restore without topics only raises the counter.
             skip = pb.Command(restore_topics=pb.RestoreTopics(next_producer_id=drawn))
-            await self.commands.execute(skip, PRODUCER_IDS_MS, wait_for_brokers=False)
-            self._has_drawn_producer_ids = True
+            await self.commands.execute(skip, PRODUCER_IDS_TIMEOUT_MS, wait_for_brokers=False)
+            self._has_producer_id_range = True
         command = pb.Command(
             allocate_producer_ids=pb.AllocateProducerIds(
-                broker_id=self._identity.broker_id, broker_epoch=self._epoch()
+                broker_id=self._identity.broker_id, broker_epoch=self._require_broker_epoch()
             )
         )
-        response = await self.commands.execute(command, PRODUCER_IDS_MS, wait_for_brokers=False)
+        response = await self.commands.execute(
+            command, PRODUCER_IDS_TIMEOUT_MS, wait_for_brokers=False
+        )
         return response.result.first_producer_id, response.result.producer_id_count
 
     async def note_missed_markers(self, markers: Sequence[MissedMarker]) -> None:
         """Store markers for partitions of deleted topics. May raise REQUEST_TIMED_OUT."""
-        for part in in_parts(markers):
+        for part in split_for_commands(markers):
             noted = pb.NoteMissedMarkers(markers=map(missed_marker_message, part))
             command = pb.Command(note_missed_markers=noted)
-            await self.commands.execute(command, MISSED_MARKERS_MS, wait_for_brokers=True)
+            await self.commands.execute(command, MISSED_MARKERS_TIMEOUT_MS, wait_for_brokers=True)
 
     async def controlled_shutdown(self, timeout_ms: int) -> bool:
         """Move this broker's leaderships to other brokers. Returns True once every live broker

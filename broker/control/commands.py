@@ -27,8 +27,10 @@ from storage.process.slicing import paced
 
 Item = TypeVar("Item")
 
-_AGAIN = frozenset({ErrorCode.NOT_CONTROLLER, ErrorCode.THROTTLING_QUOTA_EXCEEDED})
-_TIMED_OUT: Final = "no active controller responded in time; the command may still take effect"
+_RETRIABLE_CODES = frozenset({ErrorCode.NOT_CONTROLLER, ErrorCode.THROTTLING_QUOTA_EXCEEDED})
+_TIMEOUT_MESSAGE: Final = (
+    "no active controller responded in time; the command may still take effect"
+)
 PART_ITEMS_MAX: Final = 1_000
 """The most items in one command.
 
@@ -39,10 +41,10 @@ _MARGIN_MS = 500
 detail.
 """
 WAIT_MS_MAX: Final = 120_000
-DECISION_MS: Final = 10_000
+DEFAULT_DECISION_TIMEOUT_MS: Final = 10_000
 """How long a command with a timeout of 0 waits. This outlasts a failover of the controller."""
 _GRACE_MS: Final = 1_000
-"""The extra time that `ask` waits, so that the controller can report an error per partition."""
+"""The extra time that `await_controller` waits, so that the controller can report an error per partition."""
 
 Result = TypeVar("Result")
 
@@ -51,7 +53,7 @@ _has_client_left: ContextVar[Callable[[], bool]] = ContextVar("has_client_left",
 
 @dataclass(frozen=True, slots=True)
 class CommandOutcome:
-    """The controller's response. If `repeated`, an earlier attempt may have applied the command."""
+    """The controller's response. If `duplicate_names`, an earlier attempt may have applied the command."""
 
     response: pb.ExecuteResponse
     repeated: bool
@@ -65,12 +67,12 @@ class CommandOutcome:
         return self.response.result
 
 
-class Commands:
+class CommandSender:
     """Sends commands to the active controller, and retries until it responds.
 
     If the response is lost, the command is sent again. Every kind of command is safe to repeat:
     commands compare epochs before they change anything, and carry ids that the caller chose or
-    absolute numbers. `CommandOutcome.repeated` says that an earlier attempt may have succeeded. The
+    absolute numbers. `CommandOutcome.duplicate_names` says that an earlier attempt may have succeeded. The
     caller then treats the errors "already exists" and "does not exist" as success.
 
     `ControllerClient` calls `set_controller` when it finds or loses one."""
@@ -83,16 +85,16 @@ class Commands:
         self._clock = clock
         self._rng = rng
         self._controller: KnownController | None = None
-        self._found = asyncio.Event()
+        self._has_controller = asyncio.Event()
 
     def set_controller(self, controller: KnownController | None) -> None:
         if self._controller is not None and self._controller is not controller:
             self._controller.lost.set()
         self._controller = controller
         if controller is None:
-            self._found.clear()
+            self._has_controller.clear()
         else:
-            self._found.set()
+            self._has_controller.set()
 
     async def execute(
         self,
@@ -118,7 +120,7 @@ class Commands:
         (REQUEST_TIMED_OUT).
         """
         check_bounds(command)
-        deadline_ms = self._clock.now_ms() + decision_ms(timeout_ms)
+        deadline_ms = self._clock.now_ms() + decision_timeout_ms(timeout_ms)
         is_registration = command.HasField("register_broker")
         software = THIS_RELEASE.message() if is_registration else None
         repeated = False
@@ -137,10 +139,10 @@ class Commands:
                 topic_ids=topic_ids,
                 seen=seen,
             )
-            response = await _attempt(controller, request, left_ms + _MARGIN_MS)
+            response = await _send_once(controller, request, left_ms + _MARGIN_MS)
             if response is None or response.outcome_unknown:
                 repeated = True
-            elif response.error_code not in _AGAIN:
+            elif response.error_code not in _RETRIABLE_CODES:
                 if response.error_code and not (repeated and response.error_code == done_if):
                     raise ProtocolError(ErrorCode(response.error_code), response.message)
                 return CommandOutcome(response, repeated)
@@ -151,11 +153,11 @@ class Commands:
         if self._controller is None or self._clock.now_ms() >= deadline_ms:
             try:
                 async with asyncio.timeout((deadline_ms - self._clock.now_ms()) / 1000):
-                    await self._found.wait()
+                    await self._has_controller.wait()
             except TimeoutError:
-                raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, _TIMED_OUT) from None
+                raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, _TIMEOUT_MESSAGE) from None
         if self._controller is None or self._clock.now_ms() >= deadline_ms:
-            raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, _TIMED_OUT)
+            raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, _TIMEOUT_MESSAGE)
         return self._controller
 
     def pause_s(self) -> float:
@@ -164,7 +166,9 @@ class Commands:
         return self._rng.uniform(settings.retry_ms_min, settings.retry_ms_max) / 1000
 
 
-async def for_client(has_left: Callable[[], bool], request: Awaitable[Result]) -> Result:
+async def run_while_client_waits(
+    has_left: Callable[[], bool], request: Awaitable[Result]
+) -> Result:
     """Serve a request, and send none of its commands once its client has left (SAFETY.md, rule 57).
 
     The client has probably repeated the request elsewhere, and may have undone it since. Tasks that
@@ -179,13 +183,13 @@ async def for_client(has_left: Callable[[], bool], request: Awaitable[Result]) -
         _has_client_left.reset(token)
 
 
-def in_parts(items: Sequence[Item]) -> Iterator[Sequence[Item]]:
+def split_for_commands(items: Sequence[Item]) -> Iterator[Sequence[Item]]:
     """Split the items of a request into parts for several commands. Items succeed one by one."""
     for start in range(0, len(items), PART_ITEMS_MAX):
         yield items[start : start + PART_ITEMS_MAX]
 
 
-async def _attempt(
+async def _send_once(
     controller: KnownController, request: pb.ExecuteRequest, timeout_ms: int
 ) -> pb.ExecuteResponse | None:
     """Send the request once, and return the response.
@@ -217,7 +221,7 @@ async def _attempt(
 # requests. The broker only finds names that occur twice in one request, and limits the wait.
 
 
-def repeated(names: Iterable[str]) -> frozenset[str]:
+def duplicate_names(names: Iterable[str]) -> frozenset[str]:
     """Return the names that occur more than once."""
     return frozenset(name for name, count in Counter(paced(names)).items() if count > 1)
 
@@ -227,9 +231,9 @@ def bounded_timeout(timeout_ms: int) -> int:
     return min(max(timeout_ms, 0), WAIT_MS_MAX)
 
 
-def decision_ms(timeout_ms: int) -> int:
+def decision_timeout_ms(timeout_ms: int) -> int:
     """Return how long a request with this bounded time-out waits for the controller."""
-    return timeout_ms or DECISION_MS
+    return timeout_ms or DEFAULT_DECISION_TIMEOUT_MS
 
 
 @contextlib.asynccontextmanager
@@ -240,7 +244,7 @@ async def time_limit(timeout_ms: int, message: str, grace_ms: int = 0) -> AsyncI
     """
     code = ErrorCode.REQUEST_TIMED_OUT if timeout_ms else ErrorCode.NOT_CONTROLLER
     try:
-        async with asyncio.timeout((decision_ms(timeout_ms) + grace_ms) / 1000):
+        async with asyncio.timeout((decision_timeout_ms(timeout_ms) + grace_ms) / 1000):
             yield
     except TimeoutError:
         raise ProtocolError(code, message) from None
@@ -250,7 +254,7 @@ async def time_limit(timeout_ms: int, message: str, grace_ms: int = 0) -> AsyncI
         raise
 
 
-async def ask(call: Awaitable[Result], timeout_ms: int) -> Result:
+async def await_controller(call: Awaitable[Result], timeout_ms: int) -> Result:
     """Return the controller's response, or raise the error of `time_limit`."""
     async with time_limit(timeout_ms, "the controller did not respond in time", _GRACE_MS):
         return await call

@@ -13,15 +13,15 @@ import contextlib
 from collections.abc import Mapping, Sequence
 from typing import Final, TypeAlias
 
-from broker.control.admin import OWN_METADATA_MS
-from broker.control.commands import Commands
+from broker.control.admin import LOCAL_METADATA_WAIT_MS
+from broker.control.commands import CommandSender
 from broker.control.metadata_cache import MetadataCache
 from controller.decisions.bounds import check_values
 from controller.decisions.config_commands import check_change
-from controller.decisions.features import FOLLOWING, IMPLIED, following_levels
+from controller.decisions.features import DEPENDENT_FEATURES, IMPLIED_LEVELS, dependent_levels
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import quota_entity_message
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import BROKER, CLIENT_METRICS, GROUP, TOPIC, QuotaEntity
 from ottla.core.configs.broker_configs import RUN_TIME_BROKER_CONFIGS
 from ottla.core.configs.client_metrics_configs import CLIENT_METRICS_CONFIGS
@@ -55,7 +55,7 @@ class ConfigAdmin:
     """
 
     def __init__(
-        self, commands: Commands, cache: MetadataCache, topic_defaults: Mapping[str, str]
+        self, commands: CommandSender, cache: MetadataCache, topic_defaults: Mapping[str, str]
     ) -> None:
         self._commands = commands
         self._cache = cache
@@ -86,15 +86,15 @@ class ConfigAdmin:
             )
         )
         for change in changes:
-            command.alter_configs.changes.append(self._message(resource_type, change))
+            command.alter_configs.changes.append(self._change_message(resource_type, change))
         response = await self._commands.execute(
             command, timeout_ms, wait_for_brokers=not validate_only
         )
         if not validate_only:
             with contextlib.suppress(ProtocolError):
-                await self._cache.wait_offset(response.offset, OWN_METADATA_MS)
+                await self._cache.wait_offset(response.offset, LOCAL_METADATA_WAIT_MS)
 
-    def _message(self, resource_type: str, change: ConfigChange) -> pb.ConfigChange:
+    def _change_message(self, resource_type: str, change: ConfigChange) -> pb.ConfigChange:
         value = change.value or ""
         check_values({change.key: value})  # first, since a long value takes long to parse
         pause(1 + len(value) // 256)
@@ -129,7 +129,7 @@ class FeatureAdmin:
     `update` returns once every live broker has applied the levels, or at the timeout.
     """
 
-    def __init__(self, commands: Commands, cache: MetadataCache) -> None:
+    def __init__(self, commands: CommandSender, cache: MetadataCache) -> None:
         self._commands = commands
         self._cache = cache
 
@@ -140,19 +140,19 @@ class FeatureAdmin:
 
         Raises INVALID_UPDATE_VERSION, INVALID_REQUEST or REQUEST_TIMED_OUT.
         """
-        self._check_following(wanted)
+        self._check_dependent_features(wanted)
         for name, level, _ in wanted:
-            if IMPLIED.get(name, level) != level:
+            if IMPLIED_LEVELS.get(name, level) != level:
                 raise ProtocolError(
                     ErrorCode.INVALID_UPDATE_VERSION,
-                    f"{name} is always {IMPLIED[name]} and cannot be set to {level}",
+                    f"{name} is always {IMPLIED_LEVELS[name]} and cannot be set to {level}",
                 )
         command = pb.Command(
             update_features=pb.UpdateFeatures(
                 updates=[
                     pb.FeatureUpdate(name=name, level=level, downgrade=downgrade)
                     for name, level, downgrade in paced(wanted)
-                    if name not in FOLLOWING and name not in IMPLIED
+                    if name not in DEPENDENT_FEATURES and name not in IMPLIED_LEVELS
                 ],
                 validate_only=validate_only,
             )
@@ -162,16 +162,16 @@ class FeatureAdmin:
         )
         if not validate_only:
             with contextlib.suppress(ProtocolError):
-                await self._cache.wait_offset(response.offset, OWN_METADATA_MS)
+                await self._cache.wait_offset(response.offset, LOCAL_METADATA_WAIT_MS)
 
-    def _check_following(self, updates: Sequence[tuple[str, int, bool]]) -> None:
+    def _check_dependent_features(self, updates: Sequence[tuple[str, int, bool]]) -> None:
         """Reject a level of a following feature that does not fit metadata.version.
 
         A higher level satisfies an upgrade: for release 4.2, Kafka's tool asks for share.version 1.
         """
         requested_levels = {name: level for name, level, _ in updates}
         downgraded = {name for name, _, downgrade in updates if downgrade}
-        for name, level in following_levels(
+        for name, level in dependent_levels(
             {**self._cache.state.features, **requested_levels}
         ).items():
             lowest = level if name in downgraded else min(level, 1)
@@ -180,7 +180,7 @@ class FeatureAdmin:
                 raise ProtocolError(
                     ErrorCode.INVALID_UPDATE_VERSION,
                     f"{name} cannot be set to {requested_levels[name]}. It is 0 below "
-                    f"{RULES_FEATURE} 26 and {FOLLOWING[name]} from then on{remedy}",
+                    f"{METADATA_VERSION_FEATURE} 26 and {DEPENDENT_FEATURES[name]} from then on{remedy}",
                 )
 
 
@@ -190,7 +190,7 @@ class QuotaAdmin:
     `alter` returns once every live broker has applied the change, or at the timeout.
     """
 
-    def __init__(self, commands: Commands, cache: MetadataCache) -> None:
+    def __init__(self, commands: CommandSender, cache: MetadataCache) -> None:
         self._commands = commands
         self._cache = cache
 
@@ -219,7 +219,7 @@ class QuotaAdmin:
         )
         if not validate_only:
             with contextlib.suppress(ProtocolError):
-                await self._cache.wait_offset(response.offset, OWN_METADATA_MS)
+                await self._cache.wait_offset(response.offset, LOCAL_METADATA_WAIT_MS)
         return [
             (ErrorCode(result.error_code), result.message or None)
             for result in response.result.quotas

@@ -8,14 +8,14 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ReplicaDirectory
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.core.levels import Level
 from storage.manager.placement import NewCopy
-from storage.process.slicing import each, run_steps
+from storage.process.slicing import run_steps, steps_for_each
 
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache, MetadataDelta
@@ -52,15 +52,15 @@ class DirectoryReports:
         self._cache = cache
         self._send = send
         self._changed = asyncio.Event()
-        self._unsent: set[tuple[Uuid, int]] = set()
+        self._in_flight: set[tuple[Uuid, int]] = set()
         """The logs whose reports may be in flight."""
         self._was_enabled = False
 
     @property
     def _is_enabled(self) -> bool:
-        return rules_of(self._cache.state) >= Level.DIRECTORIES
+        return finalized_level(self._cache.state) >= Level.DIRECTORIES
 
-    def _stored(self, topic_id: Uuid, index: int) -> ReplicaDirectory | None:
+    def _stored_directory(self, topic_id: Uuid, index: int) -> ReplicaDirectory | None:
         return self._cache.state.replica_directories.get((topic_id, index, self._broker_id))
 
     # ---- Placement
@@ -69,22 +69,24 @@ class DirectoryReports:
         info, broker_id = self._cache.state.partition(topic_id, partition), self._broker_id
         if info is None or not info.partition_epoch or not self._is_enabled:
             return None
-        stored = self._stored(topic_id, partition)
+        stored = self._stored_directory(topic_id, partition)
         if stored is not None and not stored.is_planned:
             return NewCopy(None, is_first=False)
         has_had_log = broker_id in (
             *info.isr,
             *info.elr,
             *info.last_known_elr,
-            *info.without_directory,
+            *info.replicas_missing_directory,
         )
         is_first = broker_id in info.adding_replicas and not has_had_log
         return NewCopy(None if stored is None else stored.directory_id, is_first)
 
     def may_swap(self, topic_id: Uuid, partition: int) -> bool:
-        stored = self._stored(topic_id, partition)
+        stored = self._stored_directory(topic_id, partition)
         is_announced = stored is not None and stored.directory_id == NIL_UUID
-        return not self._is_enabled or (is_announced and (topic_id, partition) not in self._unsent)
+        return not self._is_enabled or (
+            is_announced and (topic_id, partition) not in self._in_flight
+        )
 
     def on_change(self) -> None:
         self._changed.set()
@@ -118,13 +120,13 @@ class DirectoryReports:
         def compare(log: Log) -> None:
             if (change := self._change_of(log)) is not None:
                 changes.append(change)
-                self._unsent.add((log.topic_id, log.partition))
+                self._in_flight.add((log.topic_id, log.partition))
 
         if self._is_enabled:
-            await run_steps(each(self._logs.logs(), compare, LOGS_PER_STEP))
+            await run_steps(steps_for_each(self._logs.logs(), compare, LOGS_PER_STEP))
         for start in range(0, len(changes), BATCH_MAX):
             await self._send(changes[start : start + BATCH_MAX])
-        self._unsent.clear()
+        self._in_flight.clear()
 
     def _change_of(self, log: Log) -> pb.DirectoryChange | None:
         key, broker_id = (log.topic_id, log.partition), self._broker_id
@@ -132,7 +134,7 @@ class DirectoryReports:
         if info is None or broker_id not in info.replicas or self._logs.get_log(*key) is not log:
             return None
         directory_id = NIL_UUID if key in self._logs.moving.copies else log.directory.directory_id
-        stored = self._stored(*key)
+        stored = self._stored_directory(*key)
         if stored is not None and stored.directory_id == directory_id and not stored.is_planned:
             return None
         return pb.DirectoryChange(

@@ -8,10 +8,10 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from controller.generated import control_pb2 as pb
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
-from storage.process.slicing import each, run_steps
+from storage.process.slicing import run_steps, steps_for_each
 
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache
@@ -34,7 +34,7 @@ async def measure_disks(
     missed.
     """
     report = pb.DiskReport()
-    names_directories = rules_of(cache.state) >= Level.DIRECTORIES
+    names_directories = finalized_level(cache.state) >= Level.DIRECTORIES
 
     def measure(log: Log) -> None:
         partition = cache.state.partition(log.topic_id, log.partition)
@@ -49,7 +49,7 @@ async def measure_disks(
                 directory_number=logs.directories.index(log.directory) if names_directories else 0,
             )
 
-    await run_steps(each([*logs.logs()], measure, LOGS_PER_STEP))
+    await run_steps(steps_for_each([*logs.logs()], measure, LOGS_PER_STEP))
     if names_directories:
         file_systems: list[str] = []
         for directory in logs.directories:

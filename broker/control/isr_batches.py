@@ -24,12 +24,12 @@ The quorum's thread decides a request in one step, and sends no heartbeat meanwh
 """
 WAITING_MAX: Final = 200_000
 """The most ISR changes that may wait. A leader has at most one per partition under way."""
-METADATA_MS_MAX: Final = 2_000
+METADATA_WAIT_MS_MAX: Final = 2_000
 
-Send = Callable[[pb.AlterPartitions], Awaitable[control_pb2.ExecuteResponse]]
+SendIsrChanges = Callable[[pb.AlterPartitions], Awaitable[control_pb2.ExecuteResponse]]
 
 
-class IsrBatches:
+class IsrChangeBatcher:
     """Sends the ISR changes of many partitions to the controller in few requests.
 
     Changes that arrive while a request is under way are sent together in the next one. A change
@@ -40,11 +40,11 @@ class IsrBatches:
     `send` sends a batch to the controller, and raises ProtocolError if that fails.
     """
 
-    def __init__(self, cache: MetadataCache, send: Send) -> None:
+    def __init__(self, cache: MetadataCache, send: SendIsrChanges) -> None:
         self._cache = cache
         self._send = send
         self._waiting: list[tuple[IsrProposal, asyncio.Future[PartitionMetadata]]] = []
-        self._wanted = asyncio.Event()
+        self._has_waiting = asyncio.Event()
 
     async def alter(self, proposal: IsrProposal) -> PartitionMetadata:
         """Propose an ISR change and return the changed partition, or raise the controller's error.
@@ -56,21 +56,21 @@ class IsrBatches:
         loop = asyncio.get_running_loop()
         future: asyncio.Future[PartitionMetadata] = loop.create_future()
         self._waiting.append((proposal, future))
-        self._wanted.set()
+        self._has_waiting.set()
         return await future
 
     async def run(self) -> None:
         """Send the waiting changes, one batch at a time, until cancelled."""
         while True:
-            await self._wanted.wait()
+            await self._has_waiting.wait()
             batch, self._waiting = self._waiting[:BATCH_MAX], self._waiting[BATCH_MAX:]
             if not self._waiting:
-                self._wanted.clear()
+                self._has_waiting.clear()
             batch = [(proposal, future) for proposal, future in batch if not future.done()]
             if batch:
-                await self._carry(batch)
+                await self._send_batch(batch)
 
-    async def _carry(
+    async def _send_batch(
         self, batch: list[tuple[IsrProposal, asyncio.Future[PartitionMetadata]]]
     ) -> None:
         request = pb.AlterPartitions(
@@ -87,7 +87,7 @@ class IsrBatches:
         )
         try:
             response = await self._send(request)
-            await self._cache.wait_offset(response.offset, METADATA_MS_MAX)
+            await self._cache.wait_offset(response.offset, METADATA_WAIT_MS_MAX)
         except ProtocolError as error:
             for _, future in batch:
                 if not future.done():
@@ -104,8 +104,8 @@ class IsrBatches:
                 changed.append(partition_from_message(result.partition))
                 future.set_result(changed[-1])
         if changed:  # Log all changes in one line, because logging a line costs more than a change.
-            logger.info("%s", "; ".join(map(self._described, changed)))
+            logger.info("%s", "; ".join(map(self._describe_isr, changed)))
 
-    def _described(self, partition: PartitionMetadata) -> str:
+    def _describe_isr(self, partition: PartitionMetadata) -> str:
         topic = self._cache.state.topics.get(partition.topic_id)
         return f"{topic.name if topic else '(deleted)'}-{partition.index}: ISR is {partition.isr}"

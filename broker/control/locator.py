@@ -15,7 +15,7 @@ import grpc.aio
 from broker.control.settings import ControlSettings
 from controller import channels
 from controller.active.registrations import UNKNOWN_QUORUM_STEPS
-from controller.callers import NAMELESS
+from controller.callers import NO_NODE_NAME_FAULT
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc
 from controller.quorum import remedies
@@ -45,13 +45,13 @@ class KnownController:
     """
 
 
-WARN_SECONDS: Final = 10.0
+SEARCH_WARNING_SECONDS: Final = 10.0
 """A search for the active controller that takes longer than this is reported as a problem."""
-FOREIGN_SECONDS: Final = 300.0
+FOREIGN_REPORT_SECONDS: Final = 300.0
 """How long a foreign controller is reported. A broker with a session does not ask again."""
-COMPARE_MS_MAX: Final = 500
+RESTART_QUERY_TIMEOUT_MS: Final = 500
 """How long a silent controller delays the restart of a broker."""
-RENEWAL_SECONDS: Final = 1.0
+CHANNEL_AGE_SECONDS_MIN: Final = 1.0
 """The age in seconds below which a gRPC channel is not replaced."""
 PING_MS_MAX: Final = 10_000
 """How long gRPC waits for a controller's response to a ping.
@@ -59,7 +59,7 @@ PING_MS_MAX: Final = 10_000
 A controller responds to pings on its event loop, which may be slow. The session decides sooner
 whether the controller is silent, and gRPC must not close the connection before that.
 """
-TOLD_MAX: Final = 15
+REPORTED_VOTERS_MAX: Final = 15
 """The most voters that are accepted from one controller's response. No quorum is larger."""
 
 OpenChannel: TypeAlias = Callable[[str], grpc.aio.Channel]
@@ -71,7 +71,7 @@ def open_channel(credentials: grpc.ChannelCredentials | None) -> OpenChannel:
     return lambda address: channels.open_channel(address, credentials, PING_MS_MAX)
 
 
-class Locator:
+class ControllerLocator:
     """Finds the active controller: asks all controllers at once and uses the first that is active.
 
     Each controller is asked repeatedly and independently, so that a slow or silent one delays
@@ -102,13 +102,13 @@ class Locator:
         self._rng = rng
         self._channels: dict[str, tuple[float, grpc.aio.Channel]] = {}
         self._retired = channels.RetiredChannels()
-        self._told: tuple[str, ...] = ()
-        self._has_met_own = False
-        self._foreign: dict[str, tuple[str, float]] = {}
+        self._reported_addresses: tuple[str, ...] = ()
+        self._has_reached_own_cluster = False
+        self._foreign_controllers: dict[str, tuple[str, float]] = {}
         """The cluster id and the last response time of each controller of another cluster, by
         address.
         """
-        self._outdated: tuple[str, int, int] | None = None
+        self._outdated_controller: tuple[str, int, int] | None = None
         """The address and epoch of an outdated controller in this search, and the lowest valid
         epoch.
         """
@@ -117,13 +117,13 @@ class Locator:
     def problems(self) -> Iterator[Problem]:
         """Report foreign controllers, and why a long search finds no active controller."""
         now = asyncio.get_running_loop().time()
-        for address, (cluster_id, seen_at) in self._foreign.items():
-            if now - seen_at < FOREIGN_SECONDS:
+        for address, (cluster_id, seen_at) in self._foreign_controllers.items():
+            if now - seen_at < FOREIGN_REPORT_SECONDS:
                 yield self._foreign_problem(address, cluster_id)
-        if self._searching_since is None or now - self._searching_since < WARN_SECONDS:
+        if self._searching_since is None or now - self._searching_since < SEARCH_WARNING_SECONDS:
             return
-        if self._outdated is not None:
-            address, found, known = self._outdated
+        if self._outdated_controller is not None:
+            address, found, known = self._outdated_controller
             yield Problem.with_steps(
                 ProblemKind.UNKNOWN_QUORUM,
                 f"the active controller at {address} has epoch {found}, and this broker has seen "
@@ -134,7 +134,7 @@ class Locator:
             yield Problem.with_steps(
                 ProblemKind.NO_QUORUM,
                 f"no active controller among {', '.join(self._settings.controllers)}",
-                remedies.start_controllers(),
+                remedies.start_controllers_step(),
                 manual_step(
                     Action.INVESTIGATE,
                     "follow the steps in /health/ready of a controller, which knows whether "
@@ -161,16 +161,16 @@ class Locator:
         reached its own.
         """
         for address in [*self._channels]:
-            self._maybe_retire(address)
-        self._searching_since, self._outdated = asyncio.get_running_loop().time(), None
-        is_restart = not self._has_met_own and controller_epoch_min > 0
+            self._maybe_replace_channel(address)
+        self._searching_since, self._outdated_controller = asyncio.get_running_loop().time(), None
+        is_restart = not self._has_reached_own_cluster and controller_epoch_min > 0
         try:
             found = await self._find(controller_epoch_min)
-            return await self._newest(found) if is_restart else found
+            return await self._find_highest_epoch(found) if is_restart else found
         finally:
             self._searching_since = None
 
-    async def _newest(self, found: KnownController) -> KnownController:
+    async def _find_highest_epoch(self, found: KnownController) -> KnownController:
         """Ask the other controllers once, and return the active one with the highest epoch.
 
         A broker that was stopped during `ottla recover` has never seen the new epoch. If the lost
@@ -180,7 +180,7 @@ class Locator:
         async def query(address: str) -> KnownController:
             try:
                 response = await self._stub(address).Locate(
-                    self._request, timeout=COMPARE_MS_MAX / 1000
+                    self._request, timeout=RESTART_QUERY_TIMEOUT_MS / 1000
                 )
             except grpc.aio.AioRpcError:
                 return found
@@ -209,7 +209,7 @@ class Locator:
         return True
 
     def _addresses(self, but: str | None) -> list[str]:
-        known = dict.fromkeys((*self._settings.controllers, *self._told))
+        known = dict.fromkeys((*self._settings.controllers, *self._reported_addresses))
         return [address for address in known if address != but]
 
     async def _find(self, controller_epoch_min: int, but: str | None = None) -> KnownController:
@@ -221,7 +221,7 @@ class Locator:
                 for address in addresses:
                     if address not in queries:
                         queries[address] = asyncio.create_task(
-                            self._ask(address, controller_epoch_min)
+                            self._query_controller(address, controller_epoch_min)
                         )
                 await asyncio.wait(queries.values(), return_when=asyncio.FIRST_COMPLETED)
                 for address, task in [*queries.items()]:
@@ -245,34 +245,41 @@ class Locator:
             await channel.close()
         await self._retired.close()
 
-    async def _ask(self, address: str, controller_epoch_min: int) -> KnownController | None:
+    async def _query_controller(
+        self, address: str, controller_epoch_min: int
+    ) -> KnownController | None:
         """Ask one controller. If it is not active or does not respond, pause and return None."""
         stub = self._stub(address)
         try:
             response = await stub.Locate(self._request, timeout=self._settings.locate_ms / 1000)
         except grpc.aio.AioRpcError as error:
-            if error.details() == NAMELESS and not self._has_met_own:
+            if error.details() == NO_NODE_NAME_FAULT and not self._has_reached_own_cluster:
                 raise ConfigError(
                     f"internal.ssl.certificate.location: the controller at {address} refuses this "
-                    f"node: {NAMELESS}"
+                    f"node: {NO_NODE_NAME_FAULT}"
                 ) from None
             logger.debug("controller at %s: %s", address, error.details())
-            self._maybe_retire(address)
+            self._maybe_replace_channel(address)
             await asyncio.sleep(self.pause_s())
             return None
         if response.cluster_id != self._cluster_id:
-            self._foreign[address] = (response.cluster_id, asyncio.get_running_loop().time())
-            if not self._has_met_own and self._foreign.keys() >= set(self._settings.controllers):
+            self._foreign_controllers[address] = (
+                response.cluster_id,
+                asyncio.get_running_loop().time(),
+            )
+            if not self._has_reached_own_cluster and self._foreign_controllers.keys() >= set(
+                self._settings.controllers
+            ):
                 raise ConfigError(str(self._foreign_problem(address, response.cluster_id)))
-            await asyncio.sleep(RENEWAL_SECONDS)
-            self._maybe_retire(address)  # the name may lead to the right node again
+            await asyncio.sleep(CHANNEL_AGE_SECONDS_MIN)
+            self._maybe_replace_channel(address)  # the name may lead to the right node again
             return None
-        self._has_met_own = True
-        self._foreign.pop(address, None)
+        self._has_reached_own_cluster = True
+        self._foreign_controllers.pop(address, None)
         if response.active and response.controller_epoch < controller_epoch_min:
-            self._outdated = (address, response.controller_epoch, controller_epoch_min)
+            self._outdated_controller = (address, response.controller_epoch, controller_epoch_min)
         if response.controllers:
-            self._told = tuple(response.controllers[:TOLD_MAX])
+            self._reported_addresses = tuple(response.controllers[:REPORTED_VOTERS_MAX])
         if not response.active or response.controller_epoch < controller_epoch_min:
             await asyncio.sleep(self.pause_s())
             return None
@@ -287,7 +294,7 @@ class Locator:
             self._channels[address] = cached
         return control_pb2_grpc.ControlStub(cached[1])
 
-    def _maybe_retire(self, address: str) -> None:
+    def _maybe_replace_channel(self, address: str) -> None:
         """Replace the channel for the next attempt, unless it was opened very recently.
 
         The connection of the old channel may be dead. The old channel also waits longer after each
@@ -296,6 +303,6 @@ class Locator:
         if address not in self._channels:
             return
         opened_at, channel = self._channels[address]
-        if asyncio.get_running_loop().time() - opened_at >= RENEWAL_SECONDS:
+        if asyncio.get_running_loop().time() - opened_at >= CHANNEL_AGE_SECONDS_MIN:
             del self._channels[address]
             self._retired.add(channel)

@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.control.requests import LogPosition
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import PARTITIONS_PER_RECORD, ClusterState, PartitionMetadata
 from controller.partitions.elections import awaited_directories, awaits_log_ends
 from ottla.core.errors import ProtocolError
@@ -25,7 +25,7 @@ from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
-from storage.process.slicing import Steps, each
+from storage.process.slicing import Steps, steps_for_each
 
 ELECTIONS_NAMED_MAX = 5
 """The most commands in one remedy. The next ones are named when these have run."""
@@ -56,7 +56,7 @@ class LogEndReports:
         self._cache = cache
         self._positions = positions
         self._send = send
-        self._wanted: set[PartitionId] = set()
+        self._pending: set[PartitionId] = set()
         self._leaderless: set[PartitionId] = set()
         """The partitions with a replica on this broker that wait, or waited, for log ends."""
         self._has_new_directory = has_new_directory
@@ -67,7 +67,7 @@ class LogEndReports:
 
     def _on_delta(self, delta: MetadataDelta) -> Steps[None]:
         is_first, self._has_new_directory = self._has_new_directory, False
-        may_be_missing = is_first and rules_of(self._cache.state) < Level.DIRECTORY_MARKS
+        may_be_missing = is_first and finalized_level(self._cache.state) < Level.DIRECTORY_MARKS
 
         def track(partition: PartitionMetadata) -> None:
             key = (partition.topic_id, partition.index)
@@ -77,11 +77,11 @@ class LogEndReports:
                 self._maybe_missing.add(key)
             if awaits_log_ends(partition) and self._broker_id in partition.replicas:
                 self._leaderless.add(key)
-                if self._is_asked(partition):
-                    self._wanted.add(key)
+                if self._needs_report(partition):
+                    self._pending.add(key)
 
-        yield from each(delta.partitions, track, PARTITIONS_PER_RECORD)
-        if self._wanted:
+        yield from steps_for_each(delta.partitions, track, PARTITIONS_PER_RECORD)
+        if self._pending:
             self._wake.set()
 
     def problems(self) -> Iterator[Problem]:
@@ -96,10 +96,10 @@ class LogEndReports:
                 self._leaderless.discard(key)
                 continue
             awaited = awaited_directories(partition)
-            if key in self._wanted and self._holds_back(partition):
+            if key in self._pending and self._must_delay_empty_report(partition):
                 awaited = [self._broker_id]
             if awaited:
-                broker_ids.update(awaited, partition.without_directory)
+                broker_ids.update(awaited, partition.replicas_missing_directory)
                 keys.add(key)
                 names.append(f"{state.topics[key[0]].name}-{key[1]}")
         if names:
@@ -120,7 +120,7 @@ class LogEndReports:
                 *elections,
             )
 
-    def _holds_back(self, partition: PartitionMetadata) -> bool:
+    def _must_delay_empty_report(self, partition: PartitionMetadata) -> bool:
         """Whether an empty log of this partition must not be reported yet."""
         if (partition.topic_id, partition.index) not in self._maybe_missing:
             return False
@@ -129,7 +129,7 @@ class LogEndReports:
             for end in partition.log_ends
         )
 
-    def _is_asked(self, partition: PartitionMetadata) -> bool:
+    def _needs_report(self, partition: PartitionMetadata) -> bool:
         """Whether the partition waits for log ends and has none from this incarnation."""
         if self._broker_id not in partition.replicas or not awaits_log_ends(partition):
             return False
@@ -146,23 +146,25 @@ class LogEndReports:
             await self._wake.wait()
             self._wake.clear()
             await self._report()
-            if self._wanted:
+            if self._pending:
                 # A log is still being recovered, or the controller is failing over.
                 await asyncio.sleep(RETRY_MS / 1000)
                 self._wake.set()
 
     async def _report(self) -> None:
         state = self._cache.state
-        for key in tuple(self._wanted):
+        for key in tuple(self._pending):
             partition = state.partition(*key)
-            if partition is None or not self._is_asked(partition):
-                self._wanted.discard(key)
+            if partition is None or not self._needs_report(partition):
+                self._pending.discard(key)
         report = pb.ReportLogEnds()
-        for position in self._positions(sorted(self._wanted)):
+        for position in self._positions(sorted(self._pending)):
             partition = state.partition(position.topic_id, position.partition)
-            if partition is None or (not position.log_end_offset and self._holds_back(partition)):
+            if partition is None or (
+                not position.log_end_offset and self._must_delay_empty_report(partition)
+            ):
                 continue
-            if position.is_unreadable and rules_of(state) < Level.UNREADABLE_LOGS:
+            if position.is_unreadable and finalized_level(state) < Level.UNREADABLE_LOGS:
                 continue
             report.partitions.add(
                 topic_id=position.topic_id,
@@ -177,7 +179,7 @@ class LogEndReports:
         try:
             await self._send(report)
         except ProtocolError:
-            return  # the partitions stay in `_wanted` and are reported after a pause
+            return  # the partitions stay in `_pending` and are reported after a pause
 
 
 def _lacks_mount(state: ClusterState, broker_id: int) -> bool:

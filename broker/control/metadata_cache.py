@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from broker.control.commands import Commands, decision_ms, time_limit
+from broker.control.commands import CommandSender, decision_timeout_ms, time_limit
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.mirror_state import (
     MirroredTopic,
@@ -18,7 +18,7 @@ from controller.metadata.mirror_state import (
     MirrorLink,
     MirrorLinkRemoved,
 )
-from controller.metadata.staging import OBJECTS_PER_STEP, RECORDS_PER_STEP, replay_at_once
+from controller.metadata.staging import OBJECTS_PER_STEP, RECORDS_PER_STEP, replay_atomically
 from controller.metadata.state import (
     TOPIC,
     Account,
@@ -28,7 +28,7 @@ from controller.metadata.state import (
     BrokerUnregistered,
     ClusterState,
     ConfigsChanged,
-    ControllerInOffice,
+    ControllerActivated,
     DelegationToken,
     DelegationTokenRemoved,
     DeletedTopic,
@@ -51,8 +51,8 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.security.acls import Acl, AclPermission
 from ottla.core.security.scram import ScramMechanism
-from storage.process.interpreter import untrack
-from storage.process.slicing import Steps, each, finish
+from storage.process.interpreter import gc_untrack
+from storage.process.slicing import Steps, run_all_steps, steps_for_each
 
 
 @dataclass(slots=True)
@@ -104,8 +104,8 @@ class MetadataDelta:
     snapshot: bool = False
 
     def __post_init__(self) -> None:
-        untrack(self.partitions)
-        untrack(self.acls)
+        gc_untrack(self.partitions)
+        gc_untrack(self.acls)
 
 
 Listener = Callable[[MetadataDelta], Steps[None] | None]
@@ -138,16 +138,16 @@ class MetadataCache:
         disk.
         """
         self._listeners: list[Listener] = []
-        self._unfinished: deque[Steps[None]] = deque()
+        self._unfinished_listeners: deque[Steps[None]] = deque()
         """The listeners that have yet to finish the latest change."""
         self._previous_offset = 0
         self._waiters: list[tuple[int, int, asyncio.Future[None]]] = []
-        self._numbers = itertools.count()
+        self._waiter_sequence = itertools.count()
 
     @property
     def applied_offset(self) -> int:
         """The metadata offset up to which all listeners have applied every change."""
-        return self._previous_offset if self._unfinished else self.offset
+        return self._previous_offset if self._unfinished_listeners else self.offset
 
     def subscribe(self, listener: Listener) -> Callable[[], None]:
         """Call `listener` after every change, until the returned function is called."""
@@ -164,7 +164,7 @@ class MetadataCache:
         if self.applied_offset >= offset:
             return
         future = asyncio.get_running_loop().create_future()
-        heapq.heappush(self._waiters, (offset, next(self._numbers), future))
+        heapq.heappush(self._waiters, (offset, next(self._waiter_sequence), future))
         try:
             async with asyncio.timeout(timeout_ms / 1000):
                 await future
@@ -188,11 +188,11 @@ class MetadataCache:
 
     def apply(self, records: Iterable[Record], offset: int, controller_epoch: int) -> None:
         """Apply the records up to `offset` at once, without the pauses of `apply_in_steps`."""
-        finish(self.apply_in_steps([*records], offset, controller_epoch))
+        run_all_steps(self.apply_in_steps([*records], offset, controller_epoch))
 
     def install(self, state: ClusterState, offset: int, controller_epoch: int) -> None:
         """Replace the image by a snapshot at once, without the pauses of `install_in_steps`."""
-        finish(self.install_in_steps(state, offset, controller_epoch))
+        run_all_steps(self.install_in_steps(state, offset, controller_epoch))
 
     def apply_in_steps(
         self, records: Sequence[Record], offset: int, controller_epoch: int
@@ -200,7 +200,7 @@ class MetadataCache:
         """Apply the records up to `offset`."""
         self.check_not_older(controller_epoch, offset)
         delta = MetadataDelta()
-        yield from replay_at_once(self.state, records, partial(_note, delta))
+        yield from replay_atomically(self.state, records, partial(_add_record_to_delta, delta))
         if delta.deleted:
             delta.partitions = [p for p in delta.partitions if p.topic_id in self.state.topics]
             delta.is_name_reused = not self.state.topic_ids.keys().isdisjoint(
@@ -213,7 +213,7 @@ class MetadataCache:
     ) -> Steps[None]:
         """Replace the whole image by a snapshot."""
         self.check_not_older(controller_epoch, offset)
-        delta = yield from _difference(self.state, state)
+        delta = yield from _snapshot_delta(self.state, state)
         self.state = state
         yield from self._advance(offset, controller_epoch, delta)
 
@@ -225,11 +225,11 @@ class MetadataCache:
         for listener in tuple(self._listeners):
             steps = listener(delta)
             if steps is not None and next(steps, "done") is None:
-                self._unfinished.append(steps)
-        while self._unfinished:
+                self._unfinished_listeners.append(steps)
+        while self._unfinished_listeners:
             yield
-            yield from self._unfinished[0]
-            self._unfinished.popleft()
+            yield from self._unfinished_listeners[0]
+            self._unfinished_listeners.popleft()
         waiters = self._waiters
         while waiters and waiters[0][0] <= self.offset:
             _, _, future = heapq.heappop(waiters)
@@ -237,7 +237,7 @@ class MetadataCache:
                 future.set_result(None)
 
 
-def _difference(before: ClusterState, after: ClusterState) -> Steps[MetadataDelta]:
+def _snapshot_delta(before: ClusterState, after: ClusterState) -> Steps[MetadataDelta]:
     """Return the delta between the image `before` and the snapshot `after`."""
     delta = MetadataDelta(snapshot=True, mirrors=bool(before.mirror_links or after.mirror_links))
     delta.brokers.update(after.brokers, before.brokers)
@@ -274,7 +274,7 @@ def _difference(before: ClusterState, after: ClusterState) -> Steps[MetadataDelt
             removals.append(AclRemoved(acl))
 
     def note_account(principal: str) -> None:
-        _note_account(delta, after.account(principal), before)
+        _add_account_to_delta(delta, after.account(principal), before)
 
     def note_old_token(token: DelegationToken) -> None:
         if token.token_id not in after.delegation_tokens:
@@ -284,20 +284,20 @@ def _difference(before: ClusterState, after: ClusterState) -> Steps[MetadataDelt
         if after.scram_credentials.get(key) != before.scram_credentials[key]:
             delta.old_passwords.add(key[0])
 
-    yield from each(before.scram_credentials, note_old_password, RECORDS_PER_STEP)
-    yield from each(after.accounts, note_account, RECORDS_PER_STEP)
-    yield from each(before.accounts, note_account, RECORDS_PER_STEP)
-    yield from each(before.delegation_tokens.values(), note_old_token, RECORDS_PER_STEP)
-    yield from each(after.topics.values(), note_new_topic, OBJECTS_PER_STEP)
-    yield from each(before.topics.values(), note_old_topic, OBJECTS_PER_STEP)
-    yield from each(after.acls, note_new_acl, RECORDS_PER_STEP)
-    yield from each(before.acls, note_old_acl, RECORDS_PER_STEP)
+    yield from steps_for_each(before.scram_credentials, note_old_password, RECORDS_PER_STEP)
+    yield from steps_for_each(after.accounts, note_account, RECORDS_PER_STEP)
+    yield from steps_for_each(before.accounts, note_account, RECORDS_PER_STEP)
+    yield from steps_for_each(before.delegation_tokens.values(), note_old_token, RECORDS_PER_STEP)
+    yield from steps_for_each(after.topics.values(), note_new_topic, OBJECTS_PER_STEP)
+    yield from steps_for_each(before.topics.values(), note_old_topic, OBJECTS_PER_STEP)
+    yield from steps_for_each(after.acls, note_new_acl, RECORDS_PER_STEP)
+    yield from steps_for_each(before.acls, note_old_acl, RECORDS_PER_STEP)
     # Remove DENY entries last, so that no step exposes an old entry that they overruled.
     delta.acls += denials
     return delta
 
 
-def _note_account(delta: MetadataDelta, account: Account, before: ClusterState) -> None:
+def _add_account_to_delta(delta: MetadataDelta, account: Account, before: ClusterState) -> None:
     former = before.account(account.principal)
     if account != former:
         delta.accounts.add(account.principal)
@@ -305,7 +305,7 @@ def _note_account(delta: MetadataDelta, account: Account, before: ClusterState) 
         delta.cut_off.add(account.principal)
 
 
-def _note(delta: MetadataDelta, record: Record, before: ClusterState) -> None:
+def _add_record_to_delta(delta: MetadataDelta, record: Record, before: ClusterState) -> None:
     """Add to `delta` what `record` changes; `before` is the state without the record."""
     match record:
         case PartitionsChanged():
@@ -355,8 +355,8 @@ def _note(delta: MetadataDelta, record: Record, before: ClusterState) -> None:
             if (user, mechanism) in before.scram_credentials:
                 delta.old_passwords.add(user)
         case Account():
-            _note_account(delta, record, before)
-        case ControllerInOffice():
+            _add_account_to_delta(delta, record, before)
+        case ControllerActivated():
             if record.election_defaults() != before.election_defaults():
                 delta.configs.update(zip(itertools.repeat(TOPIC), before.topic_ids))
         case _:
@@ -370,15 +370,15 @@ def _note(delta: MetadataDelta, record: Record, before: ClusterState) -> None:
 # this command. One command is in flight at a time, and it serves all callers that waited for it.
 
 
-class CatchUp:
+class MetadataCatchUp:
     """Lets callers wait for current metadata. They continue in the order of their calls."""
 
-    def __init__(self, commands: Commands, cache: MetadataCache) -> None:
+    def __init__(self, commands: CommandSender, cache: MetadataCache) -> None:
         self._commands = commands
         self._cache = cache
         self._lock = asyncio.Lock()
         self._sent = 0
-        self._reached = 0
+        self._completed_number = 0
         """The number of the latest command whose offset the image has reached."""
 
     async def wait(self, timeout_ms: int) -> None:
@@ -392,10 +392,10 @@ class CatchUp:
             "time, and changed nothing: try again, or run 'ottla doctor'"
         )
         async with time_limit(timeout_ms, too_slow), self._lock:
-            if self._reached > sent_before:
+            if self._completed_number > sent_before:
                 return
             self._sent += 1
             command = pb.Command(create_partitions=pb.CreatePartitions(validate_only=True))
             response = await self._commands.execute(command, timeout_ms, wait_for_brokers=False)
-            await self._cache.wait_offset(response.offset, decision_ms(timeout_ms))
-            self._reached = self._sent
+            await self._cache.wait_offset(response.offset, decision_timeout_ms(timeout_ms))
+            self._completed_number = self._sent

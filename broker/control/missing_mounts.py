@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from controller.metadata.state import DirectoryMount
-from controller.quorum.remedies import mount_steps, start_node, stop_node
+from controller.quorum.remedies import mount_steps, start_node_step, stop_node_step
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
 from storage.directories.directory import LogDirectory
@@ -31,16 +31,18 @@ class MissingMounts:
         """Set once every directory that stays online may be written."""
         self._broker_id = broker_id
         self._cache = cache
-        self._empty: dict[str, LogDirectory] = {}
+        self._empty_directories: dict[str, LogDirectory] = {}
         self._missing: list[DirectoryMount] = []
 
-    def find_empty(self, vfs: Vfs, directories: Sequence[LogDirectory]) -> None:
+    def find_empty_directories(self, vfs: Vfs, directories: Sequence[LogDirectory]) -> None:
         """Note the directories that have no logs. Blocks."""
         for directory in directories:
             with contextlib.suppress(OSError):
-                if not directory.offline and not Folders(vfs).all_in(directory):
+                if not directory.offline and not Folders(vfs).list_partitions(directory):
                     # The registration has the path in this form.
-                    self._empty[directory.path.encode(errors="replace").decode()] = directory
+                    self._empty_directories[directory.path.encode(errors="replace").decode()] = (
+                        directory
+                    )
 
     def check(self, broker_epoch: int) -> None:
         """Take the directories without a disk offline, once the metadata has this registration."""
@@ -52,14 +54,14 @@ class MissingMounts:
             unsubscribe()
             self._missing = [mount for mount in broker.mounts if mount.is_missing]
             for mount in self._missing:
-                if (directory := self._empty.get(mount.path)) is not None:
+                if (directory := self._empty_directories.get(mount.path)) is not None:
                     directory.is_unmounted = True
                     directory.fail(OSError(f"no disk is mounted at {mount.mount_point}"))
             self.checked.set()
 
         unsubscribe = self._cache.subscribe(on_delta)
         on_delta(None)
-        if not self._empty:
+        if not self._empty_directories:
             self.checked.set()
 
     def problems(self) -> Iterator[Problem]:
@@ -69,7 +71,7 @@ class MissingMounts:
         broker_id, path = self._broker_id, mount.path
         steps = mount_steps(broker_id, mount.mount_point)
         effect, change = "is offline", f"replace {path} with another folder in log.dirs"
-        if path not in self._empty:
+        if path not in self._empty_directories:
             effect = "fills the file system below"
             text = f"move {path} elsewhere, and keep it until all replicas are in sync"
             steps.insert(1, manual_step(Action.EMPTY_FOLDER, text, node_ids=[broker_id], path=path))
@@ -78,7 +80,7 @@ class MissingMounts:
             ProblemKind.DIRECTORY_MISSING,
             f"no disk is mounted at {mount.mount_point}, so log directory {path} {effect}",
             *steps,
-            stop_node(broker_id).only_if("if the broker is to do without that disk"),
+            stop_node_step(broker_id).only_if("if the broker is to do without that disk"),
             manual_step(Action.CHANGE_SETTINGS, change, node_ids=[broker_id], path=path),
-            start_node(broker_id),
+            start_node_step(broker_id),
         )

@@ -9,7 +9,7 @@ from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from controller.metadata.state import PARTITIONS_PER_RECORD, PartitionMetadata
 from ottla.core.configs.config_spec import LONG_MAX
 from ottla.core.identifiers import Uuid
-from storage.process.slicing import Steps, each
+from storage.process.slicing import Steps, steps_for_each
 
 _Rates: TypeAlias = dict[tuple[Uuid, int], int | None]
 """The rate of each move by its partition. None stands for the rate of healing."""
@@ -17,7 +17,7 @@ _Rates: TypeAlias = dict[tuple[Uuid, int], int | None]
 
 def has_own_throttle(partition: PartitionMetadata) -> bool:
     """Whether a move is copying the partition, and is throttled whatever the topic's settings."""
-    is_limited = partition.move_rate is not None or partition.move_reason.is_of_healing
+    is_limited = partition.move_rate is not None or partition.move_reason.is_from_healing
     return is_limited and bool(partition.copying_replicas)
 
 
@@ -38,10 +38,10 @@ class MoveRates:
 
     def rate_out(self, own_rate: int, healing_rate: int) -> int:
         """Return the rate limit for sending. `own_rate` is the broker's setting."""
-        return _lowest({*self._sending.values()}, own_rate, healing_rate)
+        return _lowest_rate({*self._sending.values()}, own_rate, healing_rate)
 
     def rate_in(self, own_rate: int, healing_rate: int) -> int:
-        return _lowest({*self._receiving.values()}, own_rate, healing_rate)
+        return _lowest_rate({*self._receiving.values()}, own_rate, healing_rate)
 
     def _on_delta(self, delta: MetadataDelta) -> Steps[None]:
         before = self._distinct_rates()
@@ -49,7 +49,7 @@ class MoveRates:
             for rates in (self._sending, self._receiving):
                 for key in [key for key in rates if key[0] in delta.deleted]:
                     del rates[key]
-        yield from each(delta.partitions, self._note, PARTITIONS_PER_RECORD)
+        yield from steps_for_each(delta.partitions, self._note, PARTITIONS_PER_RECORD)
         if self._distinct_rates() != before:
             self._on_change()
 
@@ -69,7 +69,7 @@ class MoveRates:
             self._receiving[key] = partition.move_rate
 
 
-def _lowest(move_rates: Collection[int | None], own_rate: int, healing_rate: int) -> int:
+def _lowest_rate(move_rates: Collection[int | None], own_rate: int, healing_rate: int) -> int:
     """Return the lowest rate that applies.
 
     A rate that a user has set for the broker takes precedence over the rate of healing.

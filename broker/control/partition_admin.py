@@ -12,7 +12,7 @@ import contextlib
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from broker.control.commands import CommandOutcome, Commands, in_parts
+from broker.control.commands import CommandOutcome, CommandSender, split_for_commands
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import PartitionResult
 from controller.decisions.removal_commands import verifier_of
@@ -20,8 +20,8 @@ from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
 
-OWN_METADATA_MS: Final = 2_000
-PROOF_MS_MAX: Final = 3_000
+LOCAL_METADATA_WAIT_MS: Final = 2_000
+VERIFICATION_WAIT_MS_MAX: Final = 3_000
 PartitionNames = Sequence[tuple[str, int]]
 """Partitions, each as (topic, partition index)."""
 
@@ -29,7 +29,7 @@ PartitionNames = Sequence[tuple[str, int]]
 class PartitionAdmin:
     """Sends reassignments, elections and the removal of brokers to the controller."""
 
-    def __init__(self, commands: Commands, cache: MetadataCache) -> None:
+    def __init__(self, commands: CommandSender, cache: MetadataCache) -> None:
         self._commands = commands
         self._cache = cache
 
@@ -46,14 +46,14 @@ class PartitionAdmin:
         None cancels the partition's reassignment.
         """
         results: list[PartitionResult] = []
-        for part in in_parts(list(targets.items())):
+        for part in split_for_commands(list(targets.items())):
             results += await self._reassign(part, replication_factor_may_change, timeout_ms)
         with contextlib.suppress(TimeoutError, ProtocolError):
-            async with asyncio.timeout(min(PROOF_MS_MAX, timeout_ms / 2) / 1000):
-                await self._until_released(targets)
+            async with asyncio.timeout(min(VERIFICATION_WAIT_MS_MAX, timeout_ms / 2) / 1000):
+                await self._wait_for_verifiers(targets)
         return results
 
-    async def _until_released(self, names: Iterable[tuple[str, int]]) -> None:
+    async def _wait_for_verifiers(self, names: Iterable[tuple[str, int]]) -> None:
         """Wait until none of the partitions waits for the verifier of its move.
 
         In Kafka, a cancellation or a removal of replicas has ended when its response arrives. This
@@ -61,7 +61,7 @@ class PartitionAdmin:
         """
         for topic, index in paced(names):
             while self._awaits_verifier(topic, index):
-                await self._cache.wait_offset(self._cache.offset + 1, PROOF_MS_MAX)
+                await self._cache.wait_offset(self._cache.offset + 1, VERIFICATION_WAIT_MS_MAX)
 
     def _awaits_verifier(self, topic: str, index: int) -> bool:
         state = self._cache.state
@@ -93,7 +93,7 @@ class PartitionAdmin:
             for result in outcome.result.partitions:
                 if result.error_code == ErrorCode.NO_REASSIGNMENT_IN_PROGRESS:
                     result.error_code = 0  # an earlier attempt cancelled it
-        return _results(outcome)
+        return _partition_results(outcome)
 
     async def elect_leaders(
         self, names: PartitionNames | None, *, unclean: bool, timeout_ms: int
@@ -105,7 +105,7 @@ class PartitionAdmin:
         if names is None:
             return await self._elect_leaders(None, unclean, timeout_ms)
         results: list[PartitionResult] = []
-        for part in in_parts(names):
+        for part in split_for_commands(names):
             results += await self._elect_leaders(part, unclean, timeout_ms)
         return results
 
@@ -124,7 +124,7 @@ class PartitionAdmin:
             for result in outcome.result.partitions:
                 if result.error_code == ErrorCode.ELECTION_NOT_NEEDED:
                     result.error_code = 0  # an earlier attempt elected the leader
-        return _results(outcome)
+        return _partition_results(outcome)
 
     async def unregister_broker(self, broker_id: int, timeout_ms: int) -> None:
         """Remove the registration of a stopped broker.
@@ -144,11 +144,11 @@ class PartitionAdmin:
             command, timeout_ms, wait_for_brokers=True, done_if=done_if
         )
         with contextlib.suppress(ProtocolError):
-            await self._cache.wait_offset(outcome.offset, OWN_METADATA_MS)
+            await self._cache.wait_offset(outcome.offset, LOCAL_METADATA_WAIT_MS)
         return outcome
 
 
-def _results(outcome: CommandOutcome) -> list[PartitionResult]:
+def _partition_results(outcome: CommandOutcome) -> list[PartitionResult]:
     return [
         PartitionResult(
             result.topic,

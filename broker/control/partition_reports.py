@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 
-from broker.control.commands import Commands
-from broker.control.isr_batches import IsrBatches
+from broker.control.commands import CommandSender
+from broker.control.isr_batches import IsrChangeBatcher
 from broker.control.log_end_reports import LogEndReports, LogPositions
 from broker.control.metadata_cache import MetadataCache
 from broker.control.replica_reports import ReplicaReports, ReplicaStates
@@ -26,7 +26,7 @@ class PartitionReports:
     def __init__(
         self,
         identity: BrokerIdentity,
-        commands: Commands,
+        commands: CommandSender,
         cache: MetadataCache,
         *,
         broker_epoch: Callable[[], int],
@@ -41,7 +41,7 @@ class PartitionReports:
         self._commands = commands
         self._cache = cache
         self._timeout_ms = timeout_ms
-        self.isr = IsrBatches(cache, self._send_isr)
+        self.isr = IsrChangeBatcher(cache, self._send_isr)
         self.log_ends = LogEndReports(
             identity.broker_id,
             cache,

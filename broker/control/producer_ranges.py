@@ -11,7 +11,7 @@ range that this history has drawn, and a switch needs no step of its own. A rest
 since it raises the counter to that of another history.
 
     - Kafka and the levels below 28 count from 0.
-    - The random ranges lie between `DRAWN_ID_MIN` and `_DRAWN_ID_MAX`.
+    - The random ranges lie between `RANDOM_RANGE_ID_MIN` and `_RANDOM_RANGE_ID_MAX`.
     - The ids of mirrored producers begin at `MIRRORED_ID_MIN`.
 
 A step is a fraction of what is left, so that the draws of decades stay below the mirrored ids.
@@ -24,32 +24,32 @@ from typing import Final
 
 from storage.producers.state import MIRRORED_ID_MIN
 
-DRAWN_ID_MIN: Final = 1 << 40
-_DRAWN_ID_MAX: Final = MIRRORED_ID_MIN // 4 * 3
-_STEPS_LEFT: Final = 4_096
+RANDOM_RANGE_ID_MIN: Final = 1 << 40
+_RANDOM_RANGE_ID_MAX: Final = MIRRORED_ID_MIN // 4 * 3
+_STEP_DIVISOR: Final = 4_096
 _RANGE_MIN: Final = 1 << 26
 _STEPS_AFTER_A_RESTORE_POINT: Final = 16
 
 
-def draw(next_producer_id: int, rng: Random) -> int:
+def random_range_start(next_producer_id: int, rng: Random) -> int:
     """Return a random new value for the controller's counter, at or above `next_producer_id`."""
-    start = max(next_producer_id, DRAWN_ID_MIN)
+    start = max(next_producer_id, RANDOM_RANGE_ID_MIN)
     return start + rng.randrange(_step_max(start))
 
 
-def end_of_history(next_producer_id: int) -> int:
+def estimate_issued_id_bound(next_producer_id: int) -> int:
     """Return an id above all that a cluster has probably issued since a restore point.
 
     `next_producer_id` is the counter at that restore point.
     """
-    start = max(next_producer_id, DRAWN_ID_MIN)
+    start = max(next_producer_id, RANDOM_RANGE_ID_MIN)
     return start + _STEPS_AFTER_A_RESTORE_POINT * _step_max(start)
 
 
-def draw_after_history(next_producer_id: int) -> int:
+def range_start_after_restore(next_producer_id: int) -> int:
     """Return the counter for a cluster that continues from a restore point with this counter."""
-    return draw(end_of_history(next_producer_id), SystemRandom())
+    return random_range_start(estimate_issued_id_bound(next_producer_id), SystemRandom())
 
 
 def _step_max(start: int) -> int:
-    return max((_DRAWN_ID_MAX - start) // _STEPS_LEFT, _RANGE_MIN)
+    return max((_RANDOM_RANGE_ID_MAX - start) // _STEP_DIVISOR, _RANGE_MIN)

@@ -16,21 +16,21 @@ from controller.metadata.state import PARTITIONS_PER_RECORD, PartitionMetadata
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
-from storage.process.slicing import Steps, each
+from storage.process.slicing import Steps, steps_for_each
 
 logger = logging.getLogger(__name__)
 
 BATCH_MAX: Final = 1_000
-LOOK_MS: Final = 500
+CHECK_INTERVAL_MS: Final = 500
 """How often the replicas' states are compared with the metadata if `changed` is not set."""
 PAUSE_MS_MIN: Final = 100
 PAUSE_MS_MAX: Final = 5_000
-METADATA_MS_MAX: Final = 2_000
+METADATA_WAIT_MS_MAX: Final = 2_000
 
 PartitionId: TypeAlias = tuple[Uuid, int]
 ReplicaStates = Callable[[], Mapping[PartitionId, ReplicaState]]
 """Returns the state of each replica of this broker that is not ABLE."""
-Send = Callable[[pb.ReportReplicas], Awaitable[control_pb2.ExecuteResponse]]
+SendReport = Callable[[pb.ReportReplicas], Awaitable[control_pb2.ExecuteResponse]]
 
 _STATES: Final = {
     ReplicaState.ABLE: pb.REPLICA_STATE_ABLE,
@@ -58,7 +58,7 @@ class ReplicaReports:
         cache: MetadataCache,
         states: ReplicaStates,
         changed: asyncio.Event,
-        send: Send,
+        send: SendReport,
         untold_folders: Callable[[], pb.SetAsideReport | None] = lambda: None,
     ) -> None:
         self._broker_id = broker_id
@@ -66,31 +66,33 @@ class ReplicaReports:
         self._states = states
         self._changed = changed
         self._send = send
-        self._untold_folders = untold_folders
-        self._noted: set[PartitionId] = set()
+        self._unreported_folders = untold_folders
+        self._failed_in_metadata: set[PartitionId] = set()
         """Partitions whose replica on this broker is offline or full according to the metadata."""
         cache.subscribe(self._on_delta)
 
     def _on_delta(self, delta: MetadataDelta) -> Steps[None]:
         if delta.snapshot:
-            self._noted.clear()
+            self._failed_in_metadata.clear()
         elif delta.deleted:
-            self._noted = {key for key in self._noted if key[0] not in delta.deleted}
+            self._failed_in_metadata = {
+                key for key in self._failed_in_metadata if key[0] not in delta.deleted
+            }
         broker_id = self._broker_id
 
         def track(partition: PartitionMetadata) -> None:
             if broker_id in partition.offline_replicas or broker_id in partition.full_replicas:
-                self._noted.add((partition.topic_id, partition.index))
+                self._failed_in_metadata.add((partition.topic_id, partition.index))
             else:
-                self._noted.discard((partition.topic_id, partition.index))
+                self._failed_in_metadata.discard((partition.topic_id, partition.index))
 
-        yield from each(delta.partitions, track, PARTITIONS_PER_RECORD)
+        yield from steps_for_each(delta.partitions, track, PARTITIONS_PER_RECORD)
 
     async def run(self) -> None:
         backoff = Backoff(PAUSE_MS_MIN, PAUSE_MS_MAX)
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(LOOK_MS / 1000):
+                async with asyncio.timeout(CHECK_INTERVAL_MS / 1000):
                     await self._changed.wait()
             self._changed.clear()
             try:
@@ -103,7 +105,7 @@ class ReplicaReports:
 
     async def _report(self) -> None:
         """Report all differences, in batches."""
-        unreported, folders = self._untold(), self._untold_folders()
+        unreported, folders = self._unreported_states(), self._unreported_folders()
         while unreported or folders is not None:
             batch, unreported = unreported[:BATCH_MAX], unreported[BATCH_MAX:]
             report = pb.ReportReplicas(
@@ -116,19 +118,19 @@ class ReplicaReports:
             folders = None
             response = await self._send(report)
             # The next comparison uses the applied metadata, so wait until it has this report.
-            await self._cache.wait_offset(response.offset, METADATA_MS_MAX)
+            await self._cache.wait_offset(response.offset, METADATA_WAIT_MS_MAX)
 
-    def _untold(self) -> list[tuple[PartitionId, ReplicaState]]:
+    def _unreported_states(self) -> list[tuple[PartitionId, ReplicaState]]:
         states = self._states()
         unreported = []
-        for key in sorted({*states, *self._noted}):
+        for key in sorted({*states, *self._failed_in_metadata}):
             partition = self._cache.state.partition(*key)
             state = states.get(key, ReplicaState.ABLE)
-            if partition is not None and not self._is_told(partition, state):
+            if partition is not None and not self._is_in_metadata(partition, state):
                 unreported.append((key, state))
         return unreported
 
-    def _is_told(self, partition: PartitionMetadata, state: ReplicaState) -> bool:
+    def _is_in_metadata(self, partition: PartitionMetadata, state: ReplicaState) -> bool:
         broker_id = self._broker_id
         if broker_id not in partition.replicas:
             return True

@@ -7,8 +7,13 @@ import random
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
-from broker.control.admin import OWN_METADATA_MS
-from broker.control.commands import PART_ITEMS_MAX, CommandOutcome, Commands, in_parts
+from broker.control.admin import LOCAL_METADATA_WAIT_MS
+from broker.control.commands import (
+    PART_ITEMS_MAX,
+    CommandOutcome,
+    CommandSender,
+    split_for_commands,
+)
 from broker.control.metadata_cache import MetadataCache
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import (
@@ -52,14 +57,14 @@ class AclAdmin:
     only the items of that part have the error.
     """
 
-    def __init__(self, commands: Commands, cache: MetadataCache) -> None:
+    def __init__(self, commands: CommandSender, cache: MetadataCache) -> None:
         self._commands = commands
         self._cache = cache
 
     async def create(self, acls: Sequence[Acl], timeout_ms: int) -> list[AclResult]:
         """Add entries. Adding an entry that already exists succeeds."""
         results: list[AclResult] = []
-        for part in in_parts(acls):
+        for part in split_for_commands(acls):
             command = pb.CreateAcls(acls=map(acl_message, part))
             results += await self._execute(pb.Command(create_acls=command), len(part), timeout_ms)
         return results
@@ -71,7 +76,7 @@ class AclAdmin:
         the entries that the first attempt removed.
         """
         results: list[AclResult] = []
-        for part in _parts(filters, len(self._cache.state.acls)):
+        for part in _split_filters(filters, len(self._cache.state.acls)):
             command = pb.DeleteAcls(filters=map(acl_filter_message, part))
             results += await self._execute(pb.Command(delete_acls=command), len(part), timeout_ms)
         return results
@@ -82,7 +87,7 @@ class AclAdmin:
         except ProtocolError as error:
             return [AclResult(error.code, error.message)] * count
         with contextlib.suppress(ProtocolError):
-            await self._cache.wait_offset(outcome.offset, OWN_METADATA_MS)
+            await self._cache.wait_offset(outcome.offset, LOCAL_METADATA_WAIT_MS)
         return [
             AclResult(
                 ErrorCode(item.error_code),
@@ -93,7 +98,7 @@ class AclAdmin:
         ]
 
 
-def _parts(filters: Sequence[AclFilter], entries: int) -> Iterator[Sequence[AclFilter]]:
+def _split_filters(filters: Sequence[AclFilter], entries: int) -> Iterator[Sequence[AclFilter]]:
     """Split filters so that each part is compared with at most COMPARISONS_MAX entries.
 
     A part has at least one filter. A filter that names a single entry counts as one comparison.
@@ -118,7 +123,7 @@ class UserAdmin:
     the old credential authenticates nobody.
     """
 
-    def __init__(self, commands: Commands, cache: MetadataCache) -> None:
+    def __init__(self, commands: CommandSender, cache: MetadataCache) -> None:
         self._commands = commands
         self._cache = cache
 
@@ -139,10 +144,10 @@ class UserAdmin:
             pb.Command(alter_scram_credentials=alteration), timeout_ms, wait_for_brokers=True
         )
         with contextlib.suppress(ProtocolError):
-            await self._cache.wait_offset(outcome.offset, OWN_METADATA_MS)
-        results = _results(alteration, outcome)
+            await self._cache.wait_offset(outcome.offset, LOCAL_METADATA_WAIT_MS)
+        results = _results_by_user(alteration, outcome)
         if outcome.repeated:
-            missing = self._missing(alteration)
+            missing = self._users_with_unapplied_changes(alteration)
             for user, (code, _) in results.items():
                 if code == ErrorCode.RESOURCE_NOT_FOUND and user not in missing:
                     results[user] = (ErrorCode.NONE, None)  # an earlier attempt succeeded
@@ -158,10 +163,10 @@ class UserAdmin:
             pb.Command(alter_account=change), timeout_ms, wait_for_brokers=True
         )
         with contextlib.suppress(ProtocolError):
-            await self._cache.wait_offset(outcome.offset, OWN_METADATA_MS)
+            await self._cache.wait_offset(outcome.offset, LOCAL_METADATA_WAIT_MS)
         return [*outcome.response.unconfirmed_broker_ids]
 
-    def _missing(self, alteration: pb.AlterScramCredentials) -> set[str]:
+    def _users_with_unapplied_changes(self, alteration: pb.AlterScramCredentials) -> set[str]:
         """Return the users for whom the metadata lacks some change of the command."""
         known = {
             (user, int(mechanism)): credential
@@ -179,7 +184,7 @@ class UserAdmin:
         }
 
 
-def _results(
+def _results_by_user(
     alteration: pb.AlterScramCredentials, outcome: CommandOutcome
 ) -> dict[str, tuple[ErrorCode, str | None]]:
     """Return (code, message) by user. All items of a user have the same result."""
@@ -200,7 +205,7 @@ class TokenAdmin:
     does not respond in time (REQUEST_TIMED_OUT).
     """
 
-    def __init__(self, commands: Commands, cache: MetadataCache, rng: random.Random) -> None:
+    def __init__(self, commands: CommandSender, cache: MetadataCache, rng: random.Random) -> None:
         self._commands = commands
         self._cache = cache
         self._rng = rng
@@ -253,5 +258,5 @@ class TokenAdmin:
             command, timeout_ms, wait_for_brokers=True, done_if=done_if
         )
         with contextlib.suppress(ProtocolError):
-            await self._cache.wait_offset(outcome.offset, OWN_METADATA_MS)
+            await self._cache.wait_offset(outcome.offset, LOCAL_METADATA_WAIT_MS)
         return outcome.result.delegation_token

@@ -13,12 +13,12 @@ import grpc.aio
 from broker.control.locator import KnownController
 from broker.control.metadata_cache import MetadataCache
 from controller import distance
-from controller.active.leases import LONGER_MAX
+from controller.active.leases import TIMEOUT_LEASES_MAX
 from controller.channels import HEARTBEAT_PADDING
 from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import control_pb2 as pb
 from controller.metadata.codec import decode_records
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.staging import replay
 from controller.metadata.state import ClusterState, Record
 from controller.timeouts import UsualDelay
@@ -28,7 +28,7 @@ from storage.process.slicing import Steps, run_steps
 
 logger = logging.getLogger(__name__)
 
-Call = grpc.aio.StreamStreamCall[pb.SessionRequest, pb.SessionResponse]
+SessionCall = grpc.aio.StreamStreamCall[pb.SessionRequest, pb.SessionResponse]
 RECORDS_MAX: Final = 10_000_000
 """The most records in one change or snapshot. If a controller sends more, the session ends."""
 OVERDUE_MS: Final = 250
@@ -75,7 +75,7 @@ class MetadataReceiver:
         else:
             cache.check_not_older(message.controller_epoch, message.offset)
             return False
-        if (fault := THIS_RELEASE.fault_at(rules_of(cache.state))) is not None:
+        if (fault := THIS_RELEASE.level_support_fault(finalized_level(cache.state))) is not None:
             raise ProtocolError(ErrorCode.INVALID_REGISTRATION, fault)
         return True
 
@@ -135,13 +135,13 @@ class ControlSession:
         self._handover_offset = 0
         self._is_replaced = False
         self._disks: pb.DiskReport | None = None
-        self._beat_now = asyncio.Event()
+        self._heartbeat_due = asyncio.Event()
         self.caught_up = False
         """Whether the cache has everything that the controller had when the session began."""
 
     def beat(self) -> None:
         """Send a heartbeat at once, because a value that it reports has changed."""
-        self._beat_now.set()
+        self._heartbeat_due.set()
 
     def report(self, disks: pb.DiskReport) -> None:
         self._disks = disks
@@ -154,25 +154,25 @@ class ControlSession:
         STALE_CONTROLLER_EPOCH, STALE_BROKER_EPOCH, INCONSISTENT_CLUSTER_ID, INVALID_REGISTRATION or
         INVALID_REQUEST.
         """
-        call: Call = self._controller.stub.Session()
+        call: SessionCall = self._controller.stub.Session()
         async with asyncio.TaskGroup() as group:
-            writer = group.create_task(self._write(call))
+            writer = group.create_task(self._send_heartbeats(call))
             try:
-                return await self._read(call, group)
+                return await self._receive_responses(call, group)
             finally:
                 writer.cancel()
                 call.cancel()
 
-    async def _write(self, call: Call) -> None:
-        """Send heartbeats until the stream ends. `_read` returns why it ended."""
+    async def _send_heartbeats(self, call: SessionCall) -> None:
+        """Send heartbeats until the stream ends. `_receive_responses` returns why it ended."""
         software: pb.Software | None = THIS_RELEASE.message()
         seen: pb.MetadataPosition | None = pb.MetadataPosition(
             controller_epoch=self._cache.state.controller_epoch, offset=self._cache.offset
         )
         with contextlib.suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):
             while True:
-                padding = b"" if self._beat_now.is_set() else self._padding()
-                self._beat_now.clear()
+                padding = b"" if self._heartbeat_due.is_set() else self._padding()
+                self._heartbeat_due.clear()
                 disks, self._disks = self._disks, None
                 await call.write(
                     pb.SessionRequest(
@@ -195,23 +195,25 @@ class ControlSession:
                 software = seen = None
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(self._heartbeat_ms / 1000):
-                        await self._beat_now.wait()
+                        await self._heartbeat_due.wait()
 
     def _padding(self) -> bytes:
         """Return the padding for a heartbeat.
 
         There is none on a long-distance link, where each further packet risks a long silence.
         """
-        has_successors = rules_of(self._cache.state) >= Level.SUCCESSORS
-        return HEARTBEAT_PADDING if has_successors and not distance.is_far() else b""
+        has_successors = finalized_level(self._cache.state) >= Level.SUCCESSORS
+        return HEARTBEAT_PADDING if has_successors and not distance.has_distant_peer() else b""
 
-    async def _read(self, call: Call, group: asyncio.TaskGroup) -> ProtocolError:
+    async def _receive_responses(
+        self, call: SessionCall, group: asyncio.TaskGroup
+    ) -> ProtocolError:
         receiver = MetadataReceiver(self._cache)
         is_long = False
         while True:
             began_ms = _now_ms()
             wait_ms = self._delay.timeout_ms(
-                began_ms, self._silence_ms, LONGER_MAX * self._silence_ms
+                began_ms, self._silence_ms, TIMEOUT_LEASES_MAX * self._silence_ms
             )
             wait_ms = max(wait_ms, LONG_MESSAGE_MS_MAX if is_long else distance.silence_ms_min())
             try:
@@ -224,11 +226,11 @@ class ControlSession:
             except TimeoutError:
                 if self._is_replaced:
                     return ProtocolError(ErrorCode.NOT_CONTROLLER, "another controller is active")
-                return _lost(f"the controller was silent for {wait_ms:.0f} ms")
+                return _session_lost_error(f"the controller was silent for {wait_ms:.0f} ms")
             except grpc.aio.AioRpcError as error:
-                return _lost(f"{error.code().name}: {error.details()}")
+                return _session_lost_error(f"{error.code().name}: {error.details()}")
             if not isinstance(message, pb.SessionResponse):
-                return _lost("the controller closed the stream")
+                return _session_lost_error("the controller closed the stream")
             self._delay.note(_now_ms() - began_ms - self._heartbeat_ms, _now_ms())
             is_long = message.more and not message.records
             if message.error_code:
@@ -262,5 +264,5 @@ def _now_ms() -> float:
     return 1000 * asyncio.get_running_loop().time()
 
 
-def _lost(message: str) -> ProtocolError:
+def _session_lost_error(message: str) -> ProtocolError:
     return ProtocolError(ErrorCode.NETWORK_EXCEPTION, message)

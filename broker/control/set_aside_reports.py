@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from controller.decisions.set_aside_commands import with_reported_folders
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from ottla.core.levels import Level
 from storage.names import parse_set_aside
 
@@ -18,14 +18,14 @@ if TYPE_CHECKING:
 
 FOLDERS_MAX: Final = 100
 """The most folders listed for each log directory. The last entry counts the unlisted folders."""
-LOOK_MS: Final = 2_000
+CHECK_INTERVAL_MS: Final = 2_000
 
 
 class SetAsideReports:
     """Builds the report of the set-aside folders that the controller does not know yet.
 
     The controller must know a folder before the replica that replaces it is in sync, since that
-    replica may then leave (SAFETY.md, rule 60). The result of `untold` is therefore sent with the
+    replica may then leave (SAFETY.md, rule 60). The result of `pending_report` is therefore sent with the
     report that the replica works again. A starting broker is not ready while a folder is
     unreported.
     """
@@ -38,15 +38,15 @@ class SetAsideReports:
     async def run(self) -> None:
         """Notice removed folders, until cancelled. A disk that hangs stops only this task."""
         while True:
-            await asyncio.sleep(LOOK_MS / 1000)
+            await asyncio.sleep(CHECK_INTERVAL_MS / 1000)
             if any(self._folders.by_directory().values()):
                 await asyncio.to_thread(self._folders.forget_removed)
 
-    def untold(self) -> pb.SetAsideReport | None:
+    def pending_report(self) -> pb.SetAsideReport | None:
         """Return the report of the folders, or None if the applied metadata needs no update."""
         state = self._cache.state
         broker = state.brokers.get(self._broker_id)
-        if broker is None or rules_of(state) < Level.SET_ASIDE_FOLDERS:
+        if broker is None or finalized_level(state) < Level.SET_ASIDE_FOLDERS:
             return None
         report = pb.SetAsideReport()
         for directory, folder_names in self._folders.by_directory().items():

@@ -11,7 +11,7 @@ from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, command_step, manual_step
 from ottla.core.text.units import offset_text, time_text
 
-_SYNCHRONIZE: Final = "synchronize that machine's clock, for example with NTP"
+_SYNCHRONIZE_ADVICE: Final = "synchronize that machine's clock, for example with NTP"
 
 
 class TimeReceiver:
@@ -51,5 +51,5 @@ class TimeReceiver:
                 yield Problem.with_steps(
                     ProblemKind.CLOCK_DIFFERS,
                     f"the clock of node {node_id} is {offset_text(offset_ms)} the cluster's time",
-                    manual_step(Action.REPAIR_HOST, _SYNCHRONIZE, node_ids=[node_id]),
+                    manual_step(Action.REPAIR_HOST, _SYNCHRONIZE_ADVICE, node_ids=[node_id]),
                 )

@@ -22,11 +22,11 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 WAIT_MS: Final = 2_000
-NAMES_MAX: Final = 1_000
+CONCURRENT_CREATIONS_MAX: Final = 1_000
 """How many topics are created at once. Requests for more get LEADER_NOT_AVAILABLE."""
 WARNING_INTERVAL_SECONDS: Final = 60
 
-Reserved = Callable[[Collection[str]], Awaitable[Collection[str]]]
+ReservedNames = Callable[[Collection[str]], Awaitable[Collection[str]]]
 """Returns those of the names that wait for a restore (broker/archive/restore/reservations.py)."""
 
 
@@ -36,8 +36,8 @@ class TopicCreation:
     __slots__ = ("_running", "declared", "mirrored", "reserved", "size")
 
     def __init__(self) -> None:
-        self.reserved: Reserved | None = None
-        self.mirrored: Reserved | None = None
+        self.reserved: ReservedNames | None = None
+        self.mirrored: ReservedNames | None = None
         """Returns the names that a mirror link will create."""
         self.size = (-1, -1)
         """The partition count and replication factor that `create` uses.
@@ -93,8 +93,8 @@ class TopicCreation:
             elif (running := self._running.get(name)) is not None:
                 in_progress.append(running)
                 errors[name] = ProtocolError(ErrorCode.TOPIC_ALREADY_EXISTS)
-            elif len(self._running) >= NAMES_MAX:
-                errors[name] = _too_slow()
+            elif len(self._running) >= CONCURRENT_CREATIONS_MAX:
+                errors[name] = _controller_timeout_error()
             else:
                 to_create.append(topic)
                 self._running[name] = loop.create_future()
@@ -121,7 +121,7 @@ class TopicCreation:
                 )
         except (ProtocolError, TimeoutError) as error:
             logger.info("topics %s, requested by %s, were not created: %s", names, client, error)
-            return dict.fromkeys(names, _too_slow())
+            return dict.fromkeys(names, _controller_timeout_error())
         for result in results:
             if result.code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
                 logger.info(
@@ -155,14 +155,14 @@ class CreationWarning:
             logger.warning("clients wait for an internal topic: %s", cause_and_remedy)
 
 
-def too_few_brokers(topic: str, needed: int, registered: int, setting: str) -> str:
+def too_few_brokers_text(topic: str, needed: int, registered: int, setting: str) -> str:
     return (
         f"{topic} needs {needed} brokers, but {registered} are registered: start more, or set "
         f"{setting}"
     )
 
 
-def not_created(topic: str, cause: object) -> str:
+def not_created_text(topic: str, cause: object) -> str:
     return f"{topic} could not be created: {cause}; run 'ottla doctor'"
 
 
@@ -173,5 +173,5 @@ def reserved_error() -> ProtocolError:
     )
 
 
-def _too_slow() -> ProtocolError:
+def _controller_timeout_error() -> ProtocolError:
     return ProtocolError(ErrorCode.LEADER_NOT_AVAILABLE, "the controller did not respond in time")

@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 import grpc.aio
 
-from broker.control.commands import Commands, decision_ms
+from broker.control.commands import CommandSender, decision_timeout_ms
 from broker.control.locator import KnownController
 from controller.generated import control_pb2 as pb
 from ottla.core.addresses import Address
@@ -36,7 +36,7 @@ class VoterAdmin:
     succeeded.
     """
 
-    def __init__(self, commands: Commands, cluster_id: str, clock: Clock) -> None:
+    def __init__(self, commands: CommandSender, cluster_id: str, clock: Clock) -> None:
         self._commands = commands
         self._cluster_id = cluster_id
         self._clock = clock
@@ -46,10 +46,12 @@ class VoterAdmin:
 
         async def send(controller: KnownController, left_ms: int) -> pb.DescribeQuorumResponse:
             request = pb.DescribeQuorumRequest(cluster_id=self._cluster_id, timeout_ms=left_ms)
-            return await controller.stub.DescribeQuorum(request, timeout=_seconds(left_ms))
+            return await controller.stub.DescribeQuorum(
+                request, timeout=_rpc_timeout_seconds(left_ms)
+            )
 
         response, _ = await self._ask(send, timeout_ms)
-        _check(response.error_code, response.message)
+        _raise_if_error(response.error_code, response.message)
         return response
 
     async def add(
@@ -72,12 +74,12 @@ class VoterAdmin:
                 node=node,
                 directory_id=directory_id,
             )
-            return await controller.stub.AddVoter(request, timeout=_seconds(left_ms))
+            return await controller.stub.AddVoter(request, timeout=_rpc_timeout_seconds(left_ms))
 
         response, repeated = await self._ask(send, timeout_ms)
         if repeated and response.error_code == ErrorCode.DUPLICATE_VOTER:
             return
-        _check(response.error_code, response.message)
+        _raise_if_error(response.error_code, response.message)
 
     async def remove(self, node_id: int, directory_id: Uuid | None, timeout_ms: int) -> None:
         """Remove a voter. Raises VOTER_NOT_FOUND, INVALID_REQUEST or REQUEST_TIMED_OUT."""
@@ -89,12 +91,12 @@ class VoterAdmin:
                 node_id=node_id,
                 directory_id=directory_id or b"",
             )
-            return await controller.stub.RemoveVoter(request, timeout=_seconds(left_ms))
+            return await controller.stub.RemoveVoter(request, timeout=_rpc_timeout_seconds(left_ms))
 
         response, repeated = await self._ask(send, timeout_ms)
         if repeated and response.error_code == ErrorCode.VOTER_NOT_FOUND:
             return
-        _check(response.error_code, response.message)
+        _raise_if_error(response.error_code, response.message)
 
     async def unregister(self, node_id: int, timeout_ms: int) -> None:
         """Forget a removed voter. Needs level 26 of metadata.version.
@@ -106,32 +108,38 @@ class VoterAdmin:
             request = pb.UnregisterControllerRequest(
                 cluster_id=self._cluster_id, timeout_ms=left_ms, node_id=node_id
             )
-            return await controller.stub.UnregisterController(request, timeout=_seconds(left_ms))
+            return await controller.stub.UnregisterController(
+                request, timeout=_rpc_timeout_seconds(left_ms)
+            )
 
         response, repeated = await self._ask(send, timeout_ms)
         if repeated and response.error_code == ErrorCode.CONTROLLER_ID_NOT_REGISTERED:
             return
-        _check(response.error_code, response.message)
+        _raise_if_error(response.error_code, response.message)
 
     async def confirm_clock(self, jump_ms: int, timeout_ms: int) -> None:
         """Accept a jump of time. Raises INVALID_REQUEST or REQUEST_TIMED_OUT."""
 
         async def send(controller: KnownController, left_ms: int) -> pb.ChangeVotersResponse:
             request = pb.ConfirmClockRequest(cluster_id=self._cluster_id, jump_ms=jump_ms)
-            return await controller.stub.ConfirmClock(request, timeout=_seconds(left_ms))
+            return await controller.stub.ConfirmClock(
+                request, timeout=_rpc_timeout_seconds(left_ms)
+            )
 
         response, _ = await self._ask(send, timeout_ms)
-        _check(response.error_code, response.message)
+        _raise_if_error(response.error_code, response.message)
 
     async def describe_healing(self, timeout_ms: int) -> str:
         """Return the status of healing as JSON. Needs level 28. May raise REQUEST_TIMED_OUT."""
 
         async def send(controller: KnownController, left_ms: int) -> pb.DescribeHealingResponse:
             request = pb.DescribeHealingRequest(cluster_id=self._cluster_id)
-            return await controller.stub.DescribeHealing(request, timeout=_seconds(left_ms))
+            return await controller.stub.DescribeHealing(
+                request, timeout=_rpc_timeout_seconds(left_ms)
+            )
 
         response, _ = await self._ask(send, timeout_ms)
-        _check(response.error_code, response.message)
+        _raise_if_error(response.error_code, response.message)
         return response.status_json
 
     async def call_mover(
@@ -149,10 +157,10 @@ class VoterAdmin:
         )
 
         async def send(controller: KnownController, left_ms: int) -> pb.CallMoverResponse:
-            return await controller.stub.CallMover(request, timeout=_seconds(left_ms))
+            return await controller.stub.CallMover(request, timeout=_rpc_timeout_seconds(left_ms))
 
         response, _ = await self._ask(send, timeout_ms)
-        _check(response.error_code, response.message)
+        _raise_if_error(response.error_code, response.message)
         return response.result_json
 
     async def _ask(
@@ -162,7 +170,7 @@ class VoterAdmin:
 
         Returns the response, and whether an earlier attempt may already have succeeded.
         """
-        deadline_ms = self._clock.now_ms() + decision_ms(timeout_ms)
+        deadline_ms = self._clock.now_ms() + decision_timeout_ms(timeout_ms)
         repeated = False
         while True:
             controller = await self._commands.wait_controller(deadline_ms)
@@ -176,10 +184,10 @@ class VoterAdmin:
             await asyncio.sleep(self._commands.pause_s())
 
 
-def _seconds(left_ms: int) -> float:
+def _rpc_timeout_seconds(left_ms: int) -> float:
     return (left_ms + _MARGIN_MS) / 1000
 
 
-def _check(error_code: int, message: str) -> None:
+def _raise_if_error(error_code: int, message: str) -> None:
     if error_code:
         raise ProtocolError(ErrorCode(error_code), message)

@@ -13,13 +13,13 @@ from collections import defaultdict
 from functools import partial
 from typing import TYPE_CHECKING
 
-from broker.control.producer_ranges import end_of_history
+from broker.control.producer_ranges import estimate_issued_id_bound
 from broker.coordinators.groups.requests import FetchRequest
 from broker.coordinators.runtime.topic_settings import TRANSACTIONS
 from broker.coordinators.transactions import records
 from broker.coordinators.transactions.machine import IDS_PER_TURN, TransactionMachine
 from broker.coordinators.transactions.records import Record, RestoreMark, StoredTransaction
-from broker.coordinators.transactions.restored import settled
+from broker.coordinators.transactions.restored import restored_outcome
 from ottla.core.errors import DecodeError
 from ottla.record.batch import iter_headers, iter_records
 from storage.archive.manifests import extents_of, read_location, read_message
@@ -63,7 +63,7 @@ class RestoredCoordinators:
     async def create_transaction_topic(self) -> None:
         await self._transactions.topic.ensure()
 
-    def lacking_outcomes(self, manifest_key: str) -> list[int]:
+    def partitions_lacking_outcomes(self, manifest_key: str) -> list[int]:
         topic, lacking = self._transactions.topic.metadata, []
         for partition in topic.partitions if topic else ():
             if partition.leader_id == self._node_id:
@@ -74,21 +74,25 @@ class RestoredCoordinators:
 
     async def add_outcomes(self, store: Store, manifest_key: str) -> None:
         indexes = [
-            *filter(self._transactions.runtime.is_active, self.lacking_outcomes(manifest_key))
+            *filter(
+                self._transactions.runtime.is_active, self.partitions_lacking_outcomes(manifest_key)
+            )
         ]
         if not indexes:
             return
         manifest = await read_message(store, Manifest, manifest_key)
         outcomes = await read_outcomes(store, manifest)
-        by_index = await Work(partial(self._by_index, outcomes))
-        mark = RestoreMark(end_of_history(manifest.next_producer_id), manifest_key)
+        by_index = await Work(partial(self._records_by_partition, outcomes))
+        mark = RestoreMark(estimate_issued_id_bound(manifest.next_producer_id), manifest_key)
         for index in indexes:
             new = [*by_index[index], Record("", None, mark)]
             for first in range(0, len(new), IDS_PER_TURN):
                 adopt = partial(TransactionMachine.adopt, new=new[first : first + IDS_PER_TURN])
                 await self._transactions.runtime.submit(index, adopt)
 
-    def _by_index(self, outcomes: dict[str, StoredTransaction]) -> dict[int, list[Record]]:
+    def _records_by_partition(
+        self, outcomes: dict[str, StoredTransaction]
+    ) -> dict[int, list[Record]]:
         by_index = defaultdict(list)
         for name, stored in paced(outcomes.items()):
             if (partition := self._transactions.partition_of(name)) is not None:
@@ -107,7 +111,7 @@ async def read_outcomes(store: Store, manifest: Manifest) -> dict[str, StoredTra
     )
     for partition in topic.partitions if topic else ():
         try:
-            found |= await _read(store, partition)
+            found |= await _read_transactions(store, partition)
         except (DamagedObject, DecodeError) as error:
             logger.warning("some transactional ids are not restored: %s", error)
 
@@ -122,7 +126,7 @@ async def read_outcomes(store: Store, manifest: Manifest) -> dict[str, StoredTra
             point.lacks or point.generation != manifest.generation for point in manifest.points[-1:]
         )
         return {
-            name: settled(
+            name: restored_outcome(
                 stored,
                 is_whole=is_complete and stored.producer_id not in aborted,
                 is_final=manifest.is_final,
@@ -133,7 +137,7 @@ async def read_outcomes(store: Store, manifest: Manifest) -> dict[str, StoredTra
     return await Work(resolve_all)
 
 
-async def _read(store: Store, partition: Partition) -> dict[str, StoredTransaction]:
+async def _read_transactions(store: Store, partition: Partition) -> dict[str, StoredTransaction]:
     found: dict[str, StoredTransaction] = {}
 
     def replay(data: bytes) -> None:

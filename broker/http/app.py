@@ -19,10 +19,10 @@ logger = logging.getLogger(__name__)
 
 REQUESTS_PER_TURN = 16
 """The most site requests that begin in one turn of the loop. Probes and scrapes never wait."""
-_READING = ("GET", "HEAD")
+_READ_METHODS = ("GET", "HEAD")
 
 
-class Turnstile:
+class RequestPacer:
     """Lets `per_turn` tasks pass in one turn of the loop, in the order of their arrival.
 
     A thousand requests that arrive together would make a turn so long that the broker is fenced.
@@ -62,7 +62,7 @@ class HttpApp:
         self._routes = routes
         self._site = site
         self._limits = limits
-        self._turnstile = Turnstile(REQUESTS_PER_TURN)
+        self._pacer = RequestPacer(REQUESTS_PER_TURN)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         connection: HttpConnection = scope["state"][CONNECTION]
@@ -82,7 +82,7 @@ class HttpApp:
             with contextlib.suppress(RuntimeError):  # the deadline has passed already
                 deadline.reschedule(0)
 
-        connection.on_lost = cancel if scope["method"] in _READING else None
+        connection.on_lost = cancel if scope["method"] in _READ_METHODS else None
         try:
             async with deadline:
                 await self._serve(connection, scope, receive, send_response)
@@ -99,7 +99,7 @@ class HttpApp:
             connection.transport.abort()
             await connection.closed.wait()
         else:
-            await _response(failure)(scope, receive, send)
+            await _to_starlette_response(failure)(scope, receive, send)
 
     def _response_seconds_max(self, path: str) -> float:
         site = self._site
@@ -113,16 +113,16 @@ class HttpApp:
         site = self._site
         if site is None or not site.serves(scope["path"]):
             response = await self._route(Request(scope, receive))
-        elif self._admits(connection, site):
-            await self._turnstile.enter()
+        elif self._try_admit(connection, site):
+            await self._pacer.enter()
             await site(scope, receive, send)
             return
         else:
             text = f"{site.connections_max} connections are open (http.max.connections)\n"
-            response = _response(HttpResponse(503, text.encode()), close=True)
+            response = _to_starlette_response(HttpResponse(503, text.encode()), close=True)
         await response(scope, receive, send)
 
-    def _admits(self, connection: HttpConnection, site: Site) -> bool:
+    def _try_admit(self, connection: HttpConnection, site: Site) -> bool:
         """Admit a connection to the site if its limit allows, which leaves slots for probes and
         scrapes.
         """
@@ -135,22 +135,22 @@ class HttpApp:
             body_bytes += len(piece)
             if body_bytes > self._limits.body_bytes_max:
                 text = f"the body exceeds {self._limits.body_bytes_max} bytes\n"
-                return _response(HttpResponse(413, text.encode()), close=True)
+                return _to_starlette_response(HttpResponse(413, text.encode()), close=True)
         path = request.scope["raw_path"].decode("ascii")
         route = self._routes.get(path)
         if route is None:
             text = f"there is no {path}; known paths: {', '.join(sorted(self._routes))}\n"
-            return _response(HttpResponse(404, text.encode()))
-        if request.method not in _READING:
-            return _response(HttpResponse(405, b"only GET and HEAD are supported\n"))
+            return _to_starlette_response(HttpResponse(404, text.encode()))
+        if request.method not in _READ_METHODS:
+            return _to_starlette_response(HttpResponse(405, b"only GET and HEAD are supported\n"))
         host = "" if request.client is None else request.client.host
         query = request.scope["query_string"].decode("latin-1")
-        return _response(
+        return _to_starlette_response(
             await route(HttpRequest(request.method, path, dict(request.headers), host, query))
         )
 
 
-def _response(result: HttpResponse, *, close: bool = False) -> Response:
+def _to_starlette_response(result: HttpResponse, *, close: bool = False) -> Response:
     headers = {"content-type": result.content_type, "cache-control": "no-store"}
     if result.status == 405:
         headers["allow"] = "GET, HEAD"

@@ -33,7 +33,7 @@ CHUNKS_MAX: Final = 2_048
 _PIECE_BYTES: Final = 16 * 1024
 
 
-class Connections:
+class ConnectionServer:
     """Serves accepted sockets with one ASGI application."""
 
     def __init__(self, app: ASGIApp, limits: HttpLimits) -> None:
@@ -78,7 +78,7 @@ class Connections:
             connection.release()
 
 
-class _Parser(h11.Connection):
+class _ChunkCountingParser(h11.Connection):
     """Counts the chunks of a body."""
 
     _chunks = 0
@@ -100,23 +100,23 @@ class HttpConnection(H11Protocol):
 
     def __init__(self, config: Config, limits: HttpLimits, slot: ConnectionSlot) -> None:
         super().__init__(config, ServerState(), {CONNECTION: self})
-        self.conn = _Parser(h11.SERVER, limits.head_bytes_max)
+        self.conn = _ChunkCountingParser(h11.SERVER, limits.head_bytes_max)
         self._limits = limits
-        self._receiving: asyncio.TimerHandle | None = None
-        self._sending: asyncio.TimerHandle | None = None
+        self._receive_timer: asyncio.TimerHandle | None = None
+        self._send_timer: asyncio.TimerHandle | None = None
         self.closed = asyncio.Event()
         self.on_lost: Callable[[], None] | None = None
         """Ends the current request if the peer leaves."""
         self.slot = slot
         slot.is_idle = self._is_idle
 
-    def belongs_to(self, owner: str) -> None:
+    def set_owner(self, owner: str) -> None:
         """Count the connection for the user, or the forwarded address, of its current request."""
         self.slot.slots.assign(self.slot, owner)
 
     def _is_idle(self) -> bool:
         """Whether no request is being served, or the connection is waiting for a slow peer."""
-        return not self.tasks or self._receiving is not None or self._sending is not None
+        return not self.tasks or self._receive_timer is not None or self._send_timer is not None
 
     def certificate(self) -> ssl.SSLObject | None:
         """Return the TLS session if the peer has shown a certificate, which is then verified."""
@@ -140,7 +140,7 @@ class HttpConnection(H11Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
-        for timer in (self._receiving, self._sending, self.timeout_keep_alive_task):
+        for timer in (self._receive_timer, self._send_timer, self.timeout_keep_alive_task):
             if timer is not None:
                 timer.cancel()
         if self.on_lost is not None:
@@ -196,13 +196,13 @@ class HttpConnection(H11Protocol):
         """Limit the time from the first byte of a request to its last."""
         state = self.conn.their_state
         if state is h11.SEND_BODY or (state is h11.IDLE and self.conn.trailing_data[0]):
-            if self._receiving is None and not self.closed.is_set():
+            if self._receive_timer is None and not self.closed.is_set():
                 seconds = self._limits.request_seconds_max
-                self._receiving = self.loop.call_later(seconds, self.transport.abort)
+                self._receive_timer = self.loop.call_later(seconds, self.transport.abort)
             return
-        if self._receiving is not None:
-            self._receiving.cancel()
-            self._receiving = None
+        if self._receive_timer is not None:
+            self._receive_timer.cancel()
+            self._receive_timer = None
         if state is h11.IDLE and self.timeout_keep_alive_task is None:
             # The rest of a body has arrived after its response.
             seconds = self._limits.idle_seconds_max
@@ -210,11 +210,13 @@ class HttpConnection(H11Protocol):
 
     def _watch_response(self) -> None:
         """Limit the time for which bytes wait until the peer receives them."""
-        if self._sending is not None:
-            self._sending.cancel()
-            self._sending = None
+        if self._send_timer is not None:
+            self._send_timer.cancel()
+            self._send_timer = None
         if not self.closed.is_set() and self.transport.get_write_buffer_size():
-            self._sending = self.loop.call_later(self._limits.send_seconds_max, self._end_if_stuck)
+            self._send_timer = self.loop.call_later(
+                self._limits.send_seconds_max, self._end_if_stuck
+            )
 
     def _end_if_stuck(self) -> None:
         if self.transport.get_write_buffer_size():

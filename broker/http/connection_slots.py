@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from broker.ports.fair_share import Holders
+from broker.ports.fair_share import ItemsByOwner
 
 
 class ConnectionSlot:
@@ -31,45 +31,49 @@ class ConnectionSlots:
     """
 
     def __init__(self, assured: int) -> None:
-        self._assured = assured
-        self._site: Holders[ConnectionSlot] = Holders()
-        self._others: Holders[ConnectionSlot] = Holders()
+        self._reserved_count = assured
+        self._site_slots: ItemsByOwner[ConnectionSlot] = ItemsByOwner()
+        self._other_slots: ItemsByOwner[ConnectionSlot] = ItemsByOwner()
 
     def __len__(self) -> int:
-        return len(self._site) + len(self._others)
+        return len(self._site_slots) + len(self._other_slots)
 
     def add(self, address: str) -> ConnectionSlot:
         slot = ConnectionSlot(self, address)
-        self._others.add(slot, address)
+        self._other_slots.add(slot, address)
         return slot
 
     def discard(self, slot: ConnectionSlot) -> None:
-        self._site.discard(slot)
-        self._others.discard(slot)
+        self._site_slots.discard(slot)
+        self._other_slots.discard(slot)
 
     def evict_for(self, address: str) -> bool:
         """Close a connection for a new one from this address. Returns False if none may
         be closed."""
-        if len(self._others) < self._assured and self._displace(self._site, address):
+        if len(self._other_slots) < self._reserved_count and self._displace(
+            self._site_slots, address
+        ):
             return True
-        return self._displace(self._others, address)
+        return self._displace(self._other_slots, address)
 
     def enter_site(self, slot: ConnectionSlot, connections_max: int) -> bool:
         """Count a connection for the site. Returns False if the site has no slot for it."""
-        if slot in self._others:
-            if len(self._site) >= connections_max and not self._displace(self._site, slot.address):
+        if slot in self._other_slots:
+            if len(self._site_slots) >= connections_max and not self._displace(
+                self._site_slots, slot.address
+            ):
                 return False
-            self._others.discard(slot)
-            self._site.add(slot, slot.address)
+            self._other_slots.discard(slot)
+            self._site_slots.add(slot, slot.address)
         return True
 
     def assign(self, slot: ConnectionSlot, owner: str) -> None:
         """Count a connection of the site for `owner`, the user or address of its latest request."""
-        if slot in self._site:
-            self._site.add(slot, owner)
+        if slot in self._site_slots:
+            self._site_slots.add(slot, owner)
 
-    def _displace(self, holders: Holders[ConnectionSlot], owner: str) -> bool:
-        idle = (slot for slot in holders.of_largest_owner() if slot.is_idle())
+    def _displace(self, holders: ItemsByOwner[ConnectionSlot], owner: str) -> bool:
+        idle = (slot for slot in holders.items_of_largest_owner() if slot.is_idle())
         displaced = next(idle, None) or holders.displaced_by(owner)
         if displaced is None:
             return False

@@ -14,18 +14,18 @@ from typing import Final
 
 from broker.http.routes import API, CONSOLE
 
-_NEED_NOTHING: Final = """
+_SECTIONS_WITHOUT_METADATA: Final = """
     /health /metrics /openapi.json /console/static /console/logout"""
-_NEED_METADATA: Final = """
+_SECTIONS_WITH_METADATA: Final = """
     /console /console/login /console/password /console/users /console/rights /console/quotas
     /console/topics /console/dead-letters /console/schemas /console/schema /console/groups
     /console/group /console/transactions /console/brokers /console/reassignments /console/mirrors
     /console/audit
     /v1/topics /v1/groups
     / /v1/metadata /subjects /schemas /compatibility /config /mode /contexts"""
-NEEDS: Final[Mapping[str, bool]] = {
-    **dict.fromkeys(_NEED_NOTHING.split(), False),
-    **dict.fromkeys(_NEED_METADATA.split(), True),
+NEEDS_CONFIRMATION: Final[Mapping[str, bool]] = {
+    **dict.fromkeys(_SECTIONS_WITHOUT_METADATA.split(), False),
+    **dict.fromkeys(_SECTIONS_WITH_METADATA.split(), True),
 }
 
 
@@ -40,4 +40,4 @@ def needs_confirmation(path: str) -> bool:
 
     An unknown path needs one, since its login is checked before the path is looked up.
     """
-    return NEEDS.get(section_of(path), True)
+    return NEEDS_CONFIRMATION.get(section_of(path), True)

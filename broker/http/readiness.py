@@ -32,8 +32,8 @@ logger = logging.getLogger(__name__)
 
 REPLICAS_NAMED_MAX: Final = 10
 FENCED: Final = "the broker is fenced"
-CHECK_MS: Final = 1_000
-REPEAT_MS: Final = 5 * 60_000
+CHECK_INTERVAL_MS: Final = 1_000
+LOG_REPEAT_MS: Final = 5 * 60_000
 """A kind of problem is logged again after this time, even if its text changes more often."""
 
 
@@ -43,7 +43,7 @@ class Flag(Protocol):
     def is_set(self) -> bool: ...
 
 
-class BrokerStanding(Protocol):
+class BrokerStatus(Protocol):
     """What the control client knows about this broker."""
 
     @property
@@ -54,7 +54,7 @@ class BrokerStanding(Protocol):
     def caught_up(self) -> bool: ...
 
 
-class QuorumStanding(Protocol):
+class QuorumStatus(Protocol):
     """What a controller knows about its quorum."""
 
     @property
@@ -72,19 +72,19 @@ class Readiness:
     def __init__(self) -> None:
         self.stage: str | None = "the node is starting"
         self._checks: list[Callable[[], Iterator[str]]] = []
-        self._sources: list[Callable[[], Iterator[Problem]]] = []
+        self._problem_sources: list[Callable[[], Iterator[Problem]]] = []
         self._serving_checks: list[Callable[[], Iterator[str]]] = []
-        self._catching_up: list[Callable[[], Iterator[str]]] = []
+        self._catch_up_checks: list[Callable[[], Iterator[str]]] = []
 
     def add(self, check: Callable[[], Iterator[str]]) -> None:
         self._checks.append(check)
 
-    def add_serving(self, check: Callable[[], Iterator[str]]) -> None:
+    def add_serving_check(self, check: Callable[[], Iterator[str]]) -> None:
         self._serving_checks.append(check)
 
-    def add_catching_up(self, check: Callable[[], Iterator[str]]) -> None:
+    def add_catch_up_check(self, check: Callable[[], Iterator[str]]) -> None:
         """Add a check that counts only until the node has passed all such checks once."""
-        self._catching_up.append(check)
+        self._catch_up_checks.append(check)
 
     def serving_reasons(self, *, after_ready: bool) -> list[str]:
         """Return why the node should get no new clients.
@@ -95,16 +95,18 @@ class Readiness:
             return [self.stage]
         reasons = [reason for check in self._serving_checks for reason in check()]
         if after_ready:
-            reasons += [reason for check in self._catching_up for reason in check()]
+            reasons += [reason for check in self._catch_up_checks for reason in check()]
             if not reasons:
-                self._catching_up.clear()
+                self._catch_up_checks.clear()
         return reasons
 
     def add_problems(self, source: Callable[[], Iterator[Problem]]) -> None:
-        self._sources.append(source)
+        self._problem_sources.append(source)
 
     def problems(self) -> list[Problem]:
-        return list(dict.fromkeys(problem for source in self._sources for problem in source()))
+        return list(
+            dict.fromkeys(problem for source in self._problem_sources for problem in source())
+        )
 
     def reasons(self) -> list[str]:
         """Return why the node is not ready, causes first; empty if it is ready."""
@@ -117,7 +119,7 @@ class Readiness:
         return [*map(str, problems), *reasons]
 
 
-def broker_reasons(status: BrokerStanding, state: ClusterState, broker_id: int) -> Iterator[str]:
+def broker_reasons(status: BrokerStatus, state: ClusterState, broker_id: int) -> Iterator[str]:
     """Return why a broker is not ready."""
     if not status.registered.is_set():
         yield "the broker is not registered with a controller"
@@ -153,7 +155,7 @@ def _can_catch_up(partition: PartitionMetadata, broker_id: int) -> bool:
     return partition.leader_id is not None and broker_id not in unusable_replicas
 
 
-def controller_reasons(quorum: QuorumStanding) -> Iterator[str]:
+def controller_reasons(quorum: QuorumStatus) -> Iterator[str]:
     """Return why a controller is not ready."""
     if not quorum.is_voter:
         yield "the controller is not a voter of the quorum"
@@ -206,32 +208,36 @@ def json_response(status: int, value: Mapping[str, Any]) -> HttpResponse:
 class ProblemLog:
     """Remembers when each kind of problem was logged last.
 
-    Nodes start one after the other, so a missing quorum is no error before `has_formed` is true."""
+    Nodes start one after the other, so a missing quorum is no error before `has_joined_cluster` is true."""
 
     def __init__(self, has_formed: Callable[[], bool] = lambda: True) -> None:
         self._has_formed = has_formed
-        self._expected = set() if has_formed() else {ProblemKind.NO_QUORUM, ProblemKind.NOT_A_VOTER}
+        self._expected_kinds = (
+            set() if has_formed() else {ProblemKind.NO_QUORUM, ProblemKind.NOT_A_VOTER}
+        )
         self._logged_ms: dict[ProblemKind, int] = {}
         self._counts: Counter[ProblemKind] = Counter()
 
     async def run(self, problems: Callable[[], Sequence[Problem]], clock: Clock) -> None:
         while True:
-            await asyncio.sleep(CHECK_MS / 1000)
+            await asyncio.sleep(CHECK_INTERVAL_MS / 1000)
             self.update(problems(), clock.now_ms())
 
     def update(self, problems: Sequence[Problem], now_ms: int) -> None:
-        if self._has_formed() and self._expected.isdisjoint(problem.kind for problem in problems):
-            self._expected.clear()
+        if self._has_formed() and self._expected_kinds.isdisjoint(
+            problem.kind for problem in problems
+        ):
+            self._expected_kinds.clear()
         for kind in self._logged_ms.keys() - {problem.kind for problem in problems}:
             del self._logged_ms[kind]
             logger.info("the problem %s has ended", kind.value)
-        recent = {kind for kind, at_ms in self._logged_ms.items() if now_ms - at_ms < REPEAT_MS}
+        recent = {kind for kind, at_ms in self._logged_ms.items() if now_ms - at_ms < LOG_REPEAT_MS}
         before = self._counts
         self._counts = Counter(problem.kind for problem in problems)
         recent -= set(self._counts - before)  # always log a further problem of the same kind
         for problem in problems:
             if problem.kind not in recent:
                 self._logged_ms[problem.kind] = now_ms
-                is_warning = problem.is_warning or problem.kind in self._expected
+                is_warning = problem.is_warning or problem.kind in self._expected_kinds
                 level = logging.WARNING if is_warning else logging.ERROR
                 logger.log(level, "%s: %s", problem.kind.value, problem)

@@ -8,7 +8,7 @@ uses TLS, so that probes and scrapes keep their plain address. Everything has a 
                        logs; a new one displaces another (connection_slots.py), or receives a 503
     a request          HEAD_BYTES_MAX for its head, BODY_BYTES_MAX for the body that a route
                        ignores, REQUEST_SECONDS_MAX to receive all of it
-    the response       `ANSWER_SECONDS_MAX` until it begins,
+    the response       `RESPONSE_SECONDS_MAX` until it begins,
                        SEND_SECONDS_MAX for a peer to receive it
     between requests   IDLE_SECONDS_MAX, then the connection is closed
 """
@@ -31,13 +31,13 @@ from broker.http.routes import HttpLimits, Site
 from broker.http.routes import HttpRequest as HttpRequest
 from broker.http.routes import HttpResponse as HttpResponse
 from broker.http.routes import Route as Route
-from broker.ports.listening import Backlog, bind_fault, hosts_of_listener
+from broker.ports.listening import BacklogAcceptor, bind_fault, hosts_of_listener
 from ottla.core.errors import ConfigError
 from ottla.core.system.installed_files import FilesReplaced
 from storage.process.interpreter import compute_in_thread
 
 if TYPE_CHECKING:
-    from broker.http.connection import Connections
+    from broker.http.connection import ConnectionServer
 
 logger = logging.getLogger(__name__)
 
@@ -45,17 +45,17 @@ CONNECTIONS_MAX: Final = 32
 HEAD_BYTES_MAX: Final = 16 * 1024
 BODY_BYTES_MAX: Final = 64 * 1024
 REQUEST_SECONDS_MAX: Final = 10.0
-ANSWER_SECONDS_MAX: Final = 20.0
-FIRST_ANSWER_SECONDS_MAX: Final = 60.0
+RESPONSE_SECONDS_MAX: Final = 20.0
+FIRST_RESPONSE_SECONDS_MAX: Final = 60.0
 """The time limit for a request that arrives before the site is ready.
 
 The site starts slowly on a busy machine.
 """
 SEND_SECONDS_MAX: Final = 20.0
 IDLE_SECONDS_MAX: Final = 120.0
-_PAUSE_SECONDS: Final = 1.0
+_ACCEPT_RETRY_SECONDS: Final = 1.0
 """The pause after a failed accept. Most often, the process has no file descriptors left."""
-_CLOSING_TURNS: Final = 3
+_LOOP_TURNS_TO_CLOSE: Final = 3
 """The turns of the loop until a displaced connection has released its descriptor."""
 _TLS_HANDSHAKE: Final = b"\x16"
 
@@ -80,8 +80,8 @@ class HttpServer:
         self._site = site
         self._sockets: list[socket.socket] = []
         self._slots = ConnectionSlots(CONNECTIONS_MAX)
-        self._connections: Connections | None = None
-        self._loading = asyncio.Lock()
+        self._connections: ConnectionServer | None = None
+        self._load_lock = asyncio.Lock()
         self.port = port
         """After `start()`, the port that is bound."""
 
@@ -126,13 +126,13 @@ class HttpServer:
         return CONNECTIONS_MAX + (0 if self._site is None else self._site.connections_max)
 
     async def _accept(self, listening: socket.socket, tasks: asyncio.TaskGroup) -> None:
-        backlog = Backlog(listening)
+        backlog = BacklogAcceptor(listening)
         while True:
             try:
                 client, peer = await backlog.accept()
             except OSError as error:
                 logger.error("http.listener cannot accept connections: %s", error)
-                await asyncio.sleep(_PAUSE_SECONDS)
+                await asyncio.sleep(_ACCEPT_RETRY_SECONDS)
                 continue
             address, count = str(peer[0]), len(self._slots)
             is_full = count >= self._connections_max() or (
@@ -145,7 +145,7 @@ class HttpServer:
             task = tasks.create_task(self._serve(client, slot))
             # The task has to begin before it is cancelled, or nothing would close its socket.
             slot.end = partial(task.get_loop().call_soon, task.cancel)
-            for _ in range(_CLOSING_TURNS if is_full else 0):
+            for _ in range(_LOOP_TURNS_TO_CLOSE if is_full else 0):
                 await asyncio.sleep(0)
 
     async def _serve(self, client: socket.socket, slot: ConnectionSlot) -> None:
@@ -159,7 +159,7 @@ class HttpServer:
                 except FilesReplaced as error:
                     _refuse(client, str(error))
                     return
-                tls = await self._tls_of(client)
+                tls = await self._detect_tls(client)
                 undo.pop_all()
             await connections.serve(client, tls, slot)
         except OSError as error:  # also time-outs and failed handshakes
@@ -169,7 +169,7 @@ class HttpServer:
         finally:
             self._slots.discard(slot)
 
-    async def _tls_of(self, client: socket.socket) -> ssl.SSLContext | None:
+    async def _detect_tls(self, client: socket.socket) -> ssl.SSLContext | None:
         """Return the context for a connection that begins with a TLS handshake."""
         if self._site is None or self._site.tls() is None:
             return None
@@ -183,26 +183,26 @@ class HttpServer:
             loop.remove_reader(client.fileno())
         return self._site.tls() if client.recv(1, socket.MSG_PEEK) == _TLS_HANDSHAKE else None
 
-    async def _load(self) -> Connections:
-        async with self._loading:
+    async def _load(self) -> ConnectionServer:
+        async with self._load_lock:
             if self._connections is None:
-                self._connections = await compute_in_thread(self._import)
+                self._connections = await compute_in_thread(self._import_libraries)
         return self._connections
 
-    def _import(self) -> Connections:
+    def _import_libraries(self) -> ConnectionServer:
         from broker.http.app import HttpApp
-        from broker.http.connection import Connections
+        from broker.http.connection import ConnectionServer
 
         limits = HttpLimits(
             HEAD_BYTES_MAX,
             BODY_BYTES_MAX,
             REQUEST_SECONDS_MAX,
-            ANSWER_SECONDS_MAX,
-            FIRST_ANSWER_SECONDS_MAX,
+            RESPONSE_SECONDS_MAX,
+            FIRST_RESPONSE_SECONDS_MAX,
             SEND_SECONDS_MAX,
             IDLE_SECONDS_MAX,
         )
-        return Connections(HttpApp(self._routes, self._site, limits), limits)
+        return ConnectionServer(HttpApp(self._routes, self._site, limits), limits)
 
 
 def _refuse(client: socket.socket, reason: str) -> None:

@@ -8,8 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from broker.control.admin import OWN_METADATA_MS
-from broker.control.commands import Commands
+from broker.control.admin import LOCAL_METADATA_WAIT_MS
+from broker.control.commands import CommandSender
 from broker.control.metadata_cache import MetadataCache
 from controller.decisions.topic_commands import PARTITIONS_MAX
 from controller.generated import metadata_pb2 as pb
@@ -20,12 +20,12 @@ from ottla.core.identifiers import Uuid, random_uuid
 from storage.process.slicing import Work, paced
 
 TIMEOUT_MS: Final = 15_000
-PART_TOPICS_MAX: Final = 200
+COMMAND_TOPICS_MAX: Final = 200
 """The most topics in a command that contains the settings of each topic."""
 
 
 @dataclass(frozen=True, slots=True)
-class NewMirror:
+class NewMirroredTopic:
     """A mirrored topic to create."""
 
     name: str
@@ -45,7 +45,7 @@ class NewMirror:
 
 
 @dataclass(frozen=True, slots=True)
-class Followed:
+class TopicUpdate:
     """A change of the partition count or the settings of a mirrored topic."""
 
     topic_id: Uuid
@@ -63,7 +63,7 @@ class MirrorAdmin:
     raise ProtocolError, with REQUEST_TIMED_OUT if the outcome is unknown.
     """
 
-    def __init__(self, commands: Commands, cache: MetadataCache) -> None:
+    def __init__(self, commands: CommandSender, cache: MetadataCache) -> None:
         self._commands = commands
         self._cache = cache
         self._rng = random.SystemRandom()
@@ -97,11 +97,11 @@ class MirrorAdmin:
         await self._execute(pb.Command(change_mirror=message))
 
     async def create_topics(
-        self, link_name: str, topics: Sequence[NewMirror]
+        self, link_name: str, topics: Sequence[NewMirroredTopic]
     ) -> dict[str, ProtocolError]:
         """Create mirrored topics. Return the errors of the refused topics, by name."""
         errors: dict[str, ProtocolError] = {}
-        for part in _parts(topics):
+        for part in _split_into_commands(topics):
             message = pb.CreateMirroredTopics(
                 link=link_name,
                 replaced_topic_id=part[0].replaces or b"",
@@ -121,15 +121,15 @@ class MirrorAdmin:
                     notes=new_topic.notes,
                 )
             result = await self._execute(pb.Command(create_mirrored_topics=message))
-            errors.update((topic.name, error) for topic, error in _refused(result))
+            errors.update((topic.name, error) for topic, error in _refused_topics(result))
         return errors
 
-    async def follow(self, topics: Sequence[Followed]) -> dict[Uuid, ProtocolError]:
+    async def follow(self, topics: Sequence[TopicUpdate]) -> dict[Uuid, ProtocolError]:
         """Update the partitions and settings of copies. Return the errors, by topic id."""
         errors: dict[Uuid, ProtocolError] = {}
-        for start in range(0, len(topics), PART_TOPICS_MAX):
+        for start in range(0, len(topics), COMMAND_TOPICS_MAX):
             message = pb.FollowTopics()
-            for change in topics[start : start + PART_TOPICS_MAX]:
+            for change in topics[start : start + COMMAND_TOPICS_MAX]:
                 message.topics.add(
                     topic_id=change.topic_id,
                     partition_count=change.partition_count,
@@ -138,7 +138,7 @@ class MirrorAdmin:
                     configs=change.configs,
                 )
             result = await self._execute(pb.Command(follow_topics=message))
-            errors.update((topic.topic_id, error) for topic, error in _refused(result))
+            errors.update((topic.topic_id, error) for topic, error in _refused_topics(result))
         return errors
 
     async def _execute(self, command: pb.Command, done_if: ErrorCode | None = None) -> pb.Result:
@@ -146,23 +146,23 @@ class MirrorAdmin:
             command, TIMEOUT_MS, wait_for_brokers=True, done_if=done_if
         )
         with contextlib.suppress(ProtocolError):
-            await self._cache.wait_offset(outcome.offset, OWN_METADATA_MS)
+            await self._cache.wait_offset(outcome.offset, LOCAL_METADATA_WAIT_MS)
         return outcome.result
 
 
-def _refused(result: pb.Result) -> Iterator[tuple[pb.TopicResult, ProtocolError]]:
+def _refused_topics(result: pb.Result) -> Iterator[tuple[pb.TopicResult, ProtocolError]]:
     for topic in result.topics:
         if topic.error_code:
             yield topic, ProtocolError(ErrorCode(topic.error_code), topic.message)
 
 
-def _parts(topics: Sequence[NewMirror]) -> Iterator[list[NewMirror]]:
+def _split_into_commands(topics: Sequence[NewMirroredTopic]) -> Iterator[list[NewMirroredTopic]]:
     """Split the topics into parts that each stay within the limits of one command."""
-    part: list[NewMirror] = []
+    part: list[NewMirroredTopic] = []
     partition_count = 0
     for topic in topics:
         partition_count += topic.partition_count
-        is_full = partition_count > PARTITIONS_MAX or len(part) == PART_TOPICS_MAX
+        is_full = partition_count > PARTITIONS_MAX or len(part) == COMMAND_TOPICS_MAX
         if part and (is_full or topic.replaces or part[0].replaces):
             yield part
             part, partition_count = [], topic.partition_count

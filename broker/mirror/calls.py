@@ -43,7 +43,7 @@ AdminHandler: TypeAlias = Callable[[AdminCall], Awaitable[object]]
 BrokerHandler: TypeAlias = Callable[[Any], Awaitable[object]]
 
 
-async def encoded(value: object) -> bytes:
+async def encode_json(value: object) -> bytes:
     encoder = json.JSONEncoder(default=_as_json, separators=(",", ":"))
     return await Work(lambda: "".join(paced(encoder.iterencode(value))).encode())
 
@@ -52,7 +52,7 @@ def _as_json(value: object) -> object:
     return value.hex() if isinstance(value, bytes) else as_json(value)
 
 
-async def together(*coroutines: Coroutine[Any, Any, Any]) -> list[Any]:
+async def gather_or_cancel(*coroutines: Coroutine[Any, Any, Any]) -> list[Any]:
     """Run coroutines like `asyncio.gather`.
 
     Each may pause, and the first error cancels the others.

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
-from broker.mirror.calls import AdminHandler, BrokerHandler, encoded
+from broker.mirror.calls import AdminHandler, BrokerHandler, encode_json
 from controller.decisions.mirror_commands import link_named
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from broker.coordinators.groups.group_coordinator import GroupCoordinator
     from broker.mirror.admin import MirrorAdmin
     from broker.replication.manager import ReplicaManager
-    from broker.replication.remote_ends import RemoteEnds
+    from broker.replication.remote_ends import RemoteOffsetCache
     from broker.rpc.links import Transport
     from broker.shares.lazy import LazyShareGroups
     from controller.metadata.mirror_state import MirrorLink
@@ -53,7 +53,7 @@ class MirrorContext:
     replicas: ReplicaManager
     groups: GroupCoordinator
     share_groups: LazyShareGroups
-    remote_ends: RemoteEnds
+    remote_ends: RemoteOffsetCache
     has_authorizer: bool
     allows_if_no_acl: bool
     check_group_settings: Callable[[Sequence[ConfigChange], Mapping[str, str]], None]
@@ -100,7 +100,7 @@ class MirrorContext:
         self, broker_id: int, name: str, arguments: object = None, timeout_ms: int = CALL_MS_MAX
     ) -> Any:
         """Call any broker, also this one, and return parsed JSON. Raises ProtocolError."""
-        request = await encoded((name, arguments))
+        request = await encode_json((name, arguments))
         try:
             async with asyncio.timeout(timeout_ms / 1000):
                 if broker_id == self.node_id:
@@ -127,7 +127,7 @@ class MirrorContext:
                 ErrorCode.INVALID_REQUEST, f"the mirror of broker {self.node_id} has no such call"
             ) from None
         try:
-            return await encoded(await handler(arguments))
+            return await encode_json(await handler(arguments))
         except ProtocolError:
             raise
         except OttlaError as error:

@@ -14,13 +14,19 @@ from ottla.protocol.calls.mirror import Link, LinkRequest, LoginChange, SourceSe
 
 ADDRESSES_MAX: Final = 32
 PATTERNS_MAX: Final = 1_000
-_PATTERNS: Final = ("topics", "excluded_topics", "groups", "excluded_groups")
-_CHOICES: Final = (*_PATTERNS, "bytes_per_second", "syncs_groups", "syncs_rights", "syncs_schemas")
+_PATTERN_FIELDS: Final = ("topics", "excluded_topics", "groups", "excluded_groups")
+_OPTION_FIELDS: Final = (
+    *_PATTERN_FIELDS,
+    "bytes_per_second",
+    "syncs_groups",
+    "syncs_rights",
+    "syncs_schemas",
+)
 _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 
 
-def described(link: MirrorLink) -> Link:
-    choices = {name: getattr(link, name) for name in _CHOICES}
+def describe_link(link: MirrorLink) -> Link:
+    choices = {name: getattr(link, name) for name in _OPTION_FIELDS}
     choices.update(topics=link.topics or ("*",), groups=link.groups or ("*",))
     return Link(
         name=link.name,
@@ -45,28 +51,34 @@ def changed_link(stored: MirrorLink, request: LinkRequest) -> MirrorLink:
 
     Raises INVALID_REQUEST, whose message never quotes a credential.
     """
-    given = {name: value for name in _CHOICES if (value := getattr(request, name)) is not None}
+    given = {
+        name: value for name in _OPTION_FIELDS if (value := getattr(request, name)) is not None
+    }
     link = replace(stored, **given)
     if not 0 <= link.bytes_per_second < 1 << 63:
-        raise _invalid("the rate limit is out of range: give bytes per second, or 0 for no limit")
-    if sum(len(getattr(link, name)) for name in _PATTERNS) > PATTERNS_MAX:
-        raise _invalid(f"a mirror has at most {PATTERNS_MAX} patterns: combine some with *")
+        raise _invalid_request(
+            "the rate limit is out of range: give bytes per second, or 0 for no limit"
+        )
+    if sum(len(getattr(link, name)) for name in _PATTERN_FIELDS) > PATTERNS_MAX:
+        raise _invalid_request(f"a mirror has at most {PATTERNS_MAX} patterns: combine some with *")
     if request.bootstrap is not None:
-        link = replace(link, bootstrap=_addresses(request.bootstrap))
-    security = stored.security if request.security is None else _security(request.security)
+        link = replace(link, bootstrap=_parse_addresses(request.bootstrap))
+    security = (
+        stored.security if request.security is None else _to_mirror_security(request.security)
+    )
     if request.login is not None:
         security = _with_login(security, request.login)
         if security.mechanism and request.secret is None:
             # PLAIN or another authority could reveal the stored password to whoever changes the
             # link.
-            raise _invalid(
+            raise _invalid_request(
                 "another login or encryption needs the password again: add --from-password-file"
             )
     keeps_secret = security.key_pem or (security.mechanism and request.secret is None)
     if request.security is None and keeps_secret and set(link.bootstrap) - set(stored.bootstrap):
         # Otherwise each administrator could read the password with a server of their own.
         option = "--from-config" if security.key_pem else "--from-password-file"
-        raise _invalid(
+        raise _invalid_request(
             f"stored credentials are never used for a new address: give them again, with {option}"
         )
     if request.secret is not None:
@@ -76,28 +88,32 @@ def changed_link(stored: MirrorLink, request: LinkRequest) -> MirrorLink:
     return replace(link, security=security)
 
 
-def _addresses(text: str) -> tuple[str, ...]:
+def _parse_addresses(text: str) -> tuple[str, ...]:
     if "@" in text:
-        raise _invalid("an address has no user or password: use --from-user")
+        raise _invalid_request("an address has no user or password: use --from-user")
     try:
         addresses = tuple(dict.fromkeys(map(str, parse_bootstrap(text))))
     except ConfigError as error:
-        raise _invalid(str(error)) from None
+        raise _invalid_request(str(error)) from None
     except ValueError:
-        raise _invalid("a port of the source is too long") from None
+        raise _invalid_request("a port of the source is too long") from None
     if len(addresses) > ADDRESSES_MAX or not all(map(str.isprintable, addresses)):
-        raise _invalid(f"name at most {ADDRESSES_MAX} of the source's brokers, as host:port")
+        raise _invalid_request(
+            f"name at most {ADDRESSES_MAX} of the source's brokers, as host:port"
+        )
     return addresses
 
 
-def _security(given: SourceSecurity) -> MirrorSecurity:
+def _to_mirror_security(given: SourceSecurity) -> MirrorSecurity:
     key = given.tls_key or given.tls_cert
     if key and not (given.tls_cert and "PRIVATE KEY-----" in key):
-        raise _invalid("a client certificate and its key belong together, both as text in PEM")
+        raise _invalid_request(
+            "a client certificate and its key belong together, both as text in PEM"
+        )
     security = MirrorSecurity(
         is_tls=given.tls or bool(given.tls_ca or given.tls_cert),
-        ca_pem=_certificates(given.tls_ca, "authority"),
-        certificate_pem=_certificates(given.tls_cert, "client certificate"),
+        ca_pem=_extract_certificates(given.tls_ca, "authority"),
+        certificate_pem=_extract_certificates(given.tls_cert, "client certificate"),
         key_pem=key,
         mechanism=given.mechanism,
         user=given.user,
@@ -111,10 +127,12 @@ def _with_login(stored: MirrorSecurity, change: LoginChange) -> MirrorSecurity:
     security = replace(stored, password="", token="")
     if change.tls is False:
         if change.tls_ca:
-            raise _invalid("an authority needs TLS: leave out --no-from-tls")
+            raise _invalid_request("an authority needs TLS: leave out --no-from-tls")
         security = MirrorSecurity(mechanism=stored.mechanism, user=stored.user)
     elif change.tls_ca is not None:
-        security = replace(security, is_tls=True, ca_pem=_certificates(change.tls_ca, "authority"))
+        security = replace(
+            security, is_tls=True, ca_pem=_extract_certificates(change.tls_ca, "authority")
+        )
     elif change.tls:
         security = replace(security, is_tls=True)
     if change.user is not None:
@@ -123,13 +141,13 @@ def _with_login(stored: MirrorSecurity, change: LoginChange) -> MirrorSecurity:
     return replace(security, mechanism=change.mechanism or security.mechanism)
 
 
-def _certificates(text: str, what: str) -> str:
+def _extract_certificates(text: str, what: str) -> str:
     """Return the certificates in `text` without any key, since only `key_pem` counts as a
     secret.
     """
     found = _CERTIFICATE.findall(text)
     if text and not found:
-        raise _invalid(f"the {what} must be text in PEM: brokers read no file for a mirror")
+        raise _invalid_request(f"the {what} must be text in PEM: brokers read no file for a mirror")
     return "".join(f"{certificate}\n" for certificate in found)
 
 
@@ -144,13 +162,13 @@ def _check_security(security: MirrorSecurity) -> None:
         return
     if security.mechanism not in get_args(Mechanism):
         known = ", ".join(get_args(Mechanism))
-        raise _invalid(f"a login at the source needs one of the SASL mechanisms {known}")
+        raise _invalid_request(f"a login at the source needs one of the SASL mechanisms {known}")
     if security.mechanism == TOKEN_MECHANISM:
         if security.user or not security.token:
-            raise _invalid(f"{TOKEN_MECHANISM} needs a token, and no user")
+            raise _invalid_request(f"{TOKEN_MECHANISM} needs a token, and no user")
     elif not (security.user and security.password):
-        raise _invalid(f"{security.mechanism} needs a user and a password")
+        raise _invalid_request(f"{security.mechanism} needs a user and a password")
 
 
-def _invalid(message: str) -> ProtocolError:
+def _invalid_request(message: str) -> ProtocolError:
     return ProtocolError(ErrorCode.INVALID_REQUEST, message)

@@ -54,7 +54,7 @@ def as_notes(kind: str, sentences: Iterable[str]) -> list[Difference]:
     return [Difference(kind=kind, severity=NOTE, text=sentence) for sentence in sentences]
 
 
-def with_option(link: MirrorLink, *words: str) -> str:
+def option_command(link: MirrorLink, *words: str) -> str:
     """Return the command that sets an option, or only the option if the link is not created yet."""
     return (
         sentence_command("mirror", "update", link.name, *words)
@@ -63,25 +63,25 @@ def with_option(link: MirrorLink, *words: str) -> str:
     )
 
 
-def sentence_step(text: str, *words: str) -> Step:
+def quoted_command_step(text: str, *words: str) -> Step:
     """Return a command step whose words may need quotes, such as patterns."""
     return replace(command_step(text, *words), text=text.replace("{}", sentence_command(*words), 1))
 
 
 def exclusion_step(text: str, link: MirrorLink, topics: Sequence[str]) -> Step:
-    options = _exclusions("--exclude-topic", link.excluded_topics, topics)
-    return sentence_step(text, "mirror", "update", link.name, *options)
+    options = _exclusion_options("--exclude-topic", link.excluded_topics, topics)
+    return quoted_command_step(text, "mirror", "update", link.name, *options)
 
 
-def excluding_topics(link: MirrorLink, names: Sequence[str]) -> str:
-    return with_option(link, *_exclusions("--exclude-topic", link.excluded_topics, names))
+def exclude_topics_command(link: MirrorLink, names: Sequence[str]) -> str:
+    return option_command(link, *_exclusion_options("--exclude-topic", link.excluded_topics, names))
 
 
-def excluding_groups(link: MirrorLink, names: Sequence[str]) -> str:
-    return with_option(link, *_exclusions("--exclude-group", link.excluded_groups, names))
+def exclude_groups_command(link: MirrorLink, names: Sequence[str]) -> str:
+    return option_command(link, *_exclusion_options("--exclude-group", link.excluded_groups, names))
 
 
-def _exclusions(option: str, stored: Sequence[str], names: Sequence[str]) -> list[str]:
+def _exclusion_options(option: str, stored: Sequence[str], names: Sequence[str]) -> list[str]:
     """Return the options that exclude `names`.
 
     The option replaces the stored patterns, so they are repeated.
@@ -90,7 +90,7 @@ def _exclusions(option: str, stored: Sequence[str], names: Sequence[str]) -> lis
     return [word for pattern in (*stored, *added) for word in (option, pattern)]
 
 
-def deleting_groups(names: Sequence[str]) -> str:
+def delete_groups_command(names: Sequence[str]) -> str:
     shown_names = names[:SHOWN_NAMES_MAX]
     if any(name.startswith("-") for name in shown_names):  # no option may be added after `--`
         return f"`ottla group delete -- {shlex.join(shown_names)}`"

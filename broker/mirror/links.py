@@ -9,17 +9,17 @@ from typing import Final
 
 from broker.mirror.calls import AdminCall
 from broker.mirror.context import MirrorContext
-from broker.mirror.definition import changed_link, described, new_link
+from broker.mirror.definition import changed_link, describe_link, new_link
 from broker.mirror.long_calls import long_action
 from broker.mirror.source import Source, SourceError
-from broker.mirror.switches.failover import LEADERS_MS_MAX, unaborted
+from broker.mirror.switches.failover import LEADER_WAIT_MS_MAX, open_transaction_fault
 from broker.mirror.switches.late_writes import read_promotion
-from broker.mirror.switches.reversal import UNFINISHED
-from broker.mirror.switches.tails import Tails, sentences
+from broker.mirror.switches.reversal import UNFINISHED_REASON
+from broker.mirror.switches.tails import LogTailReader, fault_sentences
 from broker.mirror.syncing.hidden import is_ottla
 from broker.mirror.syncing.preview import check_source
-from broker.mirror.syncing.rights import protect_aside
-from broker.mirror.syncing.topics import mirroring, new_mirrors
+from broker.mirror.syncing.rights import copy_denials_to_aside_name
+from broker.mirror.syncing.topics import mirroring_topics, plan_mirrored_topics
 from controller.decisions.mirror_commands import check_link, delete_link
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
@@ -49,7 +49,7 @@ class Links:
     Only a new link, address, credential or pattern needs a call to the source.
     """
 
-    def __init__(self, context: MirrorContext, tails: Tails) -> None:
+    def __init__(self, context: MirrorContext, tails: LogTailReader) -> None:
         self._context = context
         self._tails = tails
         context.actions[Action.LIST] = self._list
@@ -83,26 +83,26 @@ class Links:
         return 0
 
     async def _list(self, call: AdminCall) -> list[Link]:
-        return [described(link) for _, link in sorted(self._context.state.mirror_links.items())]
+        return [describe_link(link) for _, link in sorted(self._context.state.mirror_links.items())]
 
     async def _update(self, call: AdminCall) -> LinkPlan:
         request = call.arguments(LinkRequest)
         stored = self._context.link(request.name)
         link = changed_link(stored, request)
-        plan = LinkPlan(link=described(link))
+        plan = LinkPlan(link=describe_link(link))
         if any(
             getattr(link, name) != getattr(stored, name)
             for name in ("bootstrap", "security", "topics", "excluded_topics", "syncs_schemas")
         ):
             plan = await self._plan(link)
-        changed = await self._change(
+        changed = await self._change_link(
             call, link.name, lambda current: changed_link(current, request)
         )
         return replace(plan, link=changed)
 
     async def _pause(self, call: AdminCall) -> Link:
         name = call.arguments(Selection).name
-        return await self._change(call, name, lambda link: replace(link, is_paused=True))
+        return await self._change_link(call, name, lambda link: replace(link, is_paused=True))
 
     async def _resume(self, call: AdminCall) -> Link:
         wanted = call.arguments(Selection)
@@ -113,15 +113,17 @@ class Links:
                 f"the mirror '{name}' has lost its password or key in a recovery: give it again "
                 f"with 'ottla mirror update {name}' and --from-password-file or --from-config",
             )
-        stopped = dict(self._stopped(name, wanted.topics))
+        stopped = dict(self._stopped_topics(name, wanted.topics))
         if wanted.copies_anew:
             if not stopped or stopped.keys() != {*wanted.topics}:
                 raise ProtocolError(
                     ErrorCode.INVALID_REQUEST,
                     "only stopped topics are copied anew: name them with --topic",
                 )
-            await self._copy_anew(self._context.link(name), stopped, call.is_trial)
-        elif unchecked := [topic for topic, copy in stopped.items() if copy.reason == UNFINISHED]:
+            await self._replace_stopped_copies(self._context.link(name), stopped, call.is_trial)
+        elif unchecked := [
+            topic for topic, copy in stopped.items() if copy.reason == UNFINISHED_REASON
+        ]:
             # The copier misses extra records here if the source has deleted those offsets.
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST,
@@ -133,7 +135,7 @@ class Links:
                 replace(copy, state=MirrorState.MIRRORING, reason="") for copy in stopped.values()
             ]
             await self._context.admin.change_topics(resumed)
-        return await self._change(call, name, lambda link: replace(link, is_paused=False))
+        return await self._change_link(call, name, lambda link: replace(link, is_paused=False))
 
     async def _delete(self, call: AdminCall) -> Link:
         link = self._context.link(call.arguments(Selection).name)
@@ -141,9 +143,9 @@ class Links:
             delete_link(self._context.state, pb.DeleteMirrorLink(name=link.name))
         else:
             await self._context.admin.delete_link(link.name)
-        return described(link)
+        return describe_link(link)
 
-    async def _change(
+    async def _change_link(
         self, call: AdminCall, name: str, change: Callable[[MirrorLink], MirrorLink]
     ) -> Link:
         """Apply `change` to the stored link, and retry after a concurrent change.
@@ -160,13 +162,15 @@ class Links:
                 if error.code is not ErrorCode.INVALID_UPDATE_VERSION or attempt == ATTEMPTS_MAX:
                     raise
             await self._context.controller.catch_up.wait(CATCH_UP_MS)
-        return described(link)
+        return describe_link(link)
 
     def _topics(self, link_name: str) -> dict[str, MirroredTopic]:
         state = self._context.state
         return {state.topics[copy.topic_id].name: copy for copy in state.topics_of_link(link_name)}
 
-    def _stopped(self, link_name: str, names: Sequence[str]) -> Iterator[tuple[str, MirroredTopic]]:
+    def _stopped_topics(
+        self, link_name: str, names: Sequence[str]
+    ) -> Iterator[tuple[str, MirroredTopic]]:
         """Yield the stopped topics among `names`.
 
         A topic that is already mirrored is no error, so that the call can be repeated.
@@ -183,33 +187,37 @@ class Links:
                     f"status {link_name}' shows its topics",
                 )
 
-    async def _copy_anew(
+    async def _replace_stopped_copies(
         self, link: MirrorLink, stopped: Mapping[str, MirroredTopic], is_trial: bool
     ) -> None:
         """Replace stopped copies with new ones.
 
         The stopped copies stay under other names, since no other copy of their records may exist.
         """
-        with _asking_source(), contextlib.closing(Source(link)) as source:
-            planned = await new_mirrors(self._context, link, source, [*stopped])
+        with _translate_source_errors(), contextlib.closing(Source(link)) as source:
+            planned = await plan_mirrored_topics(self._context, link, source, [*stopped])
         if is_trial:
             return
         # An open transaction would block the readers of the former copy for ever.
         _, faults = await self._tails.wait(
-            link.name, stopped, unaborted, LEADERS_MS_MAX, aborting=stopped.values()
+            link.name,
+            stopped,
+            open_transaction_fault,
+            LEADER_WAIT_MS_MAX,
+            aborting=stopped.values(),
         )
         if faults:
-            raise ProtocolError(ErrorCode.INVALID_REQUEST, "; ".join(sentences(faults)))
+            raise ProtocolError(ErrorCode.INVALID_REQUEST, "; ".join(fault_sentences(faults)))
         for mirror_topic in planned:
             topic_id = stopped[mirror_topic.name].topic_id
             aside_name = stopped_name(mirror_topic.name, topic_id)
-            await protect_aside(self._context, mirror_topic.name, aside_name)
+            await copy_denials_to_aside_name(self._context, mirror_topic.name, aside_name)
             new = replace(mirror_topic, replaces=topic_id, aside_name=aside_name)
             if refused := await self._context.admin.create_topics(link.name, [new]):
                 raise refused[mirror_topic.name]
 
     async def _plan(self, link: MirrorLink) -> LinkPlan:
-        with _asking_source():
+        with _translate_source_errors():
             preview = await check_source(self._context, link)
             link = replace(link, source_cluster_id=preview.cluster_id)
             if not link.revision:
@@ -222,17 +230,17 @@ class Links:
         if len(skipped) > NOTES_MAX:
             skipped[NOTES_MAX:] = [f"{len(skipped) - NOTES_MAX} more topics are left out."]
         notes = [*skipped, *preview.notes]
-        kept = mirroring(self._context, link.name).keys() - {self._context.schemas_topic}
+        kept = mirroring_topics(self._context, link.name).keys() - {self._context.schemas_topic}
         if names := sorted(name for name in kept if not link.selects_topic(name)):
             notes.append(
                 f"The patterns omit {named('topic', names)} that the link copies already. To end "
                 "a copy, promote or delete it."
             )
-        return LinkPlan(link=described(link), topics=tuple(preview.topics), notes=tuple(notes))
+        return LinkPlan(link=describe_link(link), topics=tuple(preview.topics), notes=tuple(notes))
 
 
 @contextlib.contextmanager
-def _asking_source() -> Iterator[None]:
+def _translate_source_errors() -> Iterator[None]:
     """Convert a SourceError to INVALID_CONFIG.
 
     A client would retry on the source's error code, or mistake it for this cluster's.
@@ -249,7 +257,7 @@ async def _check_no_cycle(link: MirrorLink, taken: set[str]) -> None:
     A cycle of any length selects a topic that this cluster has, and that the source mirrors.
     """
     with contextlib.closing(Source(link)) as source:
-        if taken and (returning := sorted(taken & await source.call(_copies))):
+        if taken and (returning := sorted(taken & await source.call(_source_mirrored_topics))):
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST,
                 f"the source only mirrors {named('topic', returning)} that this cluster has too, "
@@ -258,7 +266,7 @@ async def _check_no_cycle(link: MirrorLink, taken: set[str]) -> None:
             )
 
 
-def _copies(cluster: Cluster) -> set[str]:
+def _source_mirrored_topics(cluster: Cluster) -> set[str]:
     """Return the source's read-only topics.
 
     The set is empty if the source is Kafka, or if the link's user lacks Describe on the cluster.

@@ -18,7 +18,7 @@ from ottla.protocol.calls.call import CallPendingError
 from ottla.protocol.calls.mirror import STILL_WORKING
 
 RESPONSE_SECONDS_MAX: Final = 45.0
-RETURN_SECONDS_MAX: Final = 10.0
+ABANDONED_SECONDS_MAX: Final = 10.0
 """How long work continues without a caller."""
 CALLS_MAX: Final = 32
 
@@ -54,7 +54,7 @@ class LongCalls:
                 self._end(key, call)
             elif not call.callers:
                 loop = asyncio.get_running_loop()
-                call.expiry = loop.call_later(RETURN_SECONDS_MAX, self._end, key, call)
+                call.expiry = loop.call_later(ABANDONED_SECONDS_MAX, self._end, key, call)
         if not call.work.done():
             raise CallPendingError(STILL_WORKING)
         return call.work.result()

@@ -15,7 +15,7 @@ from broker.mirror.source import Source, SourceError
 from controller.metadata.mirror_state import MirrorLink
 
 LISTING_MS_MAX: Final = 3_000
-FRESH_MS: Final = 1_000
+LISTING_CACHE_MS: Final = 1_000
 """How long a listing is reused, since clients retry often."""
 
 
@@ -46,8 +46,10 @@ class Reservations:
         return reserved
 
     async def _topics(self, link: MirrorLink, requested_ms: int) -> frozenset[str]:
-        listed_ms, names = self._listings.get(link.name, (requested_ms - FRESH_MS, frozenset()))
-        if requested_ms - listed_ms >= FRESH_MS:
+        listed_ms, names = self._listings.get(
+            link.name, (requested_ms - LISTING_CACHE_MS, frozenset())
+        )
+        if requested_ms - listed_ms >= LISTING_CACHE_MS:
             source = Source(link, LISTING_MS_MAX)
             with contextlib.closing(source), contextlib.suppress(SourceError, TimeoutError):
                 async with asyncio.timeout(LISTING_MS_MAX / 1000):

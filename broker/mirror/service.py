@@ -14,9 +14,9 @@ from broker.mirror.links import Links
 from broker.mirror.reporting.monitor import Monitor
 from broker.mirror.reporting.verify import Verifier
 from broker.mirror.reservations import Reservations
-from broker.mirror.switches.late_writes import LateWrites
-from broker.mirror.switches.switching import Switching
-from broker.mirror.switches.tails import Tails
+from broker.mirror.switches.late_writes import LateWriteWatcher
+from broker.mirror.switches.switching import SwitchService
+from broker.mirror.switches.tails import LogTailReader
 from broker.mirror.syncing.runner import Runners
 from ottla.core.health.problems import Problem
 
@@ -39,12 +39,12 @@ class MirrorService:
         """The tasks that run for each link while this broker is the runner. They receive its name.
         """
         self._problems: list[Callable[[], Iterable[Problem]]] = []
-        Links(context, Tails(context, self.copier))
+        Links(context, LogTailReader(context, self.copier))
         self.reservations = Reservations(context)
         self.runners = Runners(context)
-        late_writes = LateWrites(context)
+        late_writes = LateWriteWatcher(context)
         self.monitor = Monitor(context, self.copier, self.runners, late_writes)
-        switching = Switching(
+        switching = SwitchService(
             context, self.copier, self.runners, late_writes, self.monitor.differences
         )
         self._link_tasks += [self.runners.run, switching.run, late_writes.watch]
@@ -78,10 +78,10 @@ class MirrorService:
 async def _run_all(tasks: Iterable[Callable[[], Awaitable[None]]]) -> None:
     async with asyncio.TaskGroup() as group:
         for task in tasks:
-            group.create_task(_keep_running(task))
+            group.create_task(_restart_on_failure(task))
 
 
-async def _keep_running(task: Callable[[], Awaitable[None]]) -> None:
+async def _restart_on_failure(task: Callable[[], Awaitable[None]]) -> None:
     current_task = asyncio.current_task()
     assert current_task is not None
     while True:

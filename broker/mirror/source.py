@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Concatenate, Final, ParamSpec, TypeVar, cast
 
-from broker.mirror.source_network import ReadingNetwork, Sockets
+from broker.mirror.source_network import ReadOnlyNetwork, Sockets
 from broker.mirror.source_network import SourceError as SourceError
 from ottla.client.connections.cluster import Cluster, describe_topic
 from ottla.client.connections.connection import Connection
@@ -56,7 +56,7 @@ _FETCH_VERSION_MIN: Final = 10
 _BROKERS_AT_ONCE_MAX: Final = 64
 
 
-def lacks_right(operation: str, resource: str) -> str:
+def missing_right_text(operation: str, resource: str) -> str:
     return f"the link's user lacks the right {operation} on {resource} at the source; grant it"
 
 
@@ -141,7 +141,7 @@ class Source:
         def read(cluster: Cluster) -> SourceTopics:
             attempt = partial(cluster.confirm_once, wanted)
             view = cluster.retry("confirming the leaders", attempt) if retries else attempt()
-            return _topics_of(cluster, view, is_complete=wanted is None)
+            return _to_source_topics(cluster, view, is_complete=wanted is None)
 
         return await self.call(read)
 
@@ -181,14 +181,16 @@ class Source:
         except ProtocolError as error:
             raise SourceError(error.code, f"at the source, {sentence(error)}") from error
         except (ClientError, ConfigError, DecodeError) as error:
-            raise SourceError(_code_of(error), f"the source cannot be read: {error}") from error
+            raise SourceError(
+                _error_code_of(error), f"the source cannot be read: {error}"
+            ) from error
 
     def _options(self) -> ClientOptions:
         security = self._link.security
         return ClientOptions(
             client_id=f"ottla-mirror-{self._link.name}",
             timeout_ms=self._timeout_ms,
-            network=ReadingNetwork(_tls_context(security), self._sockets),
+            network=ReadOnlyNetwork(_tls_context(security), self._sockets),
             security=Security(
                 user=security.user or None,
                 password=security.password or None,
@@ -205,10 +207,12 @@ class Source:
 def read_topics(cluster: Cluster, names: Collection[str] | None) -> SourceTopics:
     """Return the newest view of the topics among a few brokers, and update `cluster`'s leaders."""
     response = cluster.retry("listing the topics", lambda: cluster.metadata(names, compare=True))
-    return _topics_of(cluster, response, is_complete=names is None)
+    return _to_source_topics(cluster, response, is_complete=names is None)
 
 
-def _topics_of(cluster: Cluster, response: MetadataResponse, *, is_complete: bool) -> SourceTopics:
+def _to_source_topics(
+    cluster: Cluster, response: MetadataResponse, *, is_complete: bool
+) -> SourceTopics:
     topics = SourceTopics(response.cluster_id or "")
     if is_complete:
         cluster.topics.clear()
@@ -222,7 +226,7 @@ def _topics_of(cluster: Cluster, response: MetadataResponse, *, is_complete: boo
     return topics
 
 
-def _code_of(error: Exception) -> ErrorCode:
+def _error_code_of(error: Exception) -> ErrorCode:
     match error:
         case AuthenticationError() | ConfigError():
             return ErrorCode.INVALID_CONFIG
@@ -337,7 +341,7 @@ class _SourceCluster(Cluster):
             raise
         return connection
 
-    def _no_cluster(self, addresses: str, reasons: Collection[str]) -> NoClusterError:
+    def _no_cluster_error(self, addresses: str, reasons: Collection[str]) -> NoClusterError:
         text = "; ".join(reasons)
         remedy = "check that it runs, and that this cluster's brokers can reach it"
         if "not trusted" in text:

@@ -37,7 +37,7 @@ from ottla.protocol.messages.ottla_call_request import OttlaCallRequest
 
 T = TypeVar("T")
 
-SLOW_SECONDS: Final = 1.0
+SLOW_RESPONSE_SECONDS: Final = 1.0
 """A response is slow if its bytes take longer than this to arrive."""
 QUEUED_MS_MAX: Final = 60_000
 """The longest that a silent connection waits behind slow responses, since it may be broken."""
@@ -51,7 +51,7 @@ A traffic shaper lets a small burst pass at full speed, so a fast response prove
 _SENT_BYTES_MAX: Final = 16 << 10
 """The most bytes in one write, because TLS applies a time-out to the whole write."""
 _KEY_AND_VERSION: Final = Struct(">4xhh")
-_READING: Final = frozenset(
+_READ_ONLY_APIS: Final = frozenset(
     {
         *(ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE),
         *(ApiKey.FETCH, ApiKey.OFFSET_FETCH, ApiKey.OFFSET_FOR_LEADER_EPOCH),
@@ -67,7 +67,7 @@ class SourceError(ProtocolError):
 
 
 @dataclass
-class _Line:
+class _LinkTraffic:
     """The slow responses on all connections of a link in this process."""
 
     slow_bytes: int = 0
@@ -77,12 +77,12 @@ class _Line:
         return monotonic() - self.arrived_seconds < within_ms / 1000
 
 
-_lines: weakref.WeakValueDictionary[str, _Line] = weakref.WeakValueDictionary()
+_traffic_by_link: weakref.WeakValueDictionary[str, _LinkTraffic] = weakref.WeakValueDictionary()
 
 
-def slow_bytes(link_name: str) -> int:
+def slow_response_bytes(link_name: str) -> int:
     """Return a count that grows while this process receives a slow response for the link."""
-    return _lines.get(link_name, _Line()).slow_bytes
+    return _traffic_by_link.get(link_name, _LinkTraffic()).slow_bytes
 
 
 class Sockets:
@@ -90,7 +90,7 @@ class Sockets:
 
     def __init__(self, link_name: str) -> None:
         self.is_closed = False
-        self.traffic = _lines.setdefault(link_name, _Line())
+        self.traffic = _traffic_by_link.setdefault(link_name, _LinkTraffic())
         self.response_bytes = FIRST_RESPONSE_BYTES
         """The largest response that is not expected to be slow."""
         self._lock = threading.Lock()
@@ -101,8 +101,8 @@ class Sockets:
 
         `seconds` counts from the first byte, so a round trip or a long poll does not matter.
         """
-        fitting = int(size / max(seconds / SLOW_SECONDS, 1 / _GROWTH_MAX))
-        if seconds > SLOW_SECONDS or fitting > self.response_bytes:
+        fitting = int(size / max(seconds / SLOW_RESPONSE_SECONDS, 1 / _GROWTH_MAX))
+        if seconds > SLOW_RESPONSE_SECONDS or fitting > self.response_bytes:
             self.response_bytes = max(fitting, RESPONSE_BYTES_MIN)
 
     def check_open(self) -> None:
@@ -129,7 +129,7 @@ class Sockets:
                     socket.socket.shutdown(open_socket, socket.SHUT_RDWR)
 
 
-class ReadingNetwork(SocketNetwork):
+class ReadOnlyNetwork(SocketNetwork):
     def __init__(self, context: ssl.SSLContext | None, sockets: Sockets) -> None:
         super().__init__(context)
         self._sockets = sockets
@@ -137,7 +137,7 @@ class ReadingNetwork(SocketNetwork):
     def connect(self, host: str, port: int, timeout_ms: int) -> SocketTransport:
         self._sockets.check_open()
         try:
-            return _ReadingTransport(super().connect(host, port, timeout_ms).socket, self._sockets)
+            return _ReadOnlyTransport(super().connect(host, port, timeout_ms).socket, self._sockets)
         except UnicodeError as error:
             raise socket.gaierror from error
         except TimeoutError:
@@ -146,7 +146,7 @@ class ReadingNetwork(SocketNetwork):
         return self.connect(host, port, 2 * timeout_ms)
 
 
-class _ReadingTransport(SocketTransport):
+class _ReadOnlyTransport(SocketTransport):
     def __init__(self, connected: socket.socket, sockets: Sockets) -> None:
         super().__init__(connected)
         self._sockets = sockets
@@ -154,11 +154,11 @@ class _ReadingTransport(SocketTransport):
         sockets.add(connected)
 
     def send(self, frame: bytes | bytearray, timeout_ms: int) -> None:
-        check(_only_reads(frame), "a mirror only reads its source", api_key=frame[5])
+        check(_is_read_only(frame), "a mirror only reads its source", api_key=frame[5])
         self._set_timeout(timeout_ms)
         view = memoryview(frame)
         while view:
-            count = self._unless_silent(partial(self.socket.send, view[:_SENT_BYTES_MAX]))
+            count = self._retry_while_link_busy(partial(self.socket.send, view[:_SENT_BYTES_MAX]))
             view = view[count:]
 
     def receive(self, timeout_ms: int) -> bytearray:
@@ -182,17 +182,17 @@ class _ReadingTransport(SocketTransport):
         data = bytearray(size)
         view, first_seconds, seconds = memoryview(data), math.inf, 0.0
         while view:
-            if not (count := self._unless_silent(partial(self.socket.recv_into, view))):
+            if not (count := self._retry_while_link_busy(partial(self.socket.recv_into, view))):
                 raise ConnectionResetError(CLOSED)
             view, now_seconds = view[count:], monotonic()
             first_seconds = min(first_seconds, now_seconds)
-            if (seconds := now_seconds - first_seconds) > SLOW_SECONDS:
+            if (seconds := now_seconds - first_seconds) > SLOW_RESPONSE_SECONDS:
                 traffic.slow_bytes += count
                 traffic.arrived_seconds = now_seconds
         sockets.note_response(size, seconds)
         return data
 
-    def _unless_silent(self, operation: Callable[[], T]) -> T:
+    def _retry_while_link_busy(self, operation: Callable[[], T]) -> T:
         waited_ms = 0
         while True:
             try:
@@ -205,9 +205,9 @@ class _ReadingTransport(SocketTransport):
                     raise
 
 
-def _only_reads(frame: bytes | bytearray) -> bool:
+def _is_read_only(frame: bytes | bytearray) -> bool:
     key, version = _KEY_AND_VERSION.unpack_from(frame)
-    if key in _READING:
+    if key in _READ_ONLY_APIS:
         return True
     _, body = RequestHeader.decode_from(frame, 4, request_header_version(key, version))
     if key == ApiKey.METADATA:

@@ -37,11 +37,11 @@ if TYPE_CHECKING:
 
 CONTACT_AGE_MS_MAX: Final = 10_000
 LAG_MS_HIGH: Final = 60_000
-DELETED: Final = "the topic was deleted at the source"
+DELETED_REASON: Final = "the topic was deleted at the source"
 _CLOCK_SLACK_MS: Final = 100
 
 
-def of_partition(report: CopyReport, since_timestamp_ms: int) -> TopicStatus:
+def partition_status(report: CopyReport, since_timestamp_ms: int) -> TopicStatus:
     """Return the status of one partition. Only committed records count as copied.
 
     `since_timestamp_ms` is when the mirroring of the topic began.
@@ -72,14 +72,14 @@ def _lag_records(report: CopyReport) -> int | None:
     return lag
 
 
-def in_doubt(part: TopicStatus, reason: str) -> TopicStatus:
+def with_unknown_lag(part: TopicStatus, reason: str) -> TopicStatus:
     """Mark the lag as unknown, because the source's leader may have been replaced."""
     return replace(
         part, lag_records=None, lag_ms=None, total_records=None, reason=part.reason or reason
     )
 
 
-def summed(parts: Sequence[TopicStatus]) -> TopicStatus:
+def sum_statuses(parts: Sequence[TopicStatus]) -> TopicStatus:
     """Sum one or more parts of a topic. A value is unknown if it is unknown in any part."""
     lags, times = [part.lag_records for part in parts], [part.lag_ms for part in parts]
     return replace(
@@ -93,7 +93,7 @@ def summed(parts: Sequence[TopicStatus]) -> TopicStatus:
     )
 
 
-def of_topic(
+def topic_status(
     stored: TopicStatus, parts: Sequence[TopicStatus], link: str, *, is_paused: bool
 ) -> TopicStatus:
     """Return a topic's status from the metadata (`stored`) and the leaders' reports (`parts`)."""
@@ -103,7 +103,7 @@ def of_topic(
         reason = reason.replace("mirror reverse'", f"mirror reverse {link}'")
         reason = reason.replace("mirror resume'", f"mirror resume {choice}'")
         remedy = f"'ottla mirror failover {choice}' opens the copy for writes"
-        if reason != DELETED and "--copy-anew" not in reason:
+        if reason != DELETED_REASON and "--copy-anew" not in reason:
             remedy += f", and 'ottla mirror resume {choice} --copy-anew' sets it aside and restarts"
         return replace(stored, reason=reason, remedy=remedy)
     if stored.state == PROMOTED:
@@ -113,7 +113,7 @@ def of_topic(
             return stored
         reason = "not every partition has a leader here that reports"
         return replace(stored, reason=reason, remedy="if that lasts, run 'ottla doctor'")
-    found = summed(parts)
+    found = sum_statuses(parts)
     if is_paused or stored.state != MIRRORING:
         return replace(stored, lag_ms=found.lag_ms or None)
     return replace(found, reason=stored.reason or found.reason)
@@ -126,7 +126,7 @@ def with_differences(
     problems = tuple(
         str(difference) for difference in link_differences if difference.severity == PROBLEM
     )
-    differences = [*link_differences, *_of_copies(status.copies, problems, schemas_topic)]
+    differences = [*link_differences, *_copy_differences(status.copies, problems, schemas_topic)]
     differences.sort(key=lambda difference: (PROBLEM, WARNING, NOTE).index(difference.severity))
     notes = tuple(
         str(difference) for difference in link_differences if difference.severity != PROBLEM
@@ -134,7 +134,7 @@ def with_differences(
     return replace(status, differences=tuple(differences), problems=problems, notes=notes)
 
 
-def _of_copies(
+def _copy_differences(
     copies: Sequence[TopicStatus], known: Collection[str], schemas_topic: str
 ) -> Iterator[Difference]:
     failing, behind = defaultdict(list), {kind: Differences(kind) for kind in (RECORDS, SCHEMAS)}
@@ -153,24 +153,26 @@ def _of_copies(
         yield from found
 
 
-def concerns(difference: Difference, topics: Collection[str]) -> bool:
+def concerns_topics(difference: Difference, topics: Collection[str]) -> bool:
     """Return whether the difference matters for these topics. Empty `topics` means all topics."""
     if not topics or difference.kind not in (RECORDS, SCHEMAS):
         return True
     return len(difference.names) == NAMES_MAX or not {*topics}.isdisjoint(difference.names)
 
 
-def shown_to(call: AdminCall, status: LinkStatus) -> LinkStatus:
+def visible_status(call: AdminCall, status: LinkStatus) -> LinkStatus:
     """Return the part of the status that the caller may see.
 
     Sentences and clients can name any topic or group, so they need the right to see all.
     """
     topics = tuple(topic for topic in status.topics if call.may_see(topic.name))
     groups = [client.name for client in status.clients or () if client.kind == "group"]
-    groups += _names(status, OFFSETS)
+    groups += _difference_names(status, OFFSETS)
     if (
         len(topics) == len(status.topics)
-        and all(map(call.may_see, ["*", *status.skipped_topics, *_names(status, TOPICS)]))
+        and all(
+            map(call.may_see, ["*", *status.skipped_topics, *_difference_names(status, TOPICS)])
+        )
         and all(map(call.may_see_group, ["*", *groups]))
     ):
         return status
@@ -183,7 +185,7 @@ def shown_to(call: AdminCall, status: LinkStatus) -> LinkStatus:
     )
 
 
-def _names(status: LinkStatus, kind: str) -> list[str]:
+def _difference_names(status: LinkStatus, kind: str) -> list[str]:
     return [
         name
         for difference in status.differences
@@ -192,7 +194,7 @@ def _names(status: LinkStatus, kind: str) -> list[str]:
     ]
 
 
-def problems_of(
+def link_problems(
     status: LinkStatus, source_error: str | None, is_lasting: bool
 ) -> Iterator[Problem]:
     """Yield the problems of a link.
@@ -218,7 +220,7 @@ def problems_of(
         cause = f"is {time_text(lag_ms / 1000)} behind its source"
     elif status.skipped_topics:
         cause = f"cannot copy {named('topic', status.skipped_topics)}"
-    elif is_lasting and (names := doubtful_topics(status)):
+    elif is_lasting and (names := unhealthy_topics(status)):
         cause = f"does not follow {named('topic', names)} at present"
     elif kinds := {
         difference.kind for difference in status.differences if difference.severity in severities
@@ -234,20 +236,20 @@ def _stopped_steps(link: str, topic: TopicStatus) -> list[Step]:
     """Return the ways out for a stopped copy. Each of them keeps its records."""
     choice = (link, "--topic", topic.name)
     failover = command_step("{} opens the copy for writes", "mirror", "failover", *choice)
-    if topic.reason == DELETED:
+    if topic.reason == DELETED_REASON:
         return [failover]
     text = "{} sets the copy aside and restarts"
     recopy = command_step(text, "mirror", "resume", *choice, "--copy-anew")
     return [recopy.only_if("to follow the source again"), failover.only_if("otherwise")]
 
 
-def not_running(name: str) -> Problem:
+def not_running_problem(name: str) -> Problem:
     cause = f"the mirror '{name}' follows no new topics, group offsets or rights"
     step = manual_step(Action.INVESTIGATE, "this broker's log has the error")
     return Problem.with_steps(ProblemKind.MIRROR_BEHIND, cause, step)
 
 
-def doubtful_topics(status: LinkStatus) -> list[str]:
+def unhealthy_topics(status: LinkStatus) -> list[str]:
     return [
         copy.name
         for copy in status.copies

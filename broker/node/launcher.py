@@ -19,7 +19,7 @@ from importlib import import_module
 from typing import Final
 
 from broker.server.settings import NodeSettings
-from broker.settings.declared import declared
+from broker.settings.declared import declared_settings
 from ottla.core.checks import check
 from ottla.core.system.operating_system import set_process_name, thread_count
 from ottla.tools.local.launcher import READY
@@ -31,7 +31,7 @@ _MODULES: Final = (
     "broker.node.roles.broker",
     "broker.node.roles.controller",
 )
-_LATE_MODULES: Final = ("encodings.idna", "grpc._channel", "grpc._server")
+_LAZILY_IMPORTED_MODULES: Final = ("encodings.idna", "grpc._channel", "grpc._server")
 """Modules that libraries import at first use. Other library versions may not have them."""
 _REQUEST_BYTES_MAX: Final = 64 * 1024
 
@@ -55,10 +55,10 @@ def _load_server(*, rare_handlers: bool = True) -> None:
         for name in _MODULES:
             import_module(name)
         from broker.api.handlers import load_all
-    for name in _LATE_MODULES:
+    for name in _LAZILY_IMPORTED_MODULES:
         with contextlib.suppress(ImportError):
             import_module(name)
-    declared(NodeSettings)
+    declared_settings(NodeSettings)
     if rare_handlers:
         with cached_dataclasses("handlers"):
             load_all()
@@ -67,7 +67,7 @@ def _load_server(*, rare_handlers: bool = True) -> None:
 class _Launcher:
     def __init__(self) -> None:
         self._requests = socket.socket(fileno=os.dup(0))
-        self._reports: dict[int, socket.socket] = {}  # by process id
+        self._report_sockets: dict[int, socket.socket] = {}  # by process id
         self._has_forked = False
         self._has_rare_handlers = False
         self._signals, self._wakeup = socket.socketpair()
@@ -80,13 +80,13 @@ class _Launcher:
 
     def run(self) -> list[str]:
         self._requests.send(READY)
-        while self._reports or self._requests in self._selector.get_map():
+        while self._report_sockets or self._requests in self._selector.get_map():
             key, _ = self._selector.select()[0]
             if key.fileobj is self._signals:
                 self._signals.recv(4096)
                 self._report_ended()
             elif key.fileobj is not self._requests:
-                self._forget(key.data)  # nobody waits for the exit code of this node
+                self._close_report_socket(key.data)  # nobody waits for the exit code of this node
             elif (arguments := self._serve_request()) is not None:
                 return arguments
         raise SystemExit(0)
@@ -97,7 +97,12 @@ class _Launcher:
         """
         signal.set_wakeup_fd(-1)
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-        for open_socket in (self._requests, self._signals, self._wakeup, *self._reports.values()):
+        for open_socket in (
+            self._requests,
+            self._signals,
+            self._wakeup,
+            *self._report_sockets.values(),
+        ):
             open_socket.close()
 
     def _serve_request(self) -> list[str] | None:
@@ -110,7 +115,7 @@ class _Launcher:
             self._selector.unregister(self._requests)
             return None
         request = json.loads(packet)
-        self._prepare(is_alone=request.get("is_alone", False))
+        self._maybe_load_rare_handlers(is_alone=request.get("is_alone", False))
         standard_input, output, reports = descriptors
         try:
             if pid := os.fork():
@@ -122,7 +127,7 @@ class _Launcher:
             for descriptor in descriptors:
                 os.close(descriptor)
 
-    def _prepare(self, *, is_alone: bool) -> None:
+    def _maybe_load_rare_handlers(self, *, is_alone: bool) -> None:
         """Load the handlers of rare APIs, but only if several nodes share them.
 
         A single node loads them after its start, as it does without a launcher.
@@ -133,7 +138,7 @@ class _Launcher:
         self._has_forked = True
 
     def _report_started(self, pid: int, reports: socket.socket) -> None:
-        self._reports[pid] = reports
+        self._report_sockets[pid] = reports
         self._selector.register(reports, selectors.EVENT_READ, pid)
         try:
             reports.send(b"%d" % pid)
@@ -146,13 +151,13 @@ class _Launcher:
                 pid, status = os.waitpid(-1, os.WNOHANG)
                 if not pid:
                     return
-                if pid in self._reports:
+                if pid in self._report_sockets:
                     with contextlib.suppress(ConnectionError):
-                        self._reports[pid].send(b"%d" % os.waitstatus_to_exitcode(status))
-                    self._forget(pid)
+                        self._report_sockets[pid].send(b"%d" % os.waitstatus_to_exitcode(status))
+                    self._close_report_socket(pid)
 
-    def _forget(self, pid: int) -> None:
-        with self._reports.pop(pid) as reports:
+    def _close_report_socket(self, pid: int) -> None:
+        with self._report_sockets.pop(pid) as reports:
             self._selector.unregister(reports)
 
 

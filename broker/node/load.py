@@ -22,19 +22,19 @@ from storage.process.measures import LoopLag
 from storage.process.memory_use import Cgroup, cgroups_of
 
 PERIOD_SECONDS: Final = 10
-NAMED_MAX: Final = 10
-_KEPT_MAX: Final = 50
+REPORTED_CLIENTS_MAX: Final = 10
+_CLIENTS_PER_PERIOD_MAX: Final = 50
 """The most clients that are kept for one period."""
-_NAMED_SHARE_MIN: Final = 0.01
+_REPORTED_SHARE_MIN: Final = 0.01
 """The smallest share of the broker's time for which a client is reported by name.
 
 Without this limit, every short-lived client of a quiet broker would create a series in Prometheus.
 """
-_SCHEDULER: Final = Path(PROCESS_FOLDER, "thread-self/schedstat")
+_SCHEDSTAT_PATH: Final = Path(PROCESS_FOLDER, "thread-self/schedstat")
 
 
 @dataclass(frozen=True, slots=True)
-class Reading:
+class CpuSample:
     """The CPU counters at one moment, in seconds.
 
     A value is None if the system does not report it, or if its file cannot be opened.
@@ -59,11 +59,11 @@ class CpuReader:
         self._lag = lag
         self._cgroups = [*cgroups_of(controller="cpu")] if cgroups is None else cgroups
 
-    def read(self) -> Reading:
-        scheduled_ns = _numbers(_SCHEDULER)
-        quotas = filter(None, map(_quota, reversed(self._cgroups)))
+    def read(self) -> CpuSample:
+        scheduled_ns = _read_integers(_SCHEDSTAT_PATH)
+        quotas = filter(None, map(_read_cpu_quota, reversed(self._cgroups)))
         cores, used = min(quotas, key=lambda quota: quota[0], default=(None, None))
-        return Reading(
+        return CpuSample(
             now=time.monotonic(),
             running=time.thread_time(),
             waiting=scheduled_ns[1] / 1e9 if len(scheduled_ns) > 1 else None,
@@ -77,7 +77,7 @@ class CpuReader:
 class LoadWatch:
     """Keeps the periods of the last minute. A report also includes the current period."""
 
-    def __init__(self, read: Callable[[], Reading], times: ClientTimes) -> None:
+    def __init__(self, read: Callable[[], CpuSample], times: ClientTimes) -> None:
         self._read, self._times = read, times
         periods = WINDOW_SECONDS // PERIOD_SECONDS
         self._readings = deque([read()], periods + 1)
@@ -90,7 +90,7 @@ class LoadWatch:
 
     def end_period(self) -> None:
         self._readings.append(self._read())
-        self._clients.append(self._times.busiest(_KEPT_MAX))
+        self._clients.append(self._times.busiest(_CLIENTS_PER_PERIOD_MAX))
         self._times.clear()
 
     def report(self) -> BrokerLoad:
@@ -101,12 +101,12 @@ class LoadWatch:
             return 0.0 if before is None or after is None else max(after - before, 0) / seconds
 
         used_ns = Counter[tuple[str, str]]()
-        for period in (*self._clients, self._times.busiest(_KEPT_MAX)):
+        for period in (*self._clients, self._times.busiest(_CLIENTS_PER_PERIOD_MAX)):
             for (principal, client_id), ns in period.items():
                 used_ns[principal.removeprefix("User:")[:NAME_CHARACTERS_MAX], client_id] += ns
         clients = (
             ClientLoad(*client_key, ns / 1e9 / seconds)
-            for client_key, ns in used_ns.most_common(NAMED_MAX)
+            for client_key, ns in used_ns.most_common(REPORTED_CLIENTS_MAX)
         )
         cores = last.quota_cores if first.quota_cores == last.quota_cores else None
         return BrokerLoad(
@@ -115,11 +115,11 @@ class LoadWatch:
             waiting=rate(first.waiting, last.waiting),
             quota_used=rate(first.container, last.container) / cores if cores else 0.0,
             lag_ms=1000 * (last.lag - first.lag) / max(last.lag_count - first.lag_count, 1),
-            clients=tuple(client for client in clients if client.share >= _NAMED_SHARE_MIN),
+            clients=tuple(client for client in clients if client.share >= _REPORTED_SHARE_MIN),
         )
 
 
-def _quota(cgroup: Cgroup) -> tuple[float, float] | None:
+def _read_cpu_quota(cgroup: Cgroup) -> tuple[float, float] | None:
     """Return the cores that a cgroup may use and the CPU seconds that it has used.
 
     Returns None if the cgroup has no quota.
@@ -128,17 +128,17 @@ def _quota(cgroup: Cgroup) -> tuple[float, float] | None:
         limits, usage, unit = ["cpu.cfs_quota_us", "cpu.cfs_period_us"], "cpuacct.usage", 1e9
     else:
         limits, usage, unit = ["cpu.max"], "cpu.stat", 1e6  # its first line is usage_usec
-    limit = [number for name in limits for number in _numbers(cgroup.folder / name)]
+    limit = [number for name in limits for number in _read_integers(cgroup.folder / name)]
     if len(limit) != 2 or min(limit) <= 0:
         return None
-    used = _numbers(cgroup.folder / usage)  # version 1 may mount cpuacct elsewhere
+    used = _read_integers(cgroup.folder / usage)  # version 1 may mount cpuacct elsewhere
     quota_us, period_us = limit
     cores = quota_us / period_us
     used_seconds = used[0] / unit if used else time.process_time()
     return cores, used_seconds
 
 
-def _numbers(file: Path) -> list[int]:
+def _read_integers(file: Path) -> list[int]:
     try:
         return [int(number) for number in re.findall(rb"-?\d+", file.read_bytes())]
     except OSError:

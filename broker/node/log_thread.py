@@ -19,7 +19,7 @@ def logging_in_thread() -> Iterator[None]:
     """Put a queue before the handlers of the root logger, and empty it at the end."""
     root = logging.getLogger()
     handlers = root.handlers
-    queued = _Queued(handlers)
+    queued = _QueueHandler(handlers)
     writer = threading.Thread(target=queued.write, name="log", daemon=True)
     writer.start()
     root.handlers = [queued]
@@ -32,7 +32,7 @@ def logging_in_thread() -> Iterator[None]:
             root.handlers = handlers
 
 
-class _Queued(logging.Handler):
+class _QueueHandler(logging.Handler):
     def __init__(self, handlers: Sequence[logging.Handler]) -> None:
         super().__init__()
         self.events: queue.SimpleQueue[logging.LogRecord | None] = queue.SimpleQueue()

@@ -25,20 +25,22 @@ from broker.server.settings import NodeSettings
 from broker.server.settings.addresses import bound_addresses, hosts_overlap
 from broker.server.settings.check import validate
 from broker.settings.declared import values
-from broker.settings.loading import Loaded, with_values
+from broker.settings.loading import LoadedSettings, with_values
 from ottla.core.errors import ConfigError
 from storage.names import parse_folder
 
 BROKERS_MAX: Final = 256
 ID_STEP: Final = 1_000
 
-_LISTENERS: Final = ("listeners", "advertised.listeners")
-_ADDRESSES: Final = ("internal.listener", "advertised.internal.listener", "http.listener")
-_FOLDER: Final = re.compile(r"node\.([0-9]+)")
+_LISTENER_SETTINGS: Final = ("listeners", "advertised.listeners")
+_ADDRESS_SETTINGS: Final = ("internal.listener", "advertised.internal.listener", "http.listener")
+_BROKER_FOLDER_PATTERN: Final = re.compile(r"node\.([0-9]+)")
 """The name of a further broker's folder. It has no hyphen, because node-1001 names a partition."""
 
 
-def brokers_of(node: Loaded[NodeSettings], count: int) -> list[Loaded[NodeSettings]]:
+def derive_broker_settings(
+    node: LoadedSettings[NodeSettings], count: int
+) -> list[LoadedSettings[NodeSettings]]:
     """Return the settings of `count` brokers. Raises ConfigError if they cannot run together."""
     if not 1 <= count <= BROKERS_MAX:
         raise ConfigError(f"--brokers must be between 1 and {BROKERS_MAX}, not {count}")
@@ -47,14 +49,16 @@ def brokers_of(node: Loaded[NodeSettings], count: int) -> list[Loaded[NodeSettin
     if node.settings.node_id + ID_STEP * (count - 1) >= 2**31:
         raise ConfigError(f"node.id is too high for {count} brokers; choose one below {ID_STEP}")
     validate(node.settings)
-    brokers = [_broker(node, number) for number in range(count)]
+    brokers = [_settings_of_broker(node, number) for number in range(count)]
     for broker in brokers:
         validate(broker.settings)
     _check_ports([broker.settings for broker in brokers])
     return brokers
 
 
-def _broker(node: Loaded[NodeSettings], number: int) -> Loaded[NodeSettings]:
+def _settings_of_broker(
+    node: LoadedSettings[NodeSettings], number: int
+) -> LoadedSettings[NodeSettings]:
     base_values = values(node.settings)
     node_id = node.settings.node_id + ID_STEP * number
     overrides: dict[str, Any] = {}
@@ -67,10 +71,12 @@ def _broker(node: Loaded[NodeSettings], number: int) -> Loaded[NodeSettings]:
         overrides["log.dirs"] = tuple(
             os.path.join(log_dir, f"node.{node_id}") for log_dir in base_values["log.dirs"]
         )
-        for name in filter(base_values.get, _LISTENERS):
-            overrides[name] = tuple(_later_port(listener, number) for listener in base_values[name])
-        for name in filter(base_values.get, _ADDRESSES):
-            overrides[name] = _later_port(base_values[name], number)
+        for name in filter(base_values.get, _LISTENER_SETTINGS):
+            overrides[name] = tuple(
+                _add_to_port(listener, number) for listener in base_values[name]
+            )
+        for name in filter(base_values.get, _ADDRESS_SETTINGS):
+            overrides[name] = _add_to_port(base_values[name], number)
         for name in filter(base_values.get, ("log.file", "audit.log.file")):
             stem, suffix = os.path.splitext(base_values[name])
             overrides[name] = (
@@ -89,7 +95,7 @@ def _broker(node: Loaded[NodeSettings], number: int) -> Loaded[NodeSettings]:
     )
 
 
-def _later_port(address: str, number: int) -> str:
+def _add_to_port(address: str, number: int) -> str:
     before, _, port = address.rpartition(":")
     return f"{before}:{int(port) + number}"
 
@@ -131,7 +137,9 @@ def check_no_broker_is_left_out(brokers: Sequence[NodeSettings]) -> None:
 def _folders_with_replicas(log_dirs: Sequence[str]) -> Iterator[tuple[int, str]]:
     for directory in log_dirs:
         with contextlib.suppress(OSError):  # the broker reports a directory that it cannot read
-            for matched in filter(None, map(_FOLDER.fullmatch, os.listdir(directory))):
+            for matched in filter(
+                None, map(_BROKER_FOLDER_PATTERN.fullmatch, os.listdir(directory))
+            ):
                 folder = os.path.join(directory, matched[0])
                 if os.path.isdir(folder) and any(map(parse_folder, os.listdir(folder))):
                     yield int(matched[1]), folder

@@ -29,29 +29,29 @@ from ottla.core.health.remedies import LIMIT_CONNECTIONS
 from ottla.core.health.steps import Action, manual_step
 from storage.process import memory_use
 from storage.process.buffers import return_freed_memory
-from storage.process.memory import MIB, REPORTED_MS, UNLIMITED, MemoryBudget
+from storage.process.memory import MIB, SHORTAGE_REPORT_MS, UNLIMITED, MemoryBudget
 
 logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-MEASURE_MS: Final = 100
-SURVEY_MS: Final = 2_000
+MEASURE_INTERVAL_MS: Final = 100
+LIMIT_REFRESH_MS: Final = 2_000
 """How often the memory limit is read and the child processes are listed. A container can be
 resized.
 """
 RESERVE_BYTES_MAX: Final = 256 * MIB
-FREE_CACHES_MS: Final = 2_000
-TRIM_MS: Final = 10_000
+FREE_CACHES_INTERVAL_MS: Final = 2_000
+TRIM_INTERVAL_MS: Final = 10_000
 TRIM_BYTES: Final = 4 * MIB
 """Freed memory is returned to the system if the process has grown by this much."""
-COLLECT_MS: Final = 60_000
+FULL_GC_INTERVAL_MS: Final = 60_000
 """The interval between full garbage collections.
 
 Python starts one by the number of new objects, which takes hours in a quiet node. But a closed TLS
 connection is a reference cycle with few objects and half a MiB of buffers.
 """
-COLLECT_SHARE: Final = 500
+FULL_GC_TIME_DIVISOR: Final = 500
 """Full collections stop the node for at most its time divided by this number, or ten times as long
 while memory is short.
 """
@@ -76,13 +76,15 @@ class MemoryWatch:
         self._children: list[int] = []
         self._limit_bytes = UNLIMITED
         """The limit of the container or of the setting, whichever leaves less memory free."""
-        self._is_of_container = False
-        self._survey_ms = self._free_caches_ms = self._trim_ms = self._reported_ms = clock.now_ms()
+        self._is_container_limit = False
+        self._next_refresh_ms = self._free_caches_ms = self._trim_ms = (
+            self._report_shortage_until_ms
+        ) = clock.now_ms()
         """When the limit is read again, when caches may be emptied, when the next trim is due, and
         until when the last shortage is reported.
         """
         self._trimmed_bytes = memory_use.process_bytes(os.getpid())
-        self._collected_ms, self._collection_ms = clock.now_ms(), 0
+        self._last_gc_start_ms, self._last_gc_duration_ms = clock.now_ms(), 0
         """When the last full collection began, and how long it took."""
         # The default pool may be full of threads that wait for a disk.
         self._thread = ThreadPoolExecutor(1, "memory")
@@ -93,7 +95,9 @@ class MemoryWatch:
         async with asyncio.TaskGroup() as tasks:
             while True:
                 is_limited = self._budget.limit_bytes != UNLIMITED
-                await asyncio.sleep((MEASURE_MS if is_limited else SURVEY_MS) / 1000)
+                await asyncio.sleep(
+                    (MEASURE_INTERVAL_MS if is_limited else LIMIT_REFRESH_MS) / 1000
+                )
                 if checking is None or checking.done():
                     checking = tasks.create_task(self.check())
                 # A check takes several loop turns, which are long when many clients are busy.
@@ -103,38 +107,40 @@ class MemoryWatch:
     async def check(self) -> None:
         """Measure once, and free memory if necessary. The first call sets the limit."""
         budget, now_ms = self._budget, self._clock.now_ms()
-        if now_ms >= self._survey_ms:
-            await self._survey()
+        if now_ms >= self._next_refresh_ms:
+            await self._refresh_limit_and_children()
         self._measure()
         reserve_bytes = min(self._limit_bytes // 6, RESERVE_BYTES_MAX)
         enough_bytes = reserve_bytes * 5 // 4 if budget.is_short else reserve_bytes
         if budget.free_bytes < enough_bytes and now_ms >= self._free_caches_ms:
-            self._free_caches_ms = now_ms + FREE_CACHES_MS
+            self._free_caches_ms = now_ms + FREE_CACHES_INTERVAL_MS
             budget.free_caches()
-            self._collect(self._collection_ms * COLLECT_SHARE // 10)
+            self._collect_garbage(self._last_gc_duration_ms * FULL_GC_TIME_DIVISOR // 10)
             await self._trim()
         elif now_ms >= self._trim_ms:
-            self._trim_ms = now_ms + TRIM_MS
-            self._collect(max(COLLECT_MS, self._collection_ms * COLLECT_SHARE))
+            self._trim_ms = now_ms + TRIM_INTERVAL_MS
+            self._collect_garbage(
+                max(FULL_GC_INTERVAL_MS, self._last_gc_duration_ms * FULL_GC_TIME_DIVISOR)
+            )
             if memory_use.process_bytes(os.getpid()) > self._trimmed_bytes + TRIM_BYTES:
                 await self._trim()
         budget.is_short = budget.free_bytes < enough_bytes
         if budget.is_short:
-            self._reported_ms = now_ms + REPORTED_MS
+            self._report_shortage_until_ms = now_ms + SHORTAGE_REPORT_MS
         if budget.free_bytes < reserve_bytes // 2:
-            await self._take_back(reserve_bytes - budget.free_bytes)
+            await self._reclaim(reserve_bytes - budget.free_bytes)
 
     def problems(self) -> Iterator[Problem]:
-        if self._clock.now_ms() >= self._reported_ms or self._limit_bytes == UNLIMITED:
+        if self._clock.now_ms() >= self._report_shortage_until_ms or self._limit_bytes == UNLIMITED:
             return
         user, limit, action = "the node", LIMIT_SETTING, Action.CHANGE_SETTINGS
-        if self._is_of_container:
+        if self._is_container_limit:
             user, limit = ("the node's container", "the container's memory limit")
             action = Action.REPAIR_HOST
         effect = (
             "so the node slows clients, and refuses new groups and more connections"
             if self._budget.is_short
-            else f"and was near the limit within the last {REPORTED_MS // 1000} s"
+            else f"and was near the limit within the last {SHORTAGE_REPORT_MS // 1000} s"
         )
         yield Problem.with_steps(
             ProblemKind.MEMORY_SHORT,
@@ -144,15 +150,15 @@ class MemoryWatch:
             LIMIT_CONNECTIONS.only_if("if that is impossible"),
         )
 
-    async def _survey(self) -> None:
-        self._survey_ms = self._clock.now_ms() + SURVEY_MS
+    async def _refresh_limit_and_children(self) -> None:
+        self._next_refresh_ms = self._clock.now_ms() + LIMIT_REFRESH_MS
         self._container = await self._in_thread(memory_use.limiting_cgroup)
         container_bytes = None if self._container is None else self._container[1]
         limit_bytes = self._settings.node_bytes(container_bytes)
         if limit_bytes not in (self._budget.limit_bytes, UNLIMITED):
             logger.info("this node keeps within %d MiB of memory", limit_bytes // MIB)
         self._budget.limit_bytes = limit_bytes
-        previous_children, self._children = self._children, await self._in_thread(_children)
+        previous_children, self._children = self._children, await self._in_thread(_child_pids)
         for pid in {*self._children} - {*previous_children}:
             memory_use.prefer_to_kill(pid)
 
@@ -163,7 +169,7 @@ class MemoryWatch:
         if self._settings.limit_bytes or not limits:
             own_bytes = sum(map(memory_use.process_bytes, (os.getpid(), *self._children)))
             limits.append((self._settings.limit_bytes or UNLIMITED, own_bytes, False))
-        self._limit_bytes, used, self._is_of_container = min(
+        self._limit_bytes, used, self._is_container_limit = min(
             limits, key=lambda limit: limit[0] - limit[1]
         )
         self._budget.used_bytes, self._budget.free_bytes = used, self._limit_bytes - used
@@ -173,32 +179,35 @@ class MemoryWatch:
     async def _in_thread(self, function: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, function)
 
-    def _collect(self, pause_ms_min: int) -> None:
-        if (now_ms := self._clock.now_ms()) - self._collected_ms >= pause_ms_min:
+    def _collect_garbage(self, pause_ms_min: int) -> None:
+        if (now_ms := self._clock.now_ms()) - self._last_gc_start_ms >= pause_ms_min:
             gc.collect()
-            self._collected_ms, self._collection_ms = now_ms, self._clock.now_ms() - now_ms
+            self._last_gc_start_ms, self._last_gc_duration_ms = (
+                now_ms,
+                self._clock.now_ms() - now_ms,
+            )
 
     async def _trim(self) -> None:
         await self._in_thread(return_freed_memory)
         self._trimmed_bytes = memory_use.process_bytes(os.getpid())
         self._measure()
 
-    async def _take_back(self, wanted_bytes: int) -> None:
-        if self._end_child_above(self._budget.limit_bytes // 4):
+    async def _reclaim(self, wanted_bytes: int) -> None:
+        if self._kill_largest_child_above(self._budget.limit_bytes // 4):
             return
         shed_bytes = 0 if self.clients is None else await self.clients.shed(wanted_bytes)
         if shed_bytes:
             await asyncio.sleep(0)  # the connections free their buffers in the next turn
             await self._trim()
         if shed_bytes < wanted_bytes // 2:
-            self._end_child_above(wanted_bytes // 4)
+            self._kill_largest_child_above(wanted_bytes // 4)
 
-    def _end_child_above(self, size_bytes: int) -> bool:
+    def _kill_largest_child_above(self, size_bytes: int) -> bool:
         """Kill the largest child process if it exceeds `size_bytes`, and return whether it did.
 
         Kubernetes lets the kernel kill all processes of a container, so the node acts first.
         """
-        children = _children()  # an id of the last listing may belong to another process by now
+        children = _child_pids()  # an id of the last listing may belong to another process by now
         size, pid = max(
             ((memory_use.process_bytes(child), child) for child in children), default=(0, 0)
         )
@@ -212,5 +221,5 @@ class MemoryWatch:
         return True
 
 
-def _children() -> list[int]:
+def _child_pids() -> list[int]:
     return memory_use.descendants(os.getpid())

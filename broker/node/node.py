@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from broker.http.readiness import ProblemLog, health_routes
 from broker.http.server import HttpServer
 from broker.node.replaced_files import ReplacedFiles
-from broker.node.roles.parts import STOPS, NodeParts
+from broker.node.roles.parts import STOPPING_STAGE, NodeParts
 from broker.node.systemd import ServiceState
 from broker.rpc.server import GrpcServer
 from broker.rpc.tls import NodeTls, node_tls
@@ -96,7 +96,7 @@ class Node:
                 raise
             if others is not None:
                 logger.error("another failure came with it", exc_info=others)
-            raise _first(config_errors) from None
+            raise _first_config_error(config_errors) from None
 
     async def report(self, service: ServiceState) -> None:
         """Keep the service manager informed until cancelled."""
@@ -132,7 +132,8 @@ class Node:
                 parts.readiness.add_problems(replaced.problems)
             parts.start(group, parts.lag.run())
             parts.start(
-                group, ProblemLog(parts.has_formed).run(parts.readiness.problems, parts.clock)
+                group,
+                ProblemLog(parts.has_joined_cluster).run(parts.readiness.problems, parts.clock),
             )
             parts.metrics.add_node(settings.node_id, parts.readiness, parts.lag)
             parts.metrics.add_certificates(parts.certificates)
@@ -159,7 +160,7 @@ class Node:
                 logger.info("ottla-server node %d serves as controller", settings.node_id)
                 parts.readiness.stage = None
                 await stop.wait()
-            parts.readiness.stage = STOPS
+            parts.readiness.stage = STOPPING_STAGE
             logger.info("stopping")
 
     async def _serve_http(self, group: asyncio.TaskGroup) -> None:
@@ -192,7 +193,7 @@ class Node:
             ) from None
 
 
-def _first(errors: BaseExceptionGroup[ConfigError]) -> ConfigError:
+def _first_config_error(errors: BaseExceptionGroup[ConfigError]) -> ConfigError:
     found: BaseException = errors
     while isinstance(found, BaseExceptionGroup):
         found = found.exceptions[0]

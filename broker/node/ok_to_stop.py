@@ -40,7 +40,7 @@ class OkToStop:
         self._node_id = node_id
         self._readiness = readiness
         self._lock = asyncio.Lock()
-        self._last: tuple[float, HttpResponse] | None = None
+        self._last_decision: tuple[float, HttpResponse] | None = None
         """When the last decision began, and its response."""
 
     async def respond(self, _: HttpRequest) -> HttpResponse:
@@ -48,16 +48,16 @@ class OkToStop:
         now = asyncio.get_running_loop().time
         arrived = now()
         async with self._lock:
-            if self._last is None or self._last[0] <= arrived:
-                if self._last is not None:
-                    await asyncio.sleep(self._last[0] + PAUSE_SECONDS - now())
-                self._last = now(), await self._decide()
-            return self._last[1]
+            if self._last_decision is None or self._last_decision[0] <= arrived:
+                if self._last_decision is not None:
+                    await asyncio.sleep(self._last_decision[0] + PAUSE_SECONDS - now())
+                self._last_decision = now(), await self._decide()
+            return self._last_decision[1]
 
     async def _decide(self) -> HttpResponse:
         voters = () if self.voters is None else await self.voters()
         state = None if self.metadata is None else self.metadata()
-        partitions = [] if state is None else await self._partitions(state)
+        partitions = [] if state is None else await self._local_partition_states(state)
         serves_clients = self.metadata is not None and self._readiness.stage is None
         hosts = (
             {}
@@ -74,13 +74,17 @@ class OkToStop:
         )
         facts = {
             "replicas": None if state is None else len(partitions),
-            "warnings": [_text(obstacle) for obstacle in obstacles if obstacle.is_permanent],
+            "warnings": [
+                _describe_obstacle(obstacle) for obstacle in obstacles if obstacle.is_permanent
+            ],
         }
-        if reasons := [_text(obstacle) for obstacle in obstacles if not obstacle.is_permanent]:
+        if reasons := [
+            _describe_obstacle(obstacle) for obstacle in obstacles if not obstacle.is_permanent
+        ]:
             return json_response(503, {"status": "wait", **facts, "reasons": reasons})
         return json_response(200, {"status": "ok to stop", **facts})
 
-    async def _partitions(self, state: ClusterState) -> list[PartitionState]:
+    async def _local_partition_states(self, state: ClusterState) -> list[PartitionState]:
         partitions, count = [], 0
         for topic in [*state.topics.values()]:
             needed = state.min_insync_replicas(topic.name)
@@ -103,6 +107,6 @@ class OkToStop:
         return partitions
 
 
-def _text(obstacle: Obstacle) -> str:
+def _describe_obstacle(obstacle: Obstacle) -> str:
     count = len(obstacle.partitions)
     return f"{count} partition{'s' * (count > 1)}: {obstacle.reason}" if count else obstacle.reason

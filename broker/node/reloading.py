@@ -25,7 +25,7 @@ from storage.process.setting_fields import LISTENER_PREFIX
 
 logger = logging.getLogger(__name__)
 
-RELOADED: Final = frozenset(
+RELOADABLE_SETTINGS: Final = frozenset(
     {
         "log.level",
         broker_configs.LEADER_THROTTLED_RATE.name,
@@ -59,7 +59,7 @@ def watch_sighup() -> asyncio.Event:
     return received
 
 
-def reloaded(running: NodeSettings, read: Callable[[], NodeSettings]) -> NodeSettings | None:
+def reload_settings(running: NodeSettings, read: Callable[[], NodeSettings]) -> NodeSettings | None:
     """Return the settings with which the node continues, and log the outcome. Blocks.
 
     Returns None if the new settings cannot be used. The log has only names, because values may be
@@ -76,10 +76,15 @@ def reloaded(running: NodeSettings, read: Callable[[], NodeSettings]) -> NodeSet
     changed = {name for name in {*before, *after} if before.get(name) != after.get(name)}
     logging.getLogger().setLevel(new_settings.process_log.level.upper())
     resolved.invalidate()
-    logger.info("reloaded the settings; applied: %s", _names(changed & RELOADED) or "nothing")
-    if changed - RELOADED:
-        logger.warning("these changes need a restart: %s", _names(changed - RELOADED))
-    return with_values(running, {name: after[name] for name in changed & RELOADED})
+    logger.info(
+        "reloaded the settings; applied: %s",
+        _join_sorted(changed & RELOADABLE_SETTINGS) or "nothing",
+    )
+    if changed - RELOADABLE_SETTINGS:
+        logger.warning(
+            "these changes need a restart: %s", _join_sorted(changed - RELOADABLE_SETTINGS)
+        )
+    return with_values(running, {name: after[name] for name in changed & RELOADABLE_SETTINGS})
 
 
 def _all_values(settings: NodeSettings) -> dict[str, Any]:
@@ -91,5 +96,5 @@ def _all_values(settings: NodeSettings) -> dict[str, Any]:
     return by_name
 
 
-def _names(names: set[str]) -> str:
+def _join_sorted(names: set[str]) -> str:
     return ", ".join(sorted(names))

@@ -13,7 +13,7 @@ from ottla.core.health.steps import Action, manual_step
 from ottla.core.system.installed_files import InstalledFiles
 
 CHECK_SECONDS: Final = 5.0
-THOROUGH_EVERY: Final = 60
+CHECKS_PER_FULL_CHECK: Final = 60
 """Every sixtieth check covers all files, which takes about 6 ms of CPU. It notices `git pull`."""
 
 
@@ -28,7 +28,7 @@ class ReplacedFiles:
     async def run(self) -> None:
         for count in itertools.count(1):
             await asyncio.sleep(CHECK_SECONDS)
-            await asyncio.to_thread(self.check, is_thorough=count % THOROUGH_EVERY == 0)
+            await asyncio.to_thread(self.check, is_thorough=count % CHECKS_PER_FULL_CHECK == 0)
 
     def check(self, *, is_thorough: bool) -> None:
         """Update the problem. Blocks while it reads the disk."""

@@ -25,14 +25,14 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
-from broker.node.systemd import READY, STOPPING, Notify, reloading
+from broker.node.systemd import READY, STOPPING, Notify, reloading_message
 from ottla.core.system.operating_system import set_process_name
 
 logger = logging.getLogger(__name__)
 
-START_SECONDS: Final = 60
+STARTUP_WINDOW_SECONDS: Final = 60
 """A failure within this time after its start means that a broker cannot start."""
-PAUSE_SECONDS: Final = 1
+RESTART_DELAY_SECONDS: Final = 1
 _SEND_ATTEMPTS: Final = 10
 _SIGNALS: Final = (
     signal.SIGTERM,
@@ -45,7 +45,7 @@ _SIGNALS: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class Forked:
+class ForkedBroker:
     """The broker that a forked process must run."""
 
     node_id: int
@@ -54,7 +54,7 @@ class Forked:
 
 
 @dataclass(frozen=True, slots=True)
-class Stopped:
+class AllBrokersStopped:
     """All brokers have ended."""
 
     failure: str | None
@@ -69,7 +69,7 @@ class Supervisor:
 
     def __init__(self, node_ids: Sequence[int], notify: Notify | None = None) -> None:
         self._first_id = node_ids[0]
-        self._due = [Forked(node_id, is_restart=False) for node_id in node_ids]
+        self._pending_starts = [ForkedBroker(node_id, is_restart=False) for node_id in node_ids]
         self._running: dict[int, tuple[int, float]] = {}
         """(node id, time of its start) by process id."""
         self._is_stopping = False
@@ -83,14 +83,14 @@ class Supervisor:
         self._has_started = False
         self._has_reloaded = False
 
-    def run(self) -> Forked | Stopped:
+    def run(self) -> ForkedBroker | AllBrokersStopped:
         """Supervise the brokers. Returns Forked in a broker's process, and Stopped in
         this process."""
         signal.signal(signal.SIGCHLD, lambda *_: None)  # macOS discards it without a handler
         signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
         received = signal.SIGALRM
         while True:
-            if received == signal.SIGALRM and (forked := self._start_due()) is not None:
+            if received == signal.SIGALRM and (forked := self._start_pending()) is not None:
                 return forked
             if received in (signal.SIGTERM, signal.SIGINT):
                 logger.info("stopping all brokers")
@@ -102,14 +102,14 @@ class Supervisor:
                 self._reload()
             if self._is_stopping:
                 if not self._running:
-                    return Stopped(self._failure)
+                    return AllBrokersStopped(self._failure)
                 self._stop_next()
             received = signal.Signals(signal.sigwait(_SIGNALS))
 
     def _reload(self) -> None:
         self._has_reloaded = True
         if self._has_started and self._running:
-            self._send(reloading())
+            self._send(reloading_message())
             self._unready = {node_id for node_id, _ in self._running.values()}
         for pid in self._running:
             os.kill(pid, signal.SIGHUP)
@@ -150,11 +150,11 @@ class Supervisor:
             return False
         return True
 
-    def _start_due(self) -> Forked | None:
-        while self._due and not self._is_stopping:
-            broker = self._due.pop(0)
+    def _start_pending(self) -> ForkedBroker | None:
+        while self._pending_starts and not self._is_stopping:
+            broker = self._pending_starts.pop(0)
             if not (pid := os.fork()):
-                self._become(broker)
+                self._set_up_child(broker)
                 report = partial(self._report, broker.node_id)
                 return broker if self._notify is None else replace(broker, notify=report)
             self._running[pid] = (broker.node_id, time.monotonic())
@@ -163,7 +163,7 @@ class Supervisor:
             logger.info("broker %d is process %d", broker.node_id, pid)
         return None
 
-    def _become(self, broker: Forked) -> None:
+    def _set_up_child(self, broker: ForkedBroker) -> None:
         os.dup2(self._pipe[0], 0)
         for descriptor in self._pipe:
             os.close(descriptor)
@@ -182,17 +182,19 @@ class Supervisor:
         with contextlib.suppress(ChildProcessError):
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:
                 if ended[0] in self._running:
-                    self._on_end(*self._running.pop(ended[0]), os.waitstatus_to_exitcode(ended[1]))
+                    self._on_broker_exit(
+                        *self._running.pop(ended[0]), os.waitstatus_to_exitcode(ended[1])
+                    )
 
-    def _on_end(self, node_id: int, started: float, code: int) -> None:
+    def _on_broker_exit(self, node_id: int, started: float, code: int) -> None:
         cause = f"exit code {code}" if code >= 0 else f"signal {-code}"
         cannot_start = (
-            code not in (0, -signal.SIGKILL) and time.monotonic() < started + START_SECONDS
+            code not in (0, -signal.SIGKILL) and time.monotonic() < started + STARTUP_WINDOW_SECONDS
         )
         if not self._is_stopping and not cannot_start:
             logger.warning("broker %d ended with %s, and starts again", node_id, cause)
-            self._due.append(Forked(node_id, is_restart=True))
-            signal.alarm(PAUSE_SECONDS)
+            self._pending_starts.append(ForkedBroker(node_id, is_restart=True))
+            signal.alarm(RESTART_DELAY_SECONDS)
         elif code and not (self._is_stopping and code == -signal.SIGTERM):
             logger.error("broker %d ended with %s, and all brokers stop", node_id, cause)
             self._failure = (

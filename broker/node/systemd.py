@@ -1,7 +1,7 @@
 """Reports the state of a node to its service manager, as sd_notify(3) describes.
 
     EXTEND_TIMEOUT_USEC   while the node reads its logs, and for the longest possible stop
-    READY                 when it serves, or has waited `WAIT_SECONDS` for a controller
+    READY                 when it serves, or has waited `CONTROLLER_WAIT_SECONDS` for a controller
     STATUS                what it does, or its first problem
     RELOADING, STOPPING   at SIGHUP and SIGTERM
 
@@ -21,7 +21,7 @@ from ottla.core.text.redaction import without_secrets
 
 READY: Final = "READY=1"
 STOPPING: Final = "STOPPING=1"
-WAIT_SECONDS: Final = 5.0
+CONTROLLER_WAIT_SECONDS: Final = 5.0
 EXTEND_SECONDS: Final = 90.0
 START_SECONDS_MAX: Final = 6 * 3600.0
 """After this time, a start counts as hung, and the manager's time-out applies."""
@@ -32,7 +32,7 @@ Notify: TypeAlias = Callable[[str], bool]
 """Sends lines without blocking, and returns whether they were sent."""
 
 
-def service_manager() -> Notify | None:
+def service_manager_notifier() -> Notify | None:
     """Return a function that notifies the service manager, or None if no manager listens.
 
     Removes NOTIFY_SOCKET from the environment, so that child processes send nothing.
@@ -53,11 +53,11 @@ def service_manager() -> Notify | None:
     return notify
 
 
-def reloading() -> str:
+def reloading_message() -> str:
     return f"RELOADING=1\nMONOTONIC_USEC={time.monotonic_ns() // 1000}"
 
 
-def extension(seconds: float) -> str:
+def extend_timeout_message(seconds: float) -> str:
     return f"EXTEND_TIMEOUT_USEC={int(seconds * 1e6)}"
 
 
@@ -66,7 +66,7 @@ class ServiceState:
 
     def __init__(self, notify: Notify, now: float) -> None:
         self._notify = notify
-        self._began = self._worked_at = self._extend_at = now
+        self._began = self._last_progress_at = self._extend_at = now
         self._status = ""
         self._has_started = False
         self._is_reloading = False
@@ -80,8 +80,8 @@ class ServiceState:
         `waits` is true if the node cannot continue without a controller.
         """
         if not waits:
-            self._worked_at = now
-        self._has_started |= serves or now - self._worked_at >= WAIT_SECONDS
+            self._last_progress_at = now
+        self._has_started |= serves or now - self._last_progress_at >= CONTROLLER_WAIT_SECONDS
         status = " ".join(without_secrets(status).split())[:_STATUS_CHARACTERS_MAX]
         if status != self._status and self._notify(f"STATUS={status}"):
             self._status = status
@@ -90,17 +90,17 @@ class ServiceState:
         if self._has_started:
             self.is_ready = self._notify(READY)
         elif self._extend_at <= now < self._began + START_SECONDS_MAX:
-            self._notify(extension(EXTEND_SECONDS))
+            self._notify(extend_timeout_message(EXTEND_SECONDS))
             self._extend_at = now + _EXTEND_PAUSE_SECONDS
 
     def begin_reload(self) -> None:
         if self._has_started and not self._is_stopping:
             self._is_reloading, self.is_ready = True, False
-            self._notify(reloading())
+            self._notify(reloading_message())
 
     def end_reload(self) -> None:
         self._is_reloading = False
 
     def stop(self, seconds_max: float) -> None:
         self._is_stopping = True
-        self._notify(f"{STOPPING}\n{extension(seconds_max)}")
+        self._notify(f"{STOPPING}\n{extend_timeout_message(seconds_max)}")

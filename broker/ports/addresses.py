@@ -19,8 +19,8 @@ from ottla.core.addresses import Address as Address
 from ottla.core.errors import ConfigError
 
 SECURITY_PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
-_NAME: Final = re.compile(r"[A-Za-z0-9_]+")
-_PORT: Final = re.compile(r"[+-]?[0-9]+")
+_LISTENER_NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9_]+")
+_PORT_PATTERN: Final = re.compile(r"[+-]?[0-9]+")
 _PLACEHOLDER: Final = re.compile(
     r"\$\{|\$\(|\$[A-Za-z_]|\{\{|<[^>]*>|%[A-Za-z_]+%"  # of shells, Kubernetes, Helm, people
 )
@@ -51,8 +51,10 @@ def parse_listener(text: str, setting_name: str, protocol_map: Iterable[str]) ->
     `protocol_map` has a ``NAME:PROTOCOL`` entry for each name that is not itself a protocol.
     """
     name, separator, host_and_port = text.partition("://")
-    if not separator or not _NAME.fullmatch(name):
-        raise ConfigError(f"{setting_name}: expected NAME://host:port, not '{text}'{_hint(text)}")
+    if not separator or not _LISTENER_NAME_PATTERN.fullmatch(name):
+        raise ConfigError(
+            f"{setting_name}: expected NAME://host:port, not '{text}'{_quoting_hint(text)}"
+        )
     name = name.upper()
     protocols = dict(entry.upper().split(":", 1) for entry in protocol_map if ":" in entry)
     protocol = protocols.get(name, name)
@@ -70,8 +72,8 @@ def parse_address(text: str, setting_name: str) -> Address:
 
 def _parse(host_and_port: str, setting_name: str, text: str, expected: str) -> Address:
     host, colon, port = host_and_port.rpartition(":")
-    if not colon or not _PORT.fullmatch(port):
-        raise ConfigError(f"{setting_name}: expected {expected}, not '{text}'{_hint(text)}")
+    if not colon or not _PORT_PATTERN.fullmatch(port):
+        raise ConfigError(f"{setting_name}: expected {expected}, not '{text}'{_quoting_hint(text)}")
     if not 1 <= int(port) <= 65535:
         raise ConfigError(
             f"{setting_name}: port {port} is not between 1 and 65535; correct '{text}'"
@@ -84,7 +86,7 @@ def _parse(host_and_port: str, setting_name: str, text: str, expected: str) -> A
     return Address(host, int(port))
 
 
-def _hint(text: str) -> str:
+def _quoting_hint(text: str) -> str:
     """Return advice for a value that is not an address because it has quotes or a placeholder."""
     if text[:1] in ("'", '"') or text[-1:] in ("'", '"'):
         return "; remove the quotes, which a shell or a compose file has kept"

@@ -1,6 +1,6 @@
 """Two ways to divide a limit, so that one client cannot lock the others out. Pure.
 
-`Holders` is for things that can be taken away, such as connections and sessions. `Budget` is for
+`ItemsByOwner` is for things that can be taken away, such as connections and sessions. `FairShareBudget` is for
 things that their owner has to return, such as threads and bytes. With both, a client that is alone
 can use the whole limit.
 """
@@ -12,7 +12,7 @@ from typing import Final, Generic, TypeVar
 
 T = TypeVar("T")
 
-LEAD_MAX: Final = 2
+TOLERATED_SURPLUS: Final = 2
 """An owner that has at most this many more items than a newcomer loses none. Otherwise, owners with
 equal needs would displace each other in turns.
 """
@@ -23,7 +23,7 @@ def owner_of(principal: str | None, host: str) -> str:
     return host if principal in (None, "User:ANONYMOUS") else str(principal)
 
 
-class Holders(Generic[T]):
+class ItemsByOwner(Generic[T]):
     """Tracks which owner has which items. Each operation takes constant time."""
 
     def __init__(self) -> None:
@@ -55,7 +55,7 @@ class Holders(Generic[T]):
                 del self._items[owner]
             self._recount(owner, len(items) + 1, len(items))
 
-    def of_largest_owner(self) -> Collection[T]:
+    def items_of_largest_owner(self) -> Collection[T]:
         """Return the items of the owner that has the most, the oldest first.
 
         The result is valid until the next change.
@@ -66,9 +66,9 @@ class Holders(Generic[T]):
 
     def displaced_by(self, owner: str) -> T | None:
         """Return the item to evict for a new item of `owner`, or None if `owner` has its share."""
-        if self._count_max <= len(self._items.get(owner, ())) + LEAD_MAX:
+        if self._count_max <= len(self._items.get(owner, ())) + TOLERATED_SURPLUS:
             return None
-        return next(iter(self.of_largest_owner()))
+        return next(iter(self.items_of_largest_owner()))
 
     def _recount(self, owner: str, before: int, after: int) -> None:
         if before:
@@ -81,7 +81,7 @@ class Holders(Generic[T]):
             self._count_max = after
 
 
-class Budget:
+class FairShareBudget:
     """Shares a resource among owners. One owner may use at most twice the amount that is still
     free.
 

@@ -15,7 +15,7 @@ logger = logging.getLogger(__name__)
 ACCEPTS_PER_TURN_MAX: Final = 32
 
 
-class Backlog:
+class BacklogAcceptor:
     """Accepts the connections that wait at a listening socket, many in one turn of the event loop.
 
     uvloop's `sock_accept` takes two turns for each connection. If turns are long because the node
@@ -59,7 +59,7 @@ async def hosts_to_bind(host: str) -> str | list[str] | None:
     return [
         socket.getnameinfo(address, numeric)[0]
         for family, *_, address in resolved
-        if not _is_missing(family, address)
+        if not _is_address_unavailable(family, address)
     ] or host
 
 
@@ -81,7 +81,7 @@ async def hosts_of_listener(host: str, port: int, *, ipv6_loopback: bool) -> str
     return [host, "::1"]
 
 
-def _is_missing(family: int, address: tuple[Any, ...]) -> bool:
+def _is_address_unavailable(family: int, address: tuple[Any, ...]) -> bool:
     try:
         with socket.socket(family) as probe:
             probe.bind(address)

@@ -7,7 +7,13 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from broker.generated.repair_pb2 import DAMAGED, INTACT, Copy, Read
-from broker.repair.copies import cut, epoch_ends, missing, shared_end, unavailable
+from broker.repair.copies import (
+    common_history_end,
+    epoch_ends,
+    extract_copy,
+    missing_copy,
+    unavailable_copy,
+)
 from ottla.core.errors import DecodeError
 from storage.archive.manifests import read_location, read_message, read_page
 from storage.archive.seeding import renumbered
@@ -29,14 +35,14 @@ async def read_archived(
     `allows_gaps`, a copy continues across offsets that have no batch.
     """
     try:
-        copy = await _read(view.store, view.topic(log.topic_id), log, read, allows_gaps)
+        copy = await _read_from_topic(view.store, view.topic(log.topic_id), log, read, allows_gaps)
         if copy.outcome != INTACT and restore is not None and restore.is_download:
             restored = await _read_restored(view.store, restore, log, read, allows_gaps)
             copy = restored if restored.outcome == INTACT else copy
     except ArchiveError as error:
-        return unavailable(read, f"cannot be read ({error})")
+        return unavailable_copy(read, f"cannot be read ({error})")
     if copy.outcome != INTACT and not view.is_current:
-        return unavailable(read, "has a manifest that this broker has not read yet")
+        return unavailable_copy(read, "has a manifest that this broker has not read yet")
     return copy
 
 
@@ -46,7 +52,7 @@ async def _read_restored(
     try:
         manifest = await read_message(store, Manifest, restore.manifest_key)
     except DamagedObject:  # the point has expired
-        return missing(read.end_offset)
+        return missing_copy(read.end_offset)
     topic = next(
         (
             candidate
@@ -55,38 +61,42 @@ async def _read_restored(
         ),
         None,
     )
-    copy = await _read(store, topic, log, read, allows_gaps)
+    copy = await _read_from_topic(store, topic, log, read, allows_gaps)
     try:
         copy.batches = bytes(await asyncio.to_thread(renumbered, copy.batches, read.base_offset))
     except DecodeError:
-        return missing(copy.end_offset)
+        return missing_copy(copy.end_offset)
     return copy
 
 
-async def _read(store: Store, topic: Topic | None, log: Log, read: Read, allows_gaps: bool) -> Copy:
+async def _read_from_topic(
+    store: Store, topic: Topic | None, log: Log, read: Read, allows_gaps: bool
+) -> Copy:
     if topic is None or log.partition >= len(topic.partitions):
-        return missing(read.end_offset)
+        return missing_copy(read.end_offset)
     archived, offset = topic.partitions[log.partition], read.base_offset
     entries = [(entry.leader_epoch, entry.start_offset) for entry in archived.epochs]
-    shared = shared_end(epoch_ends(entries, archived.end_offset), read.epoch_ends)
+    shared = common_history_end(epoch_ends(entries, archived.end_offset), read.epoch_ends)
     end_offset = min(read.end_offset, shared)
-    extent = _first_after(archived.extents, offset)
+    extent = _first_extent_ending_after(archived.extents, offset)
     try:
         if extent is not None and extent.is_page and offset < end_offset:
             end_offset = min(end_offset, extent.end_offset)
-            extent = _first_after((await read_page(store, extent)).extents, offset)
+            extent = _first_extent_ending_after((await read_page(store, extent)).extents, offset)
         if extent is None or offset >= end_offset:
-            return missing(read.end_offset)
+            return missing_copy(read.end_offset)
         if extent.base_offset > offset:
-            return missing(min(extent.base_offset, end_offset))
+            return missing_copy(min(extent.base_offset, end_offset))
         end_offset = min(end_offset, extent.end_offset)
         data = await read_location(store, extent.location) if extent.location.size else b""
-        copy = await asyncio.to_thread(cut, data, offset, end_offset, compacts=allows_gaps)
+        copy = await asyncio.to_thread(extract_copy, data, offset, end_offset, compacts=allows_gaps)
     except (DamagedObject, DecodeError) as error:
         return Copy(outcome=DAMAGED, end_offset=end_offset, reason=f"is damaged too ({error})")
     # A gap may be an object that the archive has lost. That is no reason to give up records here.
-    return copy if data and (copy.outcome == INTACT or copy.batches) else missing(copy.end_offset)
+    return (
+        copy if data and (copy.outcome == INTACT or copy.batches) else missing_copy(copy.end_offset)
+    )
 
 
-def _first_after(extents: Iterable[Extent], offset: int) -> Extent | None:
+def _first_extent_ending_after(extents: Iterable[Extent], offset: int) -> Extent | None:
     return next((extent for extent in extents if extent.end_offset > offset), None)

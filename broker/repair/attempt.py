@@ -9,21 +9,21 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from broker.generated.repair_pb2 import DAMAGED, EMPTY, UNAVAILABLE, Copy
-from broker.repair.copies import cut, has_given_up, is_gap
-from broker.repair.originals import Originals
+from broker.repair.copies import extract_copy, has_given_up, is_compaction_gap
+from broker.repair.originals import OriginalBatchSearch
 from broker.repair.sources import (
     ARCHIVE,
-    SILENT,
-    Responses,
-    Sources,
+    NO_RESPONSE_REASON,
+    RepairSources,
+    SourceResponses,
     compacted_of,
-    name_of,
-    originals_in,
+    find_original_batches,
+    source_name,
 )
 from broker.repair.status import RangeState, RepairCounts
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.repair.by_checksum import damaged_blocks, restore
-from storage.repair.ranges import SegmentTooLarge, damaged_bytes, repair, with_needed_markers
+from storage.repair.by_checksum import read_damaged_blocks, restore
+from storage.repair.ranges import SegmentTooLarge, read_damaged_bytes, repair, with_needed_markers
 
 if TYPE_CHECKING:
     from storage.damage.log_damage import Damage
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-WRITE_BYTES: Final = 16 << 20
+WRITE_BYTES_MAX: Final = 16 << 20
 """Adjacent pieces are written together up to this size, since a write may copy the segment."""
 
 
@@ -40,10 +40,10 @@ class RangeChanged(Exception):
 
 
 @dataclass(slots=True)
-class Failure:
+class RepairFailure:
     """The reason why an attempt has left offsets damaged."""
 
-    lacking: list[Responses] = field(default_factory=list)
+    lacking: list[SourceResponses] = field(default_factory=list)
     """The parts without a copy."""
     error: str | None = None
     """Why the log has refused a copy."""
@@ -54,23 +54,27 @@ class Failure:
 
     @property
     def absent(self) -> list[int]:
-        return sorted({source for part in self.lacking for source in part.having(UNAVAILABLE)})
+        return sorted(
+            {source for part in self.lacking for source in part.sources_with_outcome(UNAVAILABLE)}
+        )
 
     @property
     def responsive(self) -> set[int]:
         """The sources that have responded."""
         copies = (pair for part in self.lacking for pair in part.copies.items())
-        return {source for source, copy in copies if copy.reason != SILENT}
+        return {source for source, copy in copies if copy.reason != NO_RESPONSE_REASON}
 
     @property
     def state(self) -> RangeState:
         return RangeState.WAITING if self.error or self.absent else RangeState.NO_COPY
 
     def __str__(self) -> str:
-        return self.error or str(max(self.lacking, key=lambda part: len(part.having(UNAVAILABLE))))
+        return self.error or str(
+            max(self.lacking, key=lambda part: len(part.sources_with_outcome(UNAVAILABLE)))
+        )
 
 
-class Attempt:
+class RepairAttempt:
     """One attempt to repair a damaged range.
 
     It restores the first blocks of the range by their checksums. If no source has their original
@@ -82,7 +86,7 @@ class Attempt:
 
     def __init__(
         self,
-        sources: Sources,
+        sources: RepairSources,
         log: Log,
         damage: Damage,
         counts: RepairCounts,
@@ -104,7 +108,7 @@ class Attempt:
         distrusted: Collection[int],
         resent: bytes | None,
         responsive: Collection[int] = (),
-    ) -> Failure | None:
+    ) -> RepairFailure | None:
         """Try to repair the range. Returns None if something was written. Raises RangeChanged.
 
         `resent` is a batch that its producer has sent again. `distrusted` and `responsive` come
@@ -114,20 +118,20 @@ class Attempt:
         try:
             if damage.end_offset <= log.log_start_offset:  # deleted records need no copy
                 await self._write(damage.base_offset, damage.end_offset, b"")
-            elif resent is not None and await originals_in(resent, log, damage):
+            elif resent is not None and await find_original_batches(resent, log, damage):
                 await self._write(damage.base_offset, damage.end_offset, resent)
                 self._note_repaired(
                     damage.base_offset, damage.end_offset, len(resent), "their producer"
                 )
             elif not await self._restore_blocks(brokers, responsive):
-                lacking = await self._collect(brokers, distrusted)
+                lacking = await self._collect_pieces(brokers, distrusted)
                 if not (self._pieces or lacking):  # the log start has passed the range
                     raise RangeChanged
                 if not self._pieces:
-                    return None if await self._write_gap(lacking) else Failure(lacking)
+                    return None if await self._write_gap(lacking) else RepairFailure(lacking)
                 await self._write_pieces()
         except ProtocolError as error:
-            failure = Failure(error=f"a copy could not be written: {error.message or error}")
+            failure = RepairFailure(error=f"a copy could not be written: {error.message or error}")
             failure.is_too_large = isinstance(error, SegmentTooLarge)
             if error.code is ErrorCode.CORRUPT_MESSAGE:
                 failure.distrusted = {*distrusted, *(source for source, _, _ in self._pieces)}
@@ -137,9 +141,9 @@ class Attempt:
     async def _restore_blocks(self, brokers: Collection[int], responsive: Collection[int]) -> bool:
         """Write batches that the checksums prove. Returns False if no source has such batches."""
         log = self._log
-        if (blocks := await damaged_blocks(log, self._damage, WRITE_BYTES)) is None:
+        if (blocks := await read_damaged_blocks(log, self._damage, WRITE_BYTES_MAX)) is None:
             return False
-        found = await Originals(self._sources, log, blocks, responsive).find(brokers)
+        found = await OriginalBatchSearch(self._sources, log, blocks, responsive).find(brokers)
         self._check_unchanged()
         if found is None:
             return False
@@ -147,17 +151,19 @@ class Attempt:
         if (written := await restore(log, blocks, proven)) is None:
             raise RangeChanged
         self._counts.from_archive += source == ARCHIVE
-        self._note_repaired(written.base_offset, written.end_offset, written.size, name_of(source))
+        self._note_repaired(
+            written.base_offset, written.end_offset, written.size, source_name(source)
+        )
         return True
 
-    async def _collect(
+    async def _collect_pieces(
         self, brokers: Collection[int], distrusted: Collection[int]
-    ) -> list[Responses]:
+    ) -> list[SourceResponses]:
         """Fill `_pieces`, and return the parts before them that have no copy."""
         log, damage = self._log, self._damage
         lacking = []
         offset, size = max(damage.base_offset, log.log_start_offset), 0
-        while offset < damage.end_offset and size < WRITE_BYTES:
+        while offset < damage.end_offset and size < WRITE_BYTES_MAX:
             responses = await self._sources.ask(
                 log, damage, offset, damage.end_offset, brokers=brokers, distrusted=distrusted
             )
@@ -174,21 +180,21 @@ class Attempt:
                     break
                 if copy.outcome == EMPTY:  # another source may have the records after this piece
                     copy = await asyncio.to_thread(
-                        cut, copy.batches, offset, responses.end_offset, compacts=False
+                        extract_copy, copy.batches, offset, responses.end_offset, compacts=False
                     )
                 self._pieces.append((source, offset, copy))
                 size += len(copy.batches)
             offset = responses.end_offset
         return lacking
 
-    async def _write_gap(self, lacking: list[Responses]) -> bool:
+    async def _write_gap(self, lacking: list[SourceResponses]) -> bool:
         """Repair the first part in which compaction left no batch. Returns False if there is no
         such part.
         """
         log, damage = self._log, self._damage
-        if damage.size > WRITE_BYTES:
+        if damage.size > WRITE_BYTES_MAX:
             return False
-        damaged = await damaged_bytes(log, damage, damage.size)
+        damaged = await read_damaged_bytes(log, damage, damage.size)
         segment = log.segment_at(damage.base_offset)
         in_range = range(damage.base_offset, damage.end_offset)
         in_segment = range(segment.base_offset, segment.next_offset)
@@ -199,11 +205,15 @@ class Attempt:
                 # The log start may lie inside a batch whose last offset is damaged.
                 and not damage.base_offset < first <= log.log_start_offset
                 and len(damaged) == damage.size
-                and part.having(DAMAGED)
-                and await asyncio.to_thread(is_gap, damaged, first, end, in_range, in_segment)
+                and part.sources_with_outcome(DAMAGED)
+                and await asyncio.to_thread(
+                    is_compaction_gap, damaged, first, end, in_range, in_segment
+                )
             ):
                 await self._write(first, end, b"")
-                logger.warning("%s: compaction had left no batch there", describe(log, first, end))
+                logger.warning(
+                    "%s: compaction had left no batch there", describe_offsets(log, first, end)
+                )
                 return True
         return False
 
@@ -223,12 +233,12 @@ class Attempt:
                 log.deletions.note_repair(compacted_of(copy), offset, copy.end_offset)
         await self._write(base_offset, end_offset, batches, keeps_bytes=is_loss)
         sources = sorted({source for source, _, _ in pieces})
-        names = " and ".join(map(name_of, sources))
+        names = " and ".join(map(source_name, sources))
         if is_loss:
             self._counts.given_up += 1
             logger.warning(
                 "%s: copied from %s, where records among them are given up",
-                describe(log, base_offset, end_offset),
+                describe_offsets(log, base_offset, end_offset),
                 names,
             )
         else:
@@ -267,8 +277,10 @@ class Attempt:
     def _note_repaired(self, base_offset: int, end_offset: int, size: int, names: str) -> None:
         self._counts.repaired += 1
         self._counts.repaired_bytes += size
-        logger.warning("%s: repaired from %s", describe(self._log, base_offset, end_offset), names)
+        logger.warning(
+            "%s: repaired from %s", describe_offsets(self._log, base_offset, end_offset), names
+        )
 
 
-def describe(log: Log, base_offset: int, end_offset: int) -> str:
+def describe_offsets(log: Log, base_offset: int, end_offset: int) -> str:
     return f"offsets {base_offset} to {end_offset - 1} of {log.topic}-{log.partition}"

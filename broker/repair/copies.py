@@ -15,10 +15,10 @@ from ottla.record.batch import (
     iter_headers,
     read_header,
 )
-from storage.segments.placeholders import given_up, is_given_up, placeholder
+from storage.segments.placeholders import build_placeholder, given_up, is_given_up
 
 NO_EPOCH: Final = -1
-_CRC: Final = slice(CRC_POSITION, ATTRIBUTES_POSITION)
+_CRC_SLICE: Final = slice(CRC_POSITION, ATTRIBUTES_POSITION)
 
 
 def epoch_ends(entries: Sequence[tuple[int, int]], log_end_offset: int) -> dict[int, int]:
@@ -30,7 +30,7 @@ def epoch_ends(entries: Sequence[tuple[int, int]], log_end_offset: int) -> dict[
     return dict(zip([NO_EPOCH, *(epoch for epoch, _ in entries)], ends, strict=True))
 
 
-def shared_end(ours: Mapping[int, int], theirs: Mapping[int, int]) -> int:
+def common_history_end(ours: Mapping[int, int], theirs: Mapping[int, int]) -> int:
     """Return the offset below which two logs have the same history, from their `epoch_ends`.
 
     Only one leader writes in an epoch, so logs agree as far as both have that epoch. The newest
@@ -40,11 +40,11 @@ def shared_end(ours: Mapping[int, int], theirs: Mapping[int, int]) -> int:
     return max(common, default=0)
 
 
-def unavailable(read: Read, reason: str) -> Copy:
+def unavailable_copy(read: Read, reason: str) -> Copy:
     return Copy(outcome=UNAVAILABLE, end_offset=read.end_offset, reason=reason)
 
 
-def missing(end_offset: int) -> Copy:
+def missing_copy(end_offset: int) -> Copy:
     return Copy(outcome=MISSING, end_offset=end_offset, reason="does not have them")
 
 
@@ -57,7 +57,7 @@ def best_copy(copies: Iterable[Copy]) -> Copy:
     )
 
 
-def cut(data: bytes, base_offset: int, end_offset: int, *, compacts: bool) -> Copy:
+def extract_copy(data: bytes, base_offset: int, end_offset: int, *, compacts: bool) -> Copy:
     """Return the longest copy from `base_offset` on that is either all intact or all empty.
 
     `data` has all batches of a source in [`base_offset`, `end_offset`), and maybe others. A gap is
@@ -126,13 +126,16 @@ def find_originals(batches: bytes, damaged: bytes) -> bytes | None:
         if wrong_bits := int.from_bytes(new[:8]) ^ int.from_bytes(old[:8]):
             is_same = wrong_bits.bit_count() == 1 and new[8:] == old[8:]
         else:
-            is_same = new[_CRC] == old[_CRC] or new[_CRC.stop :] == old[_CRC.stop :]
+            is_same = (
+                new[_CRC_SLICE] == old[_CRC_SLICE]
+                or new[_CRC_SLICE.stop :] == old[_CRC_SLICE.stop :]
+            )
         if is_same:
             originals += new
     return bytes(originals) if originals and len(originals) == len(damaged) else None
 
 
-def is_gap(
+def is_compaction_gap(
     damaged: bytes, base_offset: int, end_offset: int, in_range: range, in_segment: range
 ) -> bool:
     """Whether the bytes of a damaged range show that it had no batch with these offsets.
@@ -152,7 +155,7 @@ def is_gap(
         if not 0 <= first < end or position + header.size > len(damaged):
             return False
         if inner and damaged.startswith(
-            placeholder(first, end, header.leader_epoch, inner), position
+            build_placeholder(first, end, header.leader_epoch, inner), position
         ):
             position += HEADER_SIZE  # the bytes from before a partial repair follow
             possible = in_segment

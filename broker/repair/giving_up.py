@@ -7,10 +7,10 @@ import contextlib
 from typing import TYPE_CHECKING, Final
 
 from broker.generated.repair_pb2 import GiveUp, Offsets, Request
-from broker.repair.attempt import describe
+from broker.repair.attempt import describe_offsets
 from broker.repair.log_source import knows_transactions
 from broker.repair.repairer import Repairer
-from broker.repair.sources import Responses, Sources
+from broker.repair.sources import RepairSources, SourceResponses
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.repair.ranges import give_up
 
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
     from broker.replication.partition import Partition
     from storage.log.log import Log
 
-FORWARD_MS_MAX: Final = 60_000
-NOTIFY_MS_MAX: Final = 15_000
+FORWARD_TIMEOUT_MS: Final = 60_000
+NOTIFY_TIMEOUT_MS: Final = 15_000
 
 
-class GivingUp:
+class GiveUpHandler:
     """Replaces lost offsets by empty batches on all replicas, on an operator's request.
 
     One replica writes the empty batches and transaction markers, and the others copy them.
@@ -31,35 +31,35 @@ class GivingUp:
     placeholder would have to guess how their transactions ended.
     """
 
-    def __init__(self, sources: Sources, repairer: Repairer) -> None:
+    def __init__(self, sources: RepairSources, repairer: Repairer) -> None:
         self._sources = sources
         self._repairer = repairer
 
-    async def find_lost(self, replica: Partition, request: GiveUp) -> list[Responses]:
+    async def find_lost(self, replica: Partition, request: GiveUp) -> list[SourceResponses]:
         """Repair what has a copy, and return the other parts. Raises ProtocolError to refuse."""
         log, offsets = replica.usable_log, range(request.base_offset, request.end_offset)
-        name = describe(log, offsets.start, offsets.stop)
+        name = describe_offsets(log, offsets.start, offsets.stop)
         failures = await self._repairer.repair_now(replica, offsets, is_given_up=request.is_forced)
         for failure in failures:
             if failure.error is not None:
-                raise _refusal(f"{name} are not lost, but {failure}")
+                raise _invalid_request(f"{name} are not lost, but {failure}")
             if failure.absent and not request.is_forced:
-                raise _refusal(
+                raise _invalid_request(
                     f"{name} may have an intact copy: {failure}. Make that copy available, or "
                     "add --force if it is lost for good"
                 )
-        lost: list[Responses] = []
+        lost: list[SourceResponses] = []
         for failure in failures:
             for part in failure.lacking:
                 base_offset = max(part.base_offset, offsets.start)
                 end_offset = min(part.end_offset, offsets.stop)
                 if base_offset < end_offset:
-                    lost.append(Responses(base_offset, end_offset, part.copies))
+                    lost.append(SourceResponses(base_offset, end_offset, part.copies))
         return lost
 
     async def run(
         self, replica: Partition, request: GiveUp, *, may_forward: bool
-    ) -> list[Responses]:
+    ) -> list[SourceResponses]:
         """Give up the parts that have no copy, and return them. Raises ProtocolError."""
         log = replica.usable_log
         truncations = log.truncations
@@ -75,7 +75,7 @@ class GivingUp:
                     base_offset,
                     end_offset,
                 )
-                await self._sources.call(min(informed_sources), log, forwarded, FORWARD_MS_MAX)
+                await self._sources.call(min(informed_sources), log, forwarded, FORWARD_TIMEOUT_MS)
             elif log.truncations == truncations and await give_up(
                 log, base_offset, end_offset, "commit" if request.commits else "abort"
             ):
@@ -83,14 +83,16 @@ class GivingUp:
                 others = self._sources.other_replicas(log)
                 await asyncio.gather(*(self._notify(broker_id, log, part) for broker_id in others))
             else:
-                raise _refusal(f"{describe(log, base_offset, end_offset)} have changed: try again")
+                raise _invalid_request(
+                    f"{describe_offsets(log, base_offset, end_offset)} have changed: try again"
+                )
         return lost
 
-    async def _notify(self, broker_id: int, log: Log, part: Responses) -> None:
+    async def _notify(self, broker_id: int, log: Log, part: SourceResponses) -> None:
         offsets = Offsets(base_offset=part.base_offset, end_offset=part.end_offset)
         with contextlib.suppress(ProtocolError):  # that broker's own repair copies them later
-            await self._sources.call(broker_id, log, Request(given_up=offsets), NOTIFY_MS_MAX)
+            await self._sources.call(broker_id, log, Request(given_up=offsets), NOTIFY_TIMEOUT_MS)
 
 
-def _refusal(message: str) -> ProtocolError:
+def _invalid_request(message: str) -> ProtocolError:
     return ProtocolError(ErrorCode.INVALID_REQUEST, message)

@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Final
 
 from broker.generated.repair_pb2 import HandOver, HandOverProgress, Offsets, Request
 from broker.repair.repairer import Repairer
-from broker.repair.sources import Sources
+from broker.repair.sources import RepairSources
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.damage.examining import check_piece
-from storage.process.tasks import start_in
+from storage.process.tasks import start_in_group
 
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache
@@ -31,30 +31,30 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 CHECK_BYTES: Final = 4 << 20
-CALLS_MAX: Final = 4
+CONCURRENT_CALLS_MAX: Final = 4
 RETRY_MS: Final = 500
 STALLED_MS_MAX: Final = 60_000
 """After this time without progress, the log is set aside as stray."""
-CHECKED_MS: Final = 10_000
+CHECK_VALID_MS: Final = 10_000
 """How long the leader's check stays valid. An outdated follower asks once a second."""
 
 
-class Handovers:
+class LogHandovers:
     """Runs the handovers on the broker that leaves a partition."""
 
     def __init__(
-        self, leaving: LeavingLogs, metadata: MetadataCache, sources: Sources, clock: Clock
+        self, leaving: LeavingLogs, metadata: MetadataCache, sources: RepairSources, clock: Clock
     ) -> None:
         self._leaving = leaving
         self._metadata = metadata
         self._sources = sources
         self._clock = clock
-        self._calls = asyncio.Semaphore(CALLS_MAX)
+        self._calls = asyncio.Semaphore(CONCURRENT_CALLS_MAX)
 
     async def run(self) -> None:
         """Start a handover for each log that leaves this broker, until cancelled."""
         async with asyncio.TaskGroup() as group:
-            self._leaving.on_kept = lambda log, is_copied: start_in(
+            self._leaving.on_kept = lambda log, is_copied: start_in_group(
                 group, self._hand_over(log, is_copied)
             )
             await asyncio.Event().wait()
@@ -95,7 +95,9 @@ class Handovers:
         return HandOverProgress.FromString(response).checked_offset
 
 
-async def take_over(repairer: Repairer, replica: Partition, request: HandOver) -> HandOverProgress:
+async def serve_handover(
+    repairer: Repairer, replica: Partition, request: HandOver
+) -> HandOverProgress:
     """Serve a handover on the leader. Raises ProtocolError while the leader may need the sender's
     log.
     """
@@ -112,24 +114,24 @@ async def take_over(repairer: Repairer, replica: Partition, request: HandOver) -
     return HandOverProgress()
 
 
-class LeaderChecks:
+class LeaderLogChecks:
     """Reads the logs for which an outdated follower waits, one at a time."""
 
     def __init__(self, compaction: CompactionContext) -> None:
         self._is_checked: dict[Log, bool] = {}
         self._reading = asyncio.Lock()
         self._group: asyncio.TaskGroup | None = None
-        compaction.request_check = self._request
+        compaction.request_check = self._request_check
 
     async def run(self) -> None:
         """Run the requested checks until cancelled."""
         async with asyncio.TaskGroup() as self._group:
             await asyncio.Event().wait()
 
-    def _request(self, log: Log) -> bool:
+    def _request_check(self, log: Log) -> bool:
         if log not in self._is_checked and self._group is not None:
             self._is_checked[log] = False
-            start_in(self._group, self._check(log))
+            start_in_group(self._group, self._check(log))
         return self._is_checked.get(log, False)
 
     async def _check(self, log: Log) -> None:
@@ -141,5 +143,5 @@ class LeaderChecks:
                     if not size:
                         await asyncio.sleep(RETRY_MS / 1000)
             self._is_checked[log] = True
-            await asyncio.sleep(CHECKED_MS / 1000)
+            await asyncio.sleep(CHECK_VALID_MS / 1000)
         del self._is_checked[log]

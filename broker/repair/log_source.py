@@ -7,11 +7,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from broker.generated.repair_pb2 import DAMAGED, MISSING, Copy, Read
-from broker.repair.copies import cut, epoch_ends, shared_end, unavailable
+from broker.repair.copies import common_history_end, epoch_ends, extract_copy, unavailable_copy
 from broker.replication.feed import next_offset_of
 from ottla.record.batch import read_header
 from storage.errors import DamagedBatch
-from storage.lookups import when_cached
+from storage.lookups import run_lookup
 from storage.repair.ranges import may_be_compacted
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 PIECE_BYTES: Final = 1 << 20
 """The largest size of a copy, unless its only batch is larger."""
-READS_MAX: Final = 8
+READ_ATTEMPTS_MAX: Final = 8
 """The most reads for one copy. A read is repeated if it finds damage, or if the log changes
 meanwhile.
 """
@@ -27,7 +27,7 @@ meanwhile.
 
 async def read_copy(log: Log, read: Read) -> Copy:
     """Return checked batches, or why there are none. Raises the errors of `Log.read`."""
-    for _ in range(READS_MAX):
+    for _ in range(READ_ATTEMPTS_MAX):
         await log.damage.settled()
         truncations, clean_offset = log.truncations, log.rewrites.compacted.clean_offset
         try:
@@ -44,7 +44,7 @@ async def read_copy(log: Log, read: Read) -> Copy:
                 log.rewrites.compacted.removed_offset,
             )
             return copy
-    return unavailable(read, "is still examining its own log")
+    return unavailable_copy(read, "is still examining its own log")
 
 
 def knows_transactions(log: Log, base_offset: int) -> bool:
@@ -55,14 +55,16 @@ def knows_transactions(log: Log, base_offset: int) -> bool:
 
 async def _read_once(log: Log, read: Read) -> Copy:
     base_offset, written = read.base_offset, log.written_end_offset
-    shared = min(shared_end(epoch_ends(log.epochs.entries, written), read.epoch_ends), written)
+    shared = min(
+        common_history_end(epoch_ends(log.epochs.entries, written), read.epoch_ends), written
+    )
     offset, end_offset = max(base_offset, log.log_start_offset), min(read.end_offset, shared)
     if offset >= end_offset:
         is_other = shared <= base_offset < written
         reason = "has other records there" if is_other else "does not have them"
         return Copy(outcome=MISSING, end_offset=read.end_offset, reason=reason)
     if shared < min(log.rewrites.clean_offset, max(read.epoch_ends.values())):
-        return unavailable(read, "has compacted them with records of another history")
+        return unavailable_copy(read, "has compacted them with records of another history")
     if (damage := log.damage.at(offset)) is not None:
         return Copy(
             outcome=DAMAGED,
@@ -70,19 +72,19 @@ async def _read_once(log: Log, read: Read) -> Copy:
             knows_transactions=knows_transactions(log, damage.base_offset),
             reason="has the same damage",
         )
-    log_slice = await when_cached(partial(_find, log, offset, end_offset))
+    log_slice = await run_lookup(partial(_find_slice, log, offset, end_offset))
     if log_slice is None:
-        return unavailable(read, "is changing its log")
+        return unavailable_copy(read, "is changing its log")
     data = await asyncio.to_thread(log_slice.read)
     # The log start may lie inside a batch.
     if (start_offset := min(offset, read_header(data).base_offset)) > base_offset:
         return Copy(outcome=MISSING, end_offset=start_offset, reason="has deleted them")
     end_offset = min(end_offset, await asyncio.to_thread(next_offset_of, data))
     compacts = may_be_compacted(log, offset)
-    return await asyncio.to_thread(cut, data, base_offset, end_offset, compacts=compacts)
+    return await asyncio.to_thread(extract_copy, data, base_offset, end_offset, compacts=compacts)
 
 
-def _find(log: Log, offset: int, end_offset: int) -> LogSlice | None:
+def _find_slice(log: Log, offset: int, end_offset: int) -> LogSlice | None:
     """Read the batches that end by `end_offset`. If there are none, read the next batch, which
     proves that there is a gap.
     """

@@ -13,27 +13,27 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING, Final
 
 from broker.generated.repair_pb2 import DAMAGED, UNAVAILABLE
-from broker.repair.sources import ARCHIVE, Sources
+from broker.repair.sources import ARCHIVE, RepairSources
 
 if TYPE_CHECKING:
     from storage.damage.log_damage import Damage
     from storage.log.log import Log
     from storage.repair.by_checksum import DamagedBlocks
 
-SILENCE_MS_MAX: Final = 1_000
+RESPONSE_TIMEOUT_MS: Final = 1_000
 """The wait for one response, so that a source that hangs does not delay other ways to repair."""
 SURPLUS_BYTES_MAX: Final = 1 << 20
 """How many bytes a source may have in the gap of compaction before the wanted batches."""
 
 
-class Originals:
+class OriginalBatchSearch:
     """Searches the sources for the original batches of damaged blocks.
 
     It waits longer for the sources in `responsive`, which have responded before.
     """
 
     def __init__(
-        self, sources: Sources, log: Log, blocks: DamagedBlocks, responsive: Collection[int]
+        self, sources: RepairSources, log: Log, blocks: DamagedBlocks, responsive: Collection[int]
     ) -> None:
         self._sources = sources
         self._log = log
@@ -49,7 +49,7 @@ class Originals:
 
         async def query_source(source: int) -> None:
             with contextlib.suppress(TimeoutError):
-                if (proven := await self._proven_by(source)) is not None:
+                if (proven := await self._fetch_verified_blocks(source)) is not None:
                     results.append((source, proven))
                     for task in tasks:
                         task.cancel()
@@ -60,25 +60,27 @@ class Originals:
             await query_source(ARCHIVE)
         return results[0] if results else None
 
-    async def _proven_by(self, source: int) -> bytes | None:
+    async def _fetch_verified_blocks(self, source: int) -> bytes | None:
         """Ask for the damaged parts first, since the source may differ in the rest of the blocks.
 
         The whole blocks are needed if a batch with a wrong offset has passed as intact.
         """
         blocks = self._blocks
         for parts in (blocks.parts, [blocks.differing]):
-            copies = [(part, await self._batches_of(source, part)) for part in parts]
+            copies = [(part, await self._fetch_batches(source, part)) for part in parts]
             if (proven := await asyncio.to_thread(blocks.proven, copies)) is not None:
                 return proven
         return None
 
-    async def _batches_of(self, source: int, part: Damage) -> bytes:
+    async def _fetch_batches(self, source: int, part: Damage) -> bytes:
         """Return the source's last bytes in `part`, at most its size. Raises TimeoutError."""
         batches, offset = bytearray(), part.base_offset
-        wait = None if source in self._responsive else SILENCE_MS_MAX / 1000
+        wait = None if source in self._responsive else RESPONSE_TIMEOUT_MS / 1000
         while offset < part.end_offset and len(batches) < part.size + SURPLUS_BYTES_MAX:
             async with asyncio.timeout(wait):
-                copy = await self._sources.read_as_is(source, self._log, offset, part.end_offset)
+                copy = await self._sources.read_unverified(
+                    source, self._log, offset, part.end_offset
+                )
             if copy.outcome in (UNAVAILABLE, DAMAGED):
                 break
             batches += copy.batches

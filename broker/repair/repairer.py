@@ -9,16 +9,16 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from broker.repair.attempt import Attempt, Failure, RangeChanged, describe
-from broker.repair.sources import Sources, is_broker
+from broker.repair.attempt import RangeChanged, RepairAttempt, RepairFailure, describe_offsets
+from broker.repair.sources import RepairSources, is_broker
 from broker.repair.status import RangeState, RangeStatus, RepairCounts
 from broker.replication.state.partition_machine import Role
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 from ottla.record.batch import read_header
-from storage.process.tasks import start_in
+from storage.process.tasks import start_in_group
 
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache, MetadataDelta
@@ -37,18 +37,18 @@ BUSY_MS_MAX: Final = 10_000
 
 
 @dataclass(slots=True)
-class _Range:
+class _RangeRetry:
     found_ms: int
     due_ms: int = 0
     backoff: Backoff = field(default_factory=lambda: Backoff(PAUSE_MS_MIN, PAUSE_MS_MAX))
-    failure: Failure | None = None
+    failure: RepairFailure | None = None
 
 
 @dataclass(slots=True)
-class _Work:
+class _ReplicaRepair:
     """The repair state of one damaged replica."""
 
-    ranges: dict[tuple[int, int], _Range] = field(default_factory=dict)
+    ranges: dict[tuple[int, int], _RangeRetry] = field(default_factory=dict)
     """The damaged ranges, by base offset and end offset."""
     changed: asyncio.Event = field(default_factory=asyncio.Event)
 
@@ -61,7 +61,11 @@ class Repairer:
     """
 
     def __init__(
-        self, replicas: ReplicaManager, metadata: MetadataCache, sources: Sources, clock: Clock
+        self,
+        replicas: ReplicaManager,
+        metadata: MetadataCache,
+        sources: RepairSources,
+        clock: Clock,
     ) -> None:
         self.counts: defaultdict[str, RepairCounts] = defaultdict(RepairCounts)
         """The counts of repairs, by the path of the log directory."""
@@ -69,8 +73,10 @@ class Repairer:
         self._metadata = metadata
         self._sources = sources
         self._clock = clock
-        self._work: dict[Partition, _Work] = {}
-        self._first, self._repeated, self._internal = (asyncio.Lock() for _ in range(3))
+        self._repairs: dict[Partition, _ReplicaRepair] = {}
+        self._first_attempt_lock, self._retry_lock, self._internal_topic_lock = (
+            asyncio.Lock() for _ in range(3)
+        )
         self._group: asyncio.TaskGroup | None = None
 
     async def run(self) -> None:
@@ -99,13 +105,13 @@ class Repairer:
                 str(retry.failure or "the repair is under way"),
                 tuple(s for s in retry.failure.absent if is_broker(s)) if retry.failure else (),
             )
-            for replica, work in self._work.items()
-            for damage, retry in self._current(replica, work)
+            for replica, work in self._repairs.items()
+            for damage, retry in self._refresh_ranges(replica, work)
         ]
 
     def retry_now(self) -> None:
-        for work in self._work.values():
-            _make_due(work)
+        for work in self._repairs.values():
+            _retry_at_once(work)
 
     async def repair_now(
         self,
@@ -114,12 +120,12 @@ class Repairer:
         *,
         is_given_up: bool = False,
         former_replica: int | None = None,
-    ) -> list[Failure]:
+    ) -> list[RepairFailure]:
         """Repair the ranges that overlap `offsets`, and return why parts of them remain.
 
         `former_replica` is one more source. Raises ProtocolError.
         """
-        failures: list[Failure] = []
+        failures: list[RepairFailure] = []
         offset, busy_ms = offsets.start, 0
         given_up = offsets if is_given_up else range(0)
         while True:
@@ -147,26 +153,28 @@ class Repairer:
             self.retry_now()
 
     def _on_damage(self, replica: Partition) -> None:
-        if (work := self._work.get(replica)) is not None:
+        if (work := self._repairs.get(replica)) is not None:
             if replica.resent_batch is not None:
-                _make_due(work)
+                _retry_at_once(work)
             work.changed.set()
         elif replica.log is not None and replica.log.damage.ranges:
-            work = self._work[replica] = _Work()
-            start_in(self._group, self._repair_all(replica, work))
+            work = self._repairs[replica] = _ReplicaRepair()
+            start_in_group(self._group, self._repair_all(replica, work))
 
-    def _current(self, replica: Partition, work: _Work) -> list[tuple[Damage, _Range]]:
+    def _refresh_ranges(
+        self, replica: Partition, work: _ReplicaRepair
+    ) -> list[tuple[Damage, _RangeRetry]]:
         log = replica.log
         if log is None or not log.health.usable or replica.machine.role is Role.OFFLINE:
             return []
         previous, now_ms = work.ranges, self._clock.now_ms()
         damaged = {(damage.base_offset, damage.end_offset): damage for damage in log.damage.ranges}
-        work.ranges = {key: previous.get(key) or _Range(now_ms) for key in damaged}
+        work.ranges = {key: previous.get(key) or _RangeRetry(now_ms) for key in damaged}
         return [*zip(damaged.values(), work.ranges.values(), strict=True)]
 
-    async def _repair_all(self, replica: Partition, work: _Work) -> None:
+    async def _repair_all(self, replica: Partition, work: _ReplicaRepair) -> None:
         try:
-            while current := self._current(replica, work):
+            while current := self._refresh_ranges(replica, work):
                 work.changed.clear()
                 damage, retry = min(current, key=lambda pair: pair[1].due_ms)
                 if (wait_ms := retry.due_ms - self._clock.now_ms()) > 0:
@@ -174,14 +182,16 @@ class Repairer:
                         async with asyncio.timeout(wait_ms / 1000):
                             await work.changed.wait()
                 else:
-                    await self._try(replica, damage, retry)
+                    await self._attempt_and_reschedule(replica, damage, retry)
         finally:
-            del self._work[replica]
+            del self._repairs[replica]
             replica.resent_batch = None
 
-    async def _try(self, replica: Partition, damage: Damage, retry: _Range) -> None:
+    async def _attempt_and_reschedule(
+        self, replica: Partition, damage: Damage, retry: _RangeRetry
+    ) -> None:
         log, previous_failure = replica.usable_log, retry.failure
-        name = describe(log, damage.base_offset, damage.end_offset)
+        name = describe_offsets(log, damage.base_offset, damage.end_offset)
         failure = None
         try:
             failure = await self._attempt(replica, log, damage, previous_failure, range(0), None)
@@ -189,7 +199,7 @@ class Repairer:
             retry.backoff.delay_ms = min(retry.backoff.delay_ms, 4 * PAUSE_MS_MIN)
         except Exception as error:  # the broker still serves all other records
             logger.exception("%s: the repair has failed", name)
-            failure = Failure(error=f"the repair has failed: {error!r}")
+            failure = RepairFailure(error=f"the repair has failed: {error!r}")
         retry.due_ms = self._clock.now_ms() + retry.backoff.next_ms()
         if failure is None:
             return
@@ -198,9 +208,12 @@ class Repairer:
             logger.error("%s cannot be repaired now: %s", name, failure)
         # The log is not replaced at once: other replicas may first need it for their own repairs.
         needs_new_log = retry.backoff.is_at_max and (
-            failure.is_too_large or any(part.stay_unacceptable(log) for part in failure.lacking)
+            failure.is_too_large
+            or any(part.are_permanently_unacceptable(log) for part in failure.lacking)
         )
-        if needs_new_log or (rules_of(self._metadata.state) < Level.REPAIRS and failure.lacking):
+        if needs_new_log or (
+            finalized_level(self._metadata.state) < Level.REPAIRS and failure.lacking
+        ):
             self._replicas.maybe_replace_log(replica)
 
     async def _attempt(
@@ -208,16 +221,16 @@ class Repairer:
         replica: Partition,
         log: Log,
         damage: Damage,
-        previous_failure: Failure | None,
+        previous_failure: RepairFailure | None,
         given_up: range,
         former_replica: int | None,
-    ) -> Failure | None:
+    ) -> RepairFailure | None:
         async with (
-            self._repeated
+            self._retry_lock
             if previous_failure
-            else self._internal
+            else self._internal_topic_lock
             if replica.internal
-            else self._first
+            else self._first_attempt_lock
         ):
             brokers = self._sources.other_replicas(log)
             if former_replica is not None and former_replica not in brokers:
@@ -226,14 +239,14 @@ class Repairer:
             resent = replica.resent_batch
             if resent is not None and read_header(resent).base_offset < damage.end_offset:
                 replica.resent_batch = None
-            attempt = Attempt(self._sources, log, damage, counts, given_up=given_up)
-            previous_failure = previous_failure or Failure()
+            attempt = RepairAttempt(self._sources, log, damage, counts, given_up=given_up)
+            previous_failure = previous_failure or RepairFailure()
             return await attempt.run(
                 brokers, previous_failure.distrusted, resent, previous_failure.responsive
             )
 
 
-def _make_due(work: _Work) -> None:
+def _retry_at_once(work: _ReplicaRepair) -> None:
     for retry in work.ranges.values():
         retry.due_ms = min(retry.due_ms, 1)  # after the new ranges
         retry.backoff.reset()

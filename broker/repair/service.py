@@ -6,14 +6,14 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from broker.generated.repair_pb2 import Copy, GiveUp, Offsets, Request
-from broker.repair.giving_up import GivingUp
-from broker.repair.handover import Handovers, LeaderChecks, take_over
+from broker.repair.giving_up import GiveUpHandler
+from broker.repair.handover import LeaderLogChecks, LogHandovers, serve_handover
 from broker.repair.log_source import read_copy
 from broker.repair.repairer import Repairer
 from broker.repair.set_aside_source import SetAsideSource
-from broker.repair.sources import REPLICA_MS_MAX, Sources
+from broker.repair.sources import REPLICA_TIMEOUT_MS, RepairSources
 from broker.repair.status import RangeStatus
-from broker.repair.verifier import Release, Verifier
+from broker.repair.verifier import MoveVerifier, ReleaseReplicas
 from ottla.core.errors import ErrorCode, ProtocolError
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from broker.rpc.links import Transport
     from ottla.core.clock import Clock
 
-READS_MAX: Final = 4
+CONCURRENT_READS_MAX: Final = 4
 """How many copies this broker reads for others at a time."""
 
 
@@ -37,18 +37,18 @@ class RepairService:
         metadata: MetadataCache,
         transport: Transport,
         clock: Clock,
-        release: Release,
+        release: ReleaseReplicas,
         archive: ArchiveView | None = None,
     ) -> None:
         self._set_aside = SetAsideSource(replicas.log_manager)
-        sources = Sources(node_id, metadata, transport, self._set_aside, archive)
+        sources = RepairSources(node_id, metadata, transport, self._set_aside, archive)
         self._replicas = replicas
         self._repairer = Repairer(replicas, metadata, sources, clock)
-        self._giving_up = GivingUp(sources, self._repairer)
-        self._handovers = Handovers(replicas.leaving_logs, metadata, sources, clock)
-        self._checks = LeaderChecks(replicas.compaction)
-        self._reads = asyncio.Semaphore(READS_MAX)
-        self._verifier = Verifier(replicas, metadata, sources, self._repairer, clock, release)
+        self._giving_up = GiveUpHandler(sources, self._repairer)
+        self._handovers = LogHandovers(replicas.leaving_logs, metadata, sources, clock)
+        self._checks = LeaderLogChecks(replicas.compaction)
+        self._reads = asyncio.Semaphore(CONCURRENT_READS_MAX)
+        self._verifier = MoveVerifier(replicas, metadata, sources, self._repairer, clock, release)
         self.counts = self._repairer.counts
         self.needed = self._verifier.needed
 
@@ -104,7 +104,7 @@ class RepairService:
         request = Request.FromString(payload)
         kind = request.WhichOneof("kind")
         if kind in ("read", "read_set_aside"):
-            return await self._read(request)
+            return await self._serve_read(request)
         replica = self._replicas.partition_by_id(request.topic_id, request.partition)
         if kind == "describe":
             log_offsets = Offsets(
@@ -112,7 +112,9 @@ class RepairService:
             )
             return log_offsets.SerializeToString()
         if kind == "hand_over":
-            return (await take_over(self._repairer, replica, request.hand_over)).SerializeToString()
+            return (
+                await serve_handover(self._repairer, replica, request.hand_over)
+            ).SerializeToString()
         if kind == "give_up":
             await self._giving_up.run(replica, request.give_up, may_forward=False)
         elif kind == "given_up":
@@ -122,14 +124,14 @@ class RepairService:
             raise ProtocolError(ErrorCode.INVALID_REQUEST, "the request is of an unknown kind")
         return b""
 
-    async def _read(self, request: Request) -> bytes:
+    async def _serve_read(self, request: Request) -> bytes:
         try:
-            async with asyncio.timeout(REPLICA_MS_MAX / 1000), self._reads:
-                return (await self._copy(request)).SerializeToString()
+            async with asyncio.timeout(REPLICA_TIMEOUT_MS / 1000), self._reads:
+                return (await self._read_copy(request)).SerializeToString()
         except TimeoutError:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "its disk is too slow") from None
 
-    async def _copy(self, request: Request) -> Copy:
+    async def _read_copy(self, request: Request) -> Copy:
         key, replicas = (request.topic_id, request.partition), self._replicas
         if request.HasField("read_set_aside"):
             return await self._set_aside.read(*key, request.read_set_aside)

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from broker.generated.repair_pb2 import INTACT, UNAVAILABLE, Copy, Read
-from broker.repair.copies import best_copy, missing
+from broker.repair.copies import best_copy, missing_copy
 from broker.repair.log_source import PIECE_BYTES
 from storage.names import STRAY_ENDING
 from storage.repair.set_aside import intact_batches, set_aside_folders
@@ -39,7 +39,7 @@ class SetAsideSource:
         return await asyncio.to_thread(self._read_all, topic_id, partition, read)
 
     def _read_all(self, topic_id: Uuid, partition: int, read: Read) -> Copy:
-        copies = [missing(read.end_offset)]
+        copies = [missing_copy(read.end_offset)]
         logs = self._logs
         for folder in set_aside_folders(logs.vfs, logs.directories, topic_id, partition):
             with contextlib.suppress(OSError):  # the operator may be deleting the folder
@@ -56,11 +56,11 @@ class SetAsideSource:
                 headers.append(header)
                 data += batch
         if not headers:
-            return missing(read.end_offset)
+            return missing_copy(read.end_offset)
         if headers[0].base_offset > read.base_offset:
-            return missing(headers[0].base_offset)
+            return missing_copy(headers[0].base_offset)
         outcome = UNAVAILABLE
-        if folder.endswith(STRAY_ENDING) and (whole := _whole_prefix(headers)):
+        if folder.endswith(STRAY_ENDING) and (whole := _uncompacted_prefix(headers)):
             outcome, headers = INTACT, whole
         batches = bytes(data[: sum(header.size for header in headers)])
         return Copy(
@@ -72,7 +72,7 @@ def _epoch_at(read: Read, offset: int) -> int | None:
     return min((epoch for epoch, end in read.epoch_ends.items() if offset < end), default=None)
 
 
-def _whole_prefix(headers: Sequence[BatchHeader]) -> list[BatchHeader]:
+def _uncompacted_prefix(headers: Sequence[BatchHeader]) -> list[BatchHeader]:
     """Return the leading batches in which every offset has a record."""
     whole: list[BatchHeader] = []
     offset = headers[0].base_offset

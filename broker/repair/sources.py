@@ -17,16 +17,16 @@ from broker.repair.copies import (
     epoch_ends,
     find_originals,
     has_given_up,
-    missing,
-    unavailable,
+    missing_copy,
+    unavailable_copy,
 )
 from broker.replication.feed import next_offset_of
-from broker.rpc.links import Transport, call_with_records
-from controller.metadata.rules import rules_of
+from broker.rpc.links import Transport, call_with_idle_timeout
+from controller.metadata.rules import finalized_level
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.levels import Level
-from storage.manifest.deletions import Compacted
-from storage.repair.ranges import damaged_bytes, may_be_compacted
+from storage.manifest.deletions import CompactionProgress
+from storage.repair.ranges import may_be_compacted, read_damaged_bytes
 
 if TYPE_CHECKING:
     from broker.archive.view import ArchiveView
@@ -40,11 +40,11 @@ SET_ASIDE: Final = -2
 """ARCHIVE and SET_ASIDE are the source ids of the archive and of all set-aside folders. Every other
 source id is a broker id.
 """
-REPLICA_MS_MAX: Final = 10_000
-ARCHIVE_MS_MAX: Final = 60_000
-ARCHIVE_AFTER_MS: Final = 1_000
+REPLICA_TIMEOUT_MS: Final = 10_000
+ARCHIVE_TIMEOUT_MS: Final = 60_000
+ARCHIVE_QUERY_DELAY_MS: Final = 1_000
 """The archive is asked when no replica has the piece, or none has sent it in this time."""
-SILENT: Final = "does not respond"
+NO_RESPONSE_REASON: Final = "does not respond"
 COMPACTED_DIFFERENTLY: Final = "has a copy that is compacted differently"
 
 
@@ -52,21 +52,21 @@ def is_broker(source: int) -> bool:
     return source >= 0
 
 
-def name_of(source: int) -> str:
+def source_name(source: int) -> str:
     if source == SET_ASIDE:
         return "a folder that is set aside"
     return "the archive" if source == ARCHIVE else f"broker {source}"
 
 
 @dataclass(slots=True)
-class Responses:
+class SourceResponses:
     """The copies that the sources have of the offsets [`base_offset`, `end_offset`)."""
 
     base_offset: int
     end_offset: int
     copies: dict[int, Copy] = field(default_factory=dict)
 
-    def having(self, outcome: int) -> list[int]:
+    def sources_with_outcome(self, outcome: int) -> list[int]:
         return [source for source, copy in sorted(self.copies.items()) if copy.outcome == outcome]
 
     def best(self, *, waits: bool) -> int | None:
@@ -74,20 +74,24 @@ class Responses:
 
         If `waits` is set, empty batches count only after all sources have responded.
         """
-        if intact := self.having(INTACT):
+        if intact := self.sources_with_outcome(INTACT):
             return intact[-1]
-        if waits and self.having(UNAVAILABLE):
+        if waits and self.sources_with_outcome(UNAVAILABLE):
             return None
-        return max(self.having(EMPTY), default=None)
+        return max(self.sources_with_outcome(EMPTY), default=None)
 
-    def stay_unacceptable(self, log: Log) -> bool:
+    def are_permanently_unacceptable(self, log: Log) -> bool:
         """Whether no compaction will make the copy of a replica acceptable to `log`.
 
         Either the topic is not compacted any more, or the replicas have removed deletions that
         `log` has not applied yet. A damaged log is not compacted.
         """
         reached = max(self.base_offset, *log.rewrites.compacted)
-        refused = [self.copies[source] for source in self.having(UNAVAILABLE) if is_broker(source)]
+        refused = [
+            self.copies[source]
+            for source in self.sources_with_outcome(UNAVAILABLE)
+            if is_broker(source)
+        ]
         return bool(refused) and all(
             min(copy.removed_offset, copy.end_offset) > reached
             or (copy.reason == COMPACTED_DIFFERENTLY and not log.config.compacts)
@@ -96,12 +100,12 @@ class Responses:
 
     def __str__(self) -> str:
         reasons = (
-            f"{name_of(source)} {copy.reason}" for source, copy in sorted(self.copies.items())
+            f"{source_name(source)} {copy.reason}" for source, copy in sorted(self.copies.items())
         )
         return ", ".join(reasons) or "there is no other replica and no archive"
 
 
-class Sources:
+class RepairSources:
     """Sends this broker's repair requests to the other brokers and the archive."""
 
     def __init__(
@@ -128,12 +132,12 @@ class Sources:
 
     async def call(self, broker_id: int, log: Log, request: Request, wait_ms: int) -> bytes:
         """Send a request about the partition of `log`. Raises ProtocolError."""
-        if rules_of(self._metadata.state) < Level.REPAIRS:
+        if finalized_level(self._metadata.state) < Level.REPAIRS:
             raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, "that needs metadata.version 28")
         request.topic_id, request.partition = log.topic_id, log.partition
         try:
             payload = request.SerializeToString()
-            return await call_with_records(self._transport, broker_id, payload, wait_ms / 1000)
+            return await call_with_idle_timeout(self._transport, broker_id, payload, wait_ms / 1000)
         except TimeoutError:
             message = f"broker {broker_id} does not respond"
             raise ProtocolError(ErrorCode.NETWORK_EXCEPTION, message) from None
@@ -147,25 +151,25 @@ class Sources:
         *,
         brokers: Collection[int],
         distrusted: Collection[int],
-    ) -> Responses:
+    ) -> SourceResponses:
         """Ask the sources for the offsets. Returns at the first intact copy, so that a slow source
         delays nothing.
         """
         read, allows_gaps = (
-            _read_of(log, base_offset, end_offset),
+            _build_read(log, base_offset, end_offset),
             may_be_compacted(log, base_offset),
         )
-        responses = Responses(base_offset, end_offset)
+        responses = SourceResponses(base_offset, end_offset)
         tasks: list[asyncio.Task[None]] = []
 
         async def query_source(source: int, after: list[asyncio.Task[None]]) -> None:
             if after:
-                await asyncio.wait(after, timeout=ARCHIVE_AFTER_MS / 1000)
+                await asyncio.wait(after, timeout=ARCHIVE_QUERY_DELAY_MS / 1000)
             if source in distrusted:
-                copy = unavailable(read, "has sent batches that do not fit this log")
+                copy = unavailable_copy(read, "has sent batches that do not fit this log")
             else:
                 copy = await self._read(source, log, read, allows_gaps=allows_gaps)
-                copy = await _judged(copy, read, log, damage)
+                copy = await _vet_copy(copy, read, log, damage)
             responses.copies[source] = copy
             if copy.outcome == INTACT:
                 for task in tasks:
@@ -179,43 +183,47 @@ class Sources:
             copy = await self._read_set_aside(log, read, damage)
             if copy.outcome != MISSING or copy.end_offset < end_offset:
                 responses.copies[SET_ASIDE] = copy
-        deciding = responses.having(INTACT)[-1:] or responses.copies
+        deciding = responses.sources_with_outcome(INTACT)[-1:] or responses.copies
         offsets = (responses.copies[source].end_offset for source in deciding)
         responses.end_offset = min(offsets, default=end_offset)
         return responses
 
-    async def read_as_is(self, source: int, log: Log, base_offset: int, end_offset: int) -> Copy:
+    async def read_unverified(
+        self, source: int, log: Log, base_offset: int, end_offset: int
+    ) -> Copy:
         """Return the first batches of a source in these offsets. The caller must prove them."""
-        read = _read_of(log, base_offset, end_offset)
+        read = _build_read(log, base_offset, end_offset)
         return await self._read(source, log, read, allows_gaps=True)
 
     async def _read_set_aside(self, log: Log, read: Read, damage: Damage) -> Copy:
         """Return the best copy in the set-aside folders of all live brokers."""
         state = self._metadata.state
-        copies = [missing(read.end_offset)]
+        copies = [missing_copy(read.end_offset)]
 
         async def query_broker(broker_id: int) -> None:
             with contextlib.suppress(ProtocolError, DecodeError, MessageError, TimeoutError):
                 if broker_id == self.node_id:
-                    async with asyncio.timeout(REPLICA_MS_MAX / 1000):
+                    async with asyncio.timeout(REPLICA_TIMEOUT_MS / 1000):
                         copy = await self._set_aside.read(log.topic_id, log.partition, read)
                 else:
                     request = Request(read_set_aside=read)
-                    copy = Copy.FromString(await self.call(broker_id, log, request, REPLICA_MS_MAX))
+                    copy = Copy.FromString(
+                        await self.call(broker_id, log, request, REPLICA_TIMEOUT_MS)
+                    )
                 await asyncio.to_thread(check_received, copy, read)
                 place = f"({copy.reason} on broker {broker_id})"
-                copy = await _judged(copy, read, log, damage)
+                copy = await _vet_copy(copy, read, log, damage)
                 if copy.outcome == UNAVAILABLE:
                     copy.reason = f"{place} may have them, which 'ottla log replay' can save"
                 copies.append(copy)
 
         await asyncio.gather(*map(query_broker, filter(state.is_active, state.brokers)))
         # Below this level, a move drops the replica of a stopped broker without a proof.
-        if rules_of(state) < Level.PROOFS:
+        if finalized_level(state) < Level.PROOFS:
             for broker_id in sorted(state.brokers.keys() - self.other_replicas(log)):
                 if not state.is_active(broker_id):
                     reason = f"may be on broker {broker_id}, which is down"
-                    copies.append(unavailable(read, reason))
+                    copies.append(unavailable_copy(read, reason))
         return best_copy(copies)
 
     async def _read(self, source: int, log: Log, read: Read, *, allows_gaps: bool) -> Copy:
@@ -224,31 +232,31 @@ class Sources:
                 from broker.repair.archive_source import read_archived
 
                 restore = self._metadata.state.restores.get(log.topic_id)
-                async with asyncio.timeout(ARCHIVE_MS_MAX / 1000):
+                async with asyncio.timeout(ARCHIVE_TIMEOUT_MS / 1000):
                     copy = await read_archived(
                         self._archive, restore, log, read, allows_gaps=allows_gaps
                     )
             else:
-                response = await self.call(source, log, Request(read=read), REPLICA_MS_MAX)
+                response = await self.call(source, log, Request(read=read), REPLICA_TIMEOUT_MS)
                 copy = Copy.FromString(response)
             await asyncio.to_thread(check_received, copy, read)
         except TimeoutError:
-            return unavailable(read, SILENT)
+            return unavailable_copy(read, NO_RESPONSE_REASON)
         except ProtocolError as error:
             if error.code is ErrorCode.NETWORK_EXCEPTION:
-                return unavailable(read, SILENT)
-            return unavailable(read, f"cannot send them ({error.message or error.code.name})")
+                return unavailable_copy(read, NO_RESPONSE_REASON)
+            return unavailable_copy(read, f"cannot send them ({error.message or error.code.name})")
         except (DecodeError, MessageError) as error:
-            return unavailable(read, f"has sent a wrong copy ({error})")
+            return unavailable_copy(read, f"has sent a wrong copy ({error})")
         return copy
 
 
-def _read_of(log: Log, base_offset: int, end_offset: int) -> Read:
+def _build_read(log: Log, base_offset: int, end_offset: int) -> Read:
     ends = epoch_ends(log.epochs.entries, log.log_end_offset)
     return Read(base_offset=base_offset, end_offset=end_offset, epoch_ends=ends)
 
 
-async def _judged(copy: Copy, read: Read, log: Log, damage: Damage) -> Copy:
+async def _vet_copy(copy: Copy, read: Read, log: Log, damage: Damage) -> Copy:
     """Refuse a copy that could bring back what compaction has removed from `log`.
 
     The gaps of such a copy are refused too. Writing them would cost the segment its checksums.
@@ -257,7 +265,7 @@ async def _judged(copy: Copy, read: Read, log: Log, damage: Damage) -> Copy:
     is_gap = copy.outcome == EMPTY and not await asyncio.to_thread(has_given_up, copy)
     if not (copy.outcome == INTACT or is_unproven or is_gap):
         return copy
-    if (originals := await originals_in(copy.batches, log, damage)) is not None:
+    if (originals := await find_original_batches(copy.batches, log, damage)) is not None:
         return Copy(
             outcome=INTACT, end_offset=damage.end_offset, batches=originals, is_original=True
         )
@@ -273,18 +281,18 @@ async def _judged(copy: Copy, read: Read, log: Log, damage: Damage) -> Copy:
     return copy
 
 
-def compacted_of(copy: Copy) -> Compacted:
-    return Compacted(copy.clean_offset, copy.removed_offset)
+def compacted_of(copy: Copy) -> CompactionProgress:
+    return CompactionProgress(copy.clean_offset, copy.removed_offset)
 
 
-async def originals_in(batches: bytes, log: Log, damage: Damage) -> bytes | None:
+async def find_original_batches(batches: bytes, log: Log, damage: Damage) -> bytes | None:
     """Return the original batches of the whole damaged range if `batches` provably include them, or
     else None.
     """
     if len(batches) < damage.size:
         return None
     try:
-        damaged = await damaged_bytes(log, damage, damage.size)
+        damaged = await read_damaged_bytes(log, damage, damage.size)
     except ProtocolError:
         return None
     originals = await asyncio.to_thread(find_originals, batches, damaged)

@@ -14,18 +14,18 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from broker.generated.repair_pb2 import Offsets, Request
 from broker.repair.repairer import Repairer
-from broker.repair.sources import REPLICA_MS_MAX, Sources
+from broker.repair.sources import REPLICA_TIMEOUT_MS, RepairSources
 from controller.decisions.removal_commands import releasable_replicas, verifier_of
 from controller.generated.control_pb2 import NeededReplicas
 from controller.generated.metadata_pb2 import ReplicaRemoval
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import PARTITIONS_PER_RECORD, PartitionMetadata
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 from storage.process.interpreter import compute_in_thread
-from storage.process.slicing import Steps, each
-from storage.process.tasks import start_in
+from storage.process.slicing import Steps, steps_for_each
+from storage.process.tasks import start_in_group
 from storage.repair.removed_files import has_all_files
 from storage.scrubbing.limits import PIECE_BYTES_MIN
 from storage.scrubbing.pieces import scrub_folder, scrub_piece
@@ -40,22 +40,22 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-Release: TypeAlias = Callable[[Sequence[ReplicaRemoval]], Awaitable[None]]
+ReleaseReplicas: TypeAlias = Callable[[Sequence[ReplicaRemoval]], Awaitable[None]]
 """Sends proofs to the controller. Raises ProtocolError."""
 
-PROOFS_MAX: Final = 8
+CONCURRENT_VERIFICATIONS_MAX: Final = 8
 """How many partitions are examined at a time."""
 PIECE_BYTES: Final = 4 << 20
 PAUSE_MS_MIN: Final = 100
 PAUSE_MS_MAX: Final = 2_000
 REMOVALS_MAX: Final = 250
 """The most removals in one command."""
-FAILURES_MIN: Final = 5
+FAILURES_BEFORE_REPORT: Final = 5
 """A proof that fails so many times in a row is reported. The attempts take about two seconds."""
 FAILURE_LENGTH_MAX: Final = 200
 
 
-class Verifier:
+class MoveVerifier:
     """Examines each partition whose verifier this broker is, until the replicas have left.
 
     1. It asks the other replicas which offsets they have.
@@ -74,10 +74,10 @@ class Verifier:
         self,
         replicas: ReplicaManager,
         metadata: MetadataCache,
-        sources: Sources,
+        sources: RepairSources,
         repairer: Repairer,
         clock: Clock,
-        release: Release,
+        release: ReleaseReplicas,
     ) -> None:
         self.needed: dict[PartitionKey, NeededReplicas] = {}
         """Why moves wait, and how far their proofs are. The controller receives this with the
@@ -90,14 +90,14 @@ class Verifier:
         self._release = release
         self._moving: set[PartitionKey] = set()
         """The partitions of this broker that have replicas to remove."""
-        self._level = rules_of(metadata.state)
+        self._level = finalized_level(metadata.state)
         self._watched: set[PartitionKey] = set()
         self._checked: dict[PartitionKey, tuple[Log, Sequence[int], int]] = {}
         """The log, the replicas to remove, and the offset below which the log was read for them."""
         self._proofs: dict[PartitionKey, ReplicaRemoval] = {}
         self._has_proofs = asyncio.Event()
-        self._examining = asyncio.Semaphore(PROOFS_MAX)
-        self._reading = asyncio.Lock()
+        self._verification_slots = asyncio.Semaphore(CONCURRENT_VERIFICATIONS_MAX)
+        self._read_lock = asyncio.Lock()
         self._group: asyncio.TaskGroup | None = None
 
     async def run(self) -> None:
@@ -106,7 +106,7 @@ class Verifier:
         try:
             async with asyncio.TaskGroup() as self._group:
                 for info in self._metadata.state.partitions():
-                    self._note(info)
+                    self._track_partition(info)
                 await self._send_proofs()
         finally:
             unsubscribe()
@@ -114,45 +114,49 @@ class Verifier:
     def _on_delta(self, delta: MetadataDelta) -> Steps[None]:
         if delta.snapshot:  # it may skip the end of one move and the start of the next
             self._checked.clear()
-        yield from each(delta.partitions, self._note, PARTITIONS_PER_RECORD // 4)
-        level = rules_of(self._metadata.state)
+        yield from steps_for_each(
+            delta.partitions, self._track_partition, PARTITIONS_PER_RECORD // 4
+        )
+        level = finalized_level(self._metadata.state)
         if delta.configs or delta.deleted or level != self._level:
             self._level = level
-            yield from each([*self._moving], self._note_again, PARTITIONS_PER_RECORD // 4)
+            yield from steps_for_each(
+                [*self._moving], self._recheck_partition, PARTITIONS_PER_RECORD // 4
+            )
 
-    def _note_again(self, key: PartitionKey) -> None:
+    def _recheck_partition(self, key: PartitionKey) -> None:
         """Check a moving partition again, since min.insync.replicas and the level also decide which
         replicas leave.
         """
         self._moving.discard(key)
         if (info := self._metadata.state.partition(*key)) is not None:
-            self._note(info)
+            self._track_partition(info)
 
-    def _note(self, info: PartitionMetadata) -> None:
+    def _track_partition(self, info: PartitionMetadata) -> None:
         key = (info.topic_id, info.index)
         if not info.removing_replicas or self._sources.node_id not in info.replicas:
             self._moving.discard(key)
             self._checked.pop(key, None)
             return
         self._moving.add(key)
-        if key not in self._watched and self._is_asked(info):
+        if key not in self._watched and self._must_verify(info):
             self._watched.add(key)
-            start_in(self._group, self._watch(key))
+            start_in_group(self._group, self._verify_until_released(key))
 
-    def _is_asked(self, info: PartitionMetadata) -> bool:
+    def _must_verify(self, info: PartitionMetadata) -> bool:
         state = self._metadata.state
         is_verifier = verifier_of(state, info) == self._sources.node_id
         return is_verifier and bool(releasable_replicas(state, info))
 
-    async def _watch(self, key: PartitionKey) -> None:
+    async def _verify_until_released(self, key: PartitionKey) -> None:
         backoff, failure_count = Backoff(PAUSE_MS_MIN, PAUSE_MS_MAX), 0
         while True:
-            async with self._examining:
+            async with self._verification_slots:
                 info = self._metadata.state.partition(*key)
-                if info is None or not self._is_asked(info):
+                if info is None or not self._must_verify(info):
                     break
                 try:
-                    await self._examine(self._replicas.partition_by_id(*key), info)
+                    await self._verify_once(self._replicas.partition_by_id(*key), info)
                     failure_count = 0
                 except (ProtocolError, OSError) as error:  # the log is opening, busy or offline
                     failure_count += 1
@@ -164,14 +168,14 @@ class Verifier:
 
     def _note_failure(self, info: PartitionMetadata, error: Exception, count: int) -> None:
         state = self._metadata.state
-        if count == FAILURES_MIN and info.topic_id in state.topics:
+        if count == FAILURES_BEFORE_REPORT and info.topic_id in state.topics:
             name = state.partition_name(info)
             logger.warning("%s: the proof for a move keeps failing: %s", name, error)
-        if count >= FAILURES_MIN and rules_of(state) >= Level.MOVES_IN_STEPS:
+        if count >= FAILURES_BEFORE_REPORT and finalized_level(state) >= Level.MOVES_IN_STEPS:
             needed = self.needed.setdefault((info.topic_id, info.index), NeededReplicas())
             needed.failure = str(error)[:FAILURE_LENGTH_MAX] or type(error).__name__
 
-    async def _examine(self, replica: Partition, info: PartitionMetadata) -> None:
+    async def _verify_once(self, replica: Partition, info: PartitionMetadata) -> None:
         replica.serving.check_leader(
             info.leader_epoch, may_follow=True
         )  # otherwise this broker's own log is in doubt
@@ -183,9 +187,9 @@ class Verifier:
             for replica_id in leaving
         )
         await self._read(key, log, info.removing_replicas, end_offset)
-        needed = _needed_for_start(log, info, leaving, offsets)
+        needed = _replicas_with_earlier_records(log, info, leaving, offsets)
         if needed is None:
-            needed = await self._needed_for_damage(replica, leaving, offsets)
+            needed = await self._replicas_needed_for_repair(replica, leaving, offsets)
         if needed is not None:
             # A request to give up names these offsets, so they must cover all that can be lost.
             needed.end_offset = max(
@@ -218,11 +222,11 @@ class Verifier:
         for broker_id in self._sources.other_replicas(log):
             if (
                 self._metadata.state.is_active(broker_id)
-                and broker_id not in info.without_directory
+                and broker_id not in info.replicas_missing_directory
             ):
                 with contextlib.suppress(ProtocolError):
                     request = Request(describe=True)
-                    response = await self._sources.call(broker_id, log, request, REPLICA_MS_MAX)
+                    response = await self._sources.call(broker_id, log, request, REPLICA_TIMEOUT_MS)
                     offsets[broker_id] = Offsets.FromString(response)
         return offsets
 
@@ -235,7 +239,7 @@ class Verifier:
             offset = 0
         self._checked[key] = (log, removing, offset)
         while max(offset, log.log_start_offset) < min(end_offset, log.written_end_offset):
-            async with self._reading:
+            async with self._read_lock:
                 began_ms = self._clock.now_ms()
                 piece = await scrub_piece(log, offset, PIECE_BYTES, compute_in_thread)
                 if piece.checked_bytes >= PIECE_BYTES_MIN:
@@ -244,7 +248,7 @@ class Verifier:
                 raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "the move or the log has changed")
             offset = piece.next_offset
             self._checked[key] = (log, removing, offset)
-            if rules_of(self._metadata.state) >= Level.MOVES_IN_STEPS:
+            if finalized_level(self._metadata.state) >= Level.MOVES_IN_STEPS:
                 self.needed.setdefault(key, NeededReplicas()).checked_offset = offset
         await log.damage.settled()
 
@@ -264,7 +268,7 @@ class Verifier:
             self._checked.pop(key, None)  # the next read marks a removed segment as damaged
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "a file of the log is missing")
 
-    async def _needed_for_damage(
+    async def _replicas_needed_for_repair(
         self, replica: Partition, leaving: Sequence[int], offsets: Mapping[int, Offsets]
     ) -> NeededReplicas | None:
         log = replica.usable_log
@@ -296,11 +300,13 @@ class Verifier:
             await self._has_proofs.wait()
             self._has_proofs.clear()
             while keys := [*islice(self._proofs, REMOVALS_MAX)]:
-                with contextlib.suppress(ProtocolError):  # `_watch` repeats the proof
+                with contextlib.suppress(
+                    ProtocolError
+                ):  # `_verify_until_released` repeats the proof
                     await self._release([self._proofs.pop(key) for key in keys])
 
 
-def _needed_for_start(
+def _replicas_with_earlier_records(
     log: Log, info: PartitionMetadata, leaving: Sequence[int], offsets: Mapping[int, Offsets]
 ) -> NeededReplicas | None:
     """Return the leaving replicas that may have records before the start of all in-sync target

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.replication.follower.follower_stream import FollowerStreams
 from broker.replication.health.missing_logs import MissingLogs
-from broker.replication.interfaces import IsrController, view_of
+from broker.replication.interfaces import IsrController, partition_view_of
 from broker.replication.leader.lost_offsets import skip_lost_offsets
 from broker.replication.logs.log_removal import LogRemoval
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
@@ -22,17 +22,17 @@ from broker.replication.partition import Partition, PartitionHost
 from broker.replication.settings import ReplicationSettings
 from broker.replication.state.partition_machine import PartitionMachine, Role
 from broker.replication.state.progress import BrokerView
-from broker.replication.throttle import throttled_in
+from broker.replication.throttle import effective_throttled_replicas
 from broker.replication.traffic import TopicTraffic
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ALL_BROKERS, BROKER, TOPIC, PartitionMetadata, TopicMetadata
 from ottla.core.configs.topic_configs import topic_defaults
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.core.levels import Level
 from storage.config import LogConfig
-from storage.process.long_lived import LongLived
-from storage.process.slicing import Steps, each, finish
+from storage.process.long_lived import GcFreezer
+from storage.process.slicing import Steps, run_all_steps, steps_for_each
 
 if TYPE_CHECKING:
     from storage.log.log import Log
@@ -46,14 +46,14 @@ COORDINATOR_ROLL_BYTES: Final = 2 << 20
 shorten a failover, because a new coordinator reads the whole log and the active segment is never
 compacted."""
 
-REPLICAS_PER_FREEZE: Final = 100
+REPLICAS_PER_GC_FREEZE: Final = 100
 """`gc.freeze` runs after this many new replicas, to keep garbage collections short."""
 UPDATES_PER_REMOVAL: Final = 10
 """An event loop turn updates a limited number of replicas. A removal, being slow, counts as this
 many updates."""
-NOTES_PER_STEP: Final = 2_000
-NOTES_PER_CONFIGURING: Final = 5
-"""Handling a metadata change yields to the event loop after `NOTES_PER_STEP` units of work.
+WORK_UNITS_PER_STEP: Final = 2_000
+WORK_UNITS_PER_CONFIGURE: Final = 5
+"""Handling a metadata change yields to the event loop after `WORK_UNITS_PER_STEP` units of work.
 Queueing a partition for an update is one unit. Applying topic settings to a partition is this
 many."""
 
@@ -89,7 +89,11 @@ class AssignedPartitions:
         """Counters of each topic that has or had a replica here. NIL_UUID sums the deleted ones."""
         self.removal = LogRemoval(settings.node_id, log_manager, metadata, controller)
         self.replica_logs = ReplicaLogs(
-            settings.node_id, log_manager, self, self._note_opened, self.removal.drop_log
+            settings.node_id,
+            log_manager,
+            self,
+            self._update_opening_progress,
+            self.removal.drop_log,
         )
         self.must_wait: Callable[[Partition, PartitionMetadata], bool] = lambda *_: False
         """Called before a replica applies metadata. If it returns True, the replica is *suspended*:
@@ -104,13 +108,13 @@ class AssignedPartitions:
         self._brokers: dict[int, BrokerView] = {}
         self._changed: dict[PartitionKey, None] = {}
         """Partitions whose changed metadata is not applied yet."""
-        self._with_old_brokers: dict[PartitionKey, None] = {}
+        self._with_stale_broker_views: dict[PartitionKey, None] = {}
         """Partitions that have not applied the latest change of a broker's epoch or state."""
-        self._is_behind = asyncio.Event()
-        self._is_noting = False
+        self._has_queued_updates = asyncio.Event()
+        self._is_applying_delta = False
         """True while `on_delta` is in progress."""
         self._log_configs: dict[Uuid, LogConfig] = {}
-        self._long_lived = LongLived(REPLICAS_PER_FREEZE)
+        self._long_lived = GcFreezer(REPLICAS_PER_GC_FREEZE)
         self.missing_logs = MissingLogs(
             settings.node_id, log_manager.unused, self.replica_logs.failed, replicas_changed
         )
@@ -125,41 +129,41 @@ class AssignedPartitions:
     def on_delta(self, delta: MetadataDelta) -> Steps[None]:
         """Apply a metadata delta. A large delta leaves some partitions for `run` to update."""
         state = self._metadata.state
-        if rules_of(state) >= Level.MANIFESTS:
-            self._logs.use_manifests(with_blocks=rules_of(state) >= Level.BLOCK_CHECKSUMS)
-        if rules_of(state) >= Level.USED_LOGS:
+        if finalized_level(state) >= Level.MANIFESTS:
+            self._logs.enable_manifests(with_blocks=finalized_level(state) >= Level.BLOCK_CHECKSUMS)
+        if finalized_level(state) >= Level.USED_LOGS:
             self._logs.track_used_logs()
-        self._is_noting = True
+        self._is_applying_delta = True
         self.opening.note_busy()
         if delta.configs or delta.snapshot:
             self._log_configs.clear()
         if delta.brokers or delta.snapshot:
             self._apply_brokers()
         if delta.is_name_reused:  # without a pause, or the old topic could get new records
-            finish(self._note_deleted())
+            run_all_steps(self._queue_deleted())
         elif delta.deleted or delta.purged or delta.snapshot:
-            yield from self._note_deleted()
-        yield from each(delta.partitions, self._note_changed, NOTES_PER_STEP)
-        self._update_some()
+            yield from self._queue_deleted()
+        yield from steps_for_each(delta.partitions, self._queue_changed, WORK_UNITS_PER_STEP)
+        self._apply_queued_updates()
         if delta.snapshot or not delta.configs.isdisjoint(self._default_resources):
             yield from self._apply_configs(state.topics.values())
         else:
             names = (name for kind, name in delta.configs if kind == TOPIC)
             yield from self._apply_configs(filter(None, map(state.topic_named, names)))
-        self._is_noting = False
-        self._note_opened()
+        self._is_applying_delta = False
+        self._update_opening_progress()
 
     def apply_all(self) -> None:
         topics = self._metadata.state.topics.values()
         partitions = [info for topic in topics for info in topic.partitions]
-        finish(self.on_delta(MetadataDelta(partitions=partitions, snapshot=True)))
+        run_all_steps(self.on_delta(MetadataDelta(partitions=partitions, snapshot=True)))
 
     async def run(self) -> None:
         """Update the partitions that `on_delta` has left queued, until cancelled."""
         while True:
-            await self._is_behind.wait()
-            self._update_some()
-            self._note_opened()
+            await self._has_queued_updates.wait()
+            self._apply_queued_updates()
+            self._update_opening_progress()
             await asyncio.sleep(0)
 
     def _apply_brokers(self) -> None:
@@ -172,12 +176,12 @@ class AssignedPartitions:
         }
         if self._brokers == before:
             return
-        self._with_old_brokers = dict.fromkeys(self.partitions)
+        self._with_stale_broker_views = dict.fromkeys(self.partitions)
         for broker_id, view in self._brokers.items():
             if view != before.get(broker_id):
                 self._streams.redial(broker_id)
 
-    def _note_changed(self, info: PartitionMetadata) -> None:
+    def _queue_changed(self, info: PartitionMetadata) -> None:
         key = (info.topic_id, info.index)
         if (
             self._settings.node_id in info.replicas
@@ -187,13 +191,13 @@ class AssignedPartitions:
         ):
             self._changed[key] = None
 
-    def _update_some(self) -> None:
+    def _apply_queued_updates(self) -> None:
         """Apply changed metadata to at most `updates_per_turn_max` partitions.
 
         The others are left for the next call, so that a large change does not block the event loop.
         """
         budget = self._settings.updates_per_turn_max
-        for waiting in (self._changed, self._with_old_brokers):
+        for waiting in (self._changed, self._with_stale_broker_views):
             for key in [*islice(waiting, max(budget, 0))]:
                 was_here = key in self.partitions
                 self._update(key)
@@ -201,20 +205,20 @@ class AssignedPartitions:
                 if budget <= 0:
                     break
             if waiting:
-                self._is_behind.set()
+                self._has_queued_updates.set()
                 return
-        self._is_behind.clear()
+        self._has_queued_updates.clear()
 
     def _update(self, key: PartitionKey) -> None:
         partition = self.partitions.get(key)
-        if key in self._with_old_brokers:
-            del self._with_old_brokers[key]
+        if key in self._with_stale_broker_views:
+            del self._with_stale_broker_views[key]
             if partition is not None:
                 partition.brokers_changed(self._brokers)
         if key not in self._changed:
             return
         del self._changed[key]
-        topic, index = self.wanted(key), key[1]
+        topic, index = self.assigned_topic(key), key[1]
         if partition is not None:
             if topic is not None and self.by_name.get((topic.name, index)) is partition:
                 self._apply_partition(partition, topic.partitions[index])
@@ -237,9 +241,9 @@ class AssignedPartitions:
             partition.suspend()
         partition.metadata = info
         partition.is_unmatched = node_id in info.unmatched_replicas or (
-            bool(info.held_in) and node_id in info.without_directory
+            bool(info.held_in) and node_id in info.replicas_missing_directory
         )
-        partition.apply(view_of(info))
+        partition.apply(partition_view_of(info))
         if partition.machine.is_suspended and not must_wait:
             partition.resume()
         if resume_offset := self.replica_logs.resume_offsets.get((info.topic_id, info.index)):
@@ -250,7 +254,7 @@ class AssignedPartitions:
             partition.missed_markers.waiting = tuple(missed.get(info.index, {}).values())
             with contextlib.suppress(ProtocolError):  # the next append tries again
                 partition.missed_markers.write(partition)
-        self._route(partition, info)
+        self._update_following(partition, info)
         self.replica_logs.on_metadata(partition.topic, info)
 
     def resume(self, replica: Partition) -> None:
@@ -264,30 +268,30 @@ class AssignedPartitions:
             self._apply_partition(partition, partition.metadata)
 
     def _apply_configs(self, topics: Iterable[TopicMetadata]) -> Steps[None]:
-        notes_per_update = NOTES_PER_STEP // self._settings.updates_per_turn_max
+        notes_per_update = WORK_UNITS_PER_STEP // self._settings.updates_per_turn_max
         cost = 0
         for topic in topics:
             for info in topic.partitions:
-                if cost >= NOTES_PER_STEP:
+                if cost >= WORK_UNITS_PER_STEP:
                     yield
                     cost = 0
                 cost += 1
                 key = (topic.topic_id, info.index)
                 if key in self.partitions and (
-                    key in self._changed or key in self._with_old_brokers
+                    key in self._changed or key in self._with_stale_broker_views
                 ):
                     self._update(key)
                     cost += notes_per_update
                 if (partition := self.partitions.get(key)) is not None:
                     self._configure(partition, topic)
-                    cost += NOTES_PER_CONFIGURING
+                    cost += WORK_UNITS_PER_CONFIGURE
 
     def _configure(self, partition: Partition, topic: TopicMetadata) -> None:
         state = self._metadata.state
         log_config = self.log_config(topic)
         min_insync = state.min_insync_replicas(topic.name)
         topic_configs = state.configs.get((TOPIC, topic.name), {})
-        partition.throttled = throttled_in(
+        partition.throttled = effective_throttled_replicas(
             topic_configs, topic.partitions[partition.index], min_insync
         )
         if partition.log is not None and partition.log.config != log_config:
@@ -299,7 +303,7 @@ class AssignedPartitions:
         if partition.machine.min_insync_replicas != min_insync:
             partition.set_min_insync_replicas(min_insync)
 
-    def _route(self, partition: Partition, info: PartitionMetadata) -> None:
+    def _update_following(self, partition: Partition, info: PartitionMetadata) -> None:
         """Start or stop replicating the partition from its leader. Only a follower replicates, and
         only while it is not suspended (see `resume`)."""
         follows = partition.machine.role is Role.FOLLOWER and not partition.machine.is_suspended
@@ -340,23 +344,23 @@ class AssignedPartitions:
         restore = self._metadata.state.restores.get(topic.topic_id)
         return restore is not None and not restore.is_finished
 
-    def wanted(self, key: PartitionKey) -> TopicMetadata | None:
+    def assigned_topic(self, key: PartitionKey) -> TopicMetadata | None:
         info = self._metadata.state.partition(*key)
         if info is None or self._settings.node_id not in info.replicas:
             return None
         return self._metadata.state.topics.get(key[0])
 
-    def take_up(self, topic: TopicMetadata, index: int, log: Log | None) -> None:
+    def add_replica(self, topic: TopicMetadata, index: int, log: Log | None) -> None:
         if log is not None and log.topic != topic.name:  # undeleted under another name meanwhile
             self.removal.drop_log((topic.topic_id, index))
             self._changed[topic.topic_id, index] = None
-            self._is_behind.set()
+            self._has_queued_updates.set()
             return
         self._apply_partition(self._add(topic, index, log), topic.partitions[index])
         self._replicas_changed.set()
         self.opening.note_progress()
 
-    def let_go(self, key: PartitionKey) -> None:
+    def drop_replica(self, key: PartitionKey) -> None:
         partition = self.partitions.pop(key, None)
         if partition is not None:
             self._forget_name(partition)
@@ -383,7 +387,7 @@ class AssignedPartitions:
             traffic=self.traffic.setdefault(topic.topic_id, TopicTraffic()),
         )
         topic_configs = self._metadata.state.configs.get((TOPIC, topic.name), {})
-        partition.throttled = throttled_in(
+        partition.throttled = effective_throttled_replicas(
             topic_configs, topic.partitions[index], machine.min_insync_replicas
         )
         self.partitions[topic.topic_id, index] = partition
@@ -391,17 +395,17 @@ class AssignedPartitions:
         self._long_lived.note(len(self.partitions))
         return partition
 
-    def _note_opened(self) -> None:
+    def _update_opening_progress(self) -> None:
         self.opening.note_progress()
         broker = self._brokers.get(self._settings.node_id)
         is_registered = broker is not None and broker.broker_epoch == self._controller.broker_epoch
-        is_behind = self._is_noting or self._is_behind.is_set()
+        is_behind = self._is_applying_delta or self._has_queued_updates.is_set()
         if is_behind or self.replica_logs.has_queued:
             self.opening.note_busy()
         else:
             self.opening.note_settled(is_registered=is_registered)
 
-    def _note_deleted(self) -> Steps[None]:
+    def _queue_deleted(self) -> Steps[None]:
         """Queue the replicas of deleted topics for removal.
 
         They must release their folders before a new topic of the same name opens its logs.
@@ -423,8 +427,8 @@ class AssignedPartitions:
                 self.traffic[NIL_UUID] = deleted
 
         self.removal.delete_kept_logs_of_deleted_topics()
-        yield from each([*self.partitions.values()], note, NOTES_PER_STEP)
-        yield from each([*self.traffic], forget_traffic, NOTES_PER_STEP)
+        yield from steps_for_each([*self.partitions.values()], note, WORK_UNITS_PER_STEP)
+        yield from steps_for_each([*self.traffic], forget_traffic, WORK_UNITS_PER_STEP)
         self._changed.update(dict.fromkeys(self.missing_logs.missing))
         self._changed.update(self.replica_logs.unseeded)
         self.removal.cleanup.is_due.set()

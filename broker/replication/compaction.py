@@ -40,7 +40,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from broker.control.metadata_cache import MetadataCache
 from broker.replication.feed import ReplicaFeed
 from broker.replication.state.partition_machine import PartitionMachine
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.partitions.remedies import emptying_steps, start_or_remove
 from ottla.core.clock import Clock
 from ottla.core.health.problems import Problem, ProblemKind, named
@@ -48,7 +48,7 @@ from ottla.core.health.remedies import brokers_text
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.levels import Level
 from storage.config import NEVER
-from storage.manifest.deletions import KEEP_ALL, Limits, Removed
+from storage.manifest.deletions import KEEP_ALL, DeletionLimits, RemovedDeletions
 
 if TYPE_CHECKING:
     from storage.log.log import Log
@@ -58,14 +58,14 @@ INTERRUPTION_MS_MAX: Final = 600_000
 long, so that the follower can resume its copy."""
 
 
-class Report(NamedTuple):
+class CompactionReport(NamedTuple):
     """How far a replica has compacted, and how far it asks the other replicas to compact."""
 
     clean_offset: int = 0
     wanted_offset: int = 0
 
 
-class LeaderLog(NamedTuple):
+class LeaderCompactionState(NamedTuple):
     """Which tombstones and markers the leader has removed. Sent to a follower that subscribes."""
 
     removed_offset: int = 0
@@ -78,11 +78,11 @@ class LeaderLog(NamedTuple):
     keep its own log, which a repair may need."""
 
     @property
-    def removed(self) -> Removed:
-        return Removed(self.removed_offset, self.removed_version)
+    def removed(self) -> RemovedDeletions:
+        return RemovedDeletions(self.removed_offset, self.removed_version)
 
 
-def is_outdated(log_end_offset: int, own: Removed, source: Removed) -> bool:
+def is_outdated(log_end_offset: int, own: RemovedDeletions, source: RemovedDeletions) -> bool:
     """Whether a follower may have missed a tombstone or marker that the leader has removed.
 
     `log_end_offset` is the end of the follower's log, which must not be empty. `own` describes what
@@ -91,7 +91,7 @@ def is_outdated(log_end_offset: int, own: Removed, source: Removed) -> bool:
     return log_end_offset < source.end_offset and own != source
 
 
-def continue_from(log: Log, source: Removed) -> bool:
+def can_continue_log(log: Log, source: RemovedDeletions) -> bool:
     """Return whether a follower can keep `log` and continue to replicate from its end.
 
     `source` describes which tombstones and markers the leader has removed. If the follower may have
@@ -127,8 +127,8 @@ class CompactionContext:
     """Returns whether the log was recently checked for damage. If not, starts a check."""
 
     @property
-    def has_reports(self) -> bool:
-        return rules_of(self.metadata.state) >= Level.AGREED_COMPACTION
+    def followers_report_progress(self) -> bool:
+        return finalized_level(self.metadata.state) >= Level.AGREED_COMPACTION
 
     def problems(self, replicas: Iterable[tuple[str, ReplicaCompaction]]) -> Iterator[Problem]:
         """Warn of topics that keep expired tombstones or markers until a follower has compacted.
@@ -146,7 +146,7 @@ class CompactionContext:
         otherwise = (
             "after ottla.compaction.replica.wait.max.ms they are removed, and an absent replica "
             "is copied anew when it returns"
-            if self.has_reports
+            if self.followers_report_progress
             else "below metadata.version 28 they stay until then"
         )
         state = self.metadata.state
@@ -198,15 +198,15 @@ class ReplicaCompaction:
     def on_new_epoch(self) -> None:
         self.waits_since_ms = NEVER
         self._awaited: tuple[int, ...] = ()
-        self._reports: dict[int, Report] = {}
+        self._reports: dict[int, CompactionReport] = {}
         self._limits = KEEP_ALL
-        self._reported: Report | None = None
-        self._send: Callable[[Report], None] | None = None
+        self._reported: CompactionReport | None = None
+        self._send: Callable[[CompactionReport], None] | None = None
 
-    def on_report(self, follower_id: int, report: Report) -> None:
+    def on_report(self, follower_id: int, report: CompactionReport) -> None:
         self._reports[follower_id] = report
 
-    def on_limits(self, limits: Limits, send: Callable[[Report], None]) -> None:
+    def on_limits(self, limits: DeletionLimits, send: Callable[[CompactionReport], None]) -> None:
         """On a follower, store the leader's `limits` on removing tombstones and markers.
 
         `exchange` later calls `send` to report this follower's compaction progress to the leader.
@@ -220,7 +220,7 @@ class ReplicaCompaction:
 
     def describe(
         self, log: Log, follower_id: int, position: int, *, has_lost_records: bool = False
-    ) -> LeaderLog | None:
+    ) -> LeaderCompactionState | None:
         """Return which tombstones and markers compaction has removed from the leader's `log`.
 
         The result is sent to a follower that starts to replicate from offset `position`, so that it
@@ -230,7 +230,10 @@ class ReplicaCompaction:
         `has_lost_records` means that the follower has undeleted records below the start of `log`.
         """
         removed, machine = log.deletions.removed, self._machine
-        if removed.end_offset <= log.log_start_offset or not self._context.has_reports:
+        if (
+            removed.end_offset <= log.log_start_offset
+            or not self._context.followers_report_progress
+        ):
             return None
         info = self._context.metadata.state.partition(log.topic_id, log.partition)
         elr, last_known = (info.elr, info.last_known_elr) if info else ((), ())
@@ -242,9 +245,9 @@ class ReplicaCompaction:
         may_have_damage = bool(log.damage.ranges) or (
             may_be_outdated and not self._context.request_check(log)
         )
-        return LeaderLog(*removed, must_keep_copy, may_have_damage)
+        return LeaderCompactionState(*removed, must_keep_copy, may_have_damage)
 
-    def exchange(self, log: Log | None) -> Limits:
+    def exchange(self, log: Log | None) -> DeletionLimits:
         """Share compaction progress with the other replicas, and return the limits for `log`.
 
         A follower reports its progress to the leader. The leader computes the limits from all
@@ -258,15 +261,15 @@ class ReplicaCompaction:
         pending = log.deletions.pending
         due_offset = min(pending.due_offset(timestamp_ms), log.rewrites.clean_offset)
         self.waits_since_ms = pending.first_horizon_ms
-        if not self._context.has_reports:
+        if not self._context.followers_report_progress:
             absent = tuple(
                 broker_id for broker_id in machine.replicas if broker_id not in machine.isr
             )
             self._awaited = absent if due_offset else ()
-            return KEEP_ALL if absent else Limits(machine.high_watermark)
-        own_report = _report(log, due_offset)
+            return KEEP_ALL if absent else DeletionLimits(machine.high_watermark)
+        own_report = _build_report(log, due_offset)
         if machine.is_leader:
-            return self._lead(log, own_report, due_offset)
+            return self._exchange_as_leader(log, own_report, due_offset)
         if self._send is not None and own_report != self._reported:
             self._reported = own_report
             self._send(own_report)
@@ -277,21 +280,23 @@ class ReplicaCompaction:
         another event."""
         if log is None or not (log.config.compacts and log.health.usable):
             return NEVER
-        is_awaited = self._limits.wanted_offset > _report(log, 0).clean_offset
-        if is_awaited or log.damage.ranges or not self._context.has_reports:
+        is_awaited = self._limits.wanted_offset > _build_report(log, 0).clean_offset
+        if is_awaited or log.damage.ranges or not self._context.followers_report_progress:
             return 0
         pending = log.deletions.pending
         return 0 if pending.expired_offset else pending.first_horizon_ms
 
-    def _lead(self, log: Log, own_report: Report, due_offset: int) -> Limits:
+    def _exchange_as_leader(
+        self, log: Log, own_report: CompactionReport, due_offset: int
+    ) -> DeletionLimits:
         reports = self._reports = {
-            follower_id: self._reports.get(follower_id, Report())
+            follower_id: self._reports.get(follower_id, CompactionReport())
             for follower_id in self._machine.followers
         }
         self._awaited = tuple(
             follower_id for follower_id in reports if reports[follower_id].clean_offset < due_offset
         )
-        limits = Limits(
+        limits = DeletionLimits(
             agreed_offset=min(report.clean_offset for report in (own_report, *reports.values())),
             overdue_offset=self._overdue_offset(log),
             wanted_offset=max(report.wanted_offset for report in (own_report, *reports.values())),
@@ -329,11 +334,11 @@ class ReplicaCompaction:
         return lowest if lowest >= log.deletions.removed.end_offset else 0
 
 
-def _report(log: Log, due_offset: int) -> Report:
+def _build_report(log: Log, due_offset: int) -> CompactionReport:
     if log.damage.ranges:
         # To repair this log, another replica must compact equally far but keep its deletions.
-        return Report(0, max(log.rewrites.compacted))
+        return CompactionReport(0, max(log.rewrites.compacted))
     if log.log_end_offset < log.deletions.removed.end_offset:
         # Still copying: if the leader removed a deletion, the copy would have to restart.
-        return Report()
-    return Report(max(log.rewrites.clean_offset, log.log_start_offset), due_offset)
+        return CompactionReport()
+    return CompactionReport(max(log.rewrites.clean_offset, log.log_start_offset), due_offset)

@@ -1,6 +1,6 @@
 """The newest batches of a partition, for followers and consumers that keep up.
 
-They need no index look-up or file read. `Tail` keeps batches until they are sent to the followers.
+They need no index look-up or file read. `TailCache` keeps batches until they are sent to the followers.
 `RecentBatches` keeps small batches for consumers, for one second. Both share one memory limit.
 
 Followers do not fetch. A follower *subscribes* to a partition, and the leader then pushes batches
@@ -23,7 +23,7 @@ from storage.segments.slices import FRESH_MS
 
 if TYPE_CHECKING:
     from storage.log.log import Log, LogSlice
-    from storage.manifest.deletions import Limits
+    from storage.manifest.deletions import DeletionLimits
 
 PARTITION_BYTES_MAX = 4 * 1024 * 1024
 RECENT_BATCH_BYTES_MAX = 32 * 1024
@@ -41,7 +41,7 @@ _next_offset_in = itemgetter(1)
 
 Batches: TypeAlias = tuple[list[Buffer], int]
 """Whole batches, and the offset after them."""
-_Recent: TypeAlias = dict[int, tuple[int, bytes, int]]
+_RecentCache: TypeAlias = dict[int, tuple[int, bytes, int]]
 """Maps a base offset to (offset after the batch, batch, expiry time)."""
 
 
@@ -54,7 +54,7 @@ class TailBudget:
     def __init__(self, bytes_max: int) -> None:
         self.recent_free_bytes = bytes_max // 4
         self.free_bytes = bytes_max - self.recent_free_bytes
-        self.recent: deque[tuple[int, int, _Recent, int]] = deque()
+        self.recent: deque[tuple[int, int, _RecentCache, int]] = deque()
         """(expiry time, bytes, cache, base offset) of all partitions, the oldest first."""
 
     def evict(self, now_ms: int) -> None:
@@ -78,7 +78,7 @@ class RecentBatches:
 
     def __init__(self, budget: TailBudget) -> None:
         self._budget = budget
-        self._batches: _Recent = {}
+        self._batches: _RecentCache = {}
 
     def append(self, base_offset: int, next_offset: int, batch: Buffer, now_ms: int) -> None:
         if len(batch) > RECENT_BATCH_BYTES_MAX:
@@ -125,7 +125,7 @@ class RecentBatches:
         self._batches.clear()
 
 
-class Tail:
+class TailCache:
     """A contiguous run of a leader's newest batches, cached for its followers."""
 
     __slots__ = ("_batches", "_budget", "_offsets", "_size")
@@ -187,12 +187,12 @@ class Stream(Protocol):
     @property
     def catch_up(self) -> bool: ...
     @property
-    def appended(self) -> Callable[[Any, int], None]:
+    def on_appended(self) -> Callable[[Any, int], None]:
         """The callback for new data. It receives the subscription and the bytes written."""
         ...
 
-    def mark_state(self, subscription: Any) -> None: ...
-    def send_limits(self, subscription: Any, limits: Limits) -> None: ...
+    def mark_state_changed(self, subscription: Any) -> None: ...
+    def send_limits(self, subscription: Any, limits: DeletionLimits) -> None: ...
     def cancel(self, subscription: Any, code: ErrorCode) -> None: ...
     def drop(self, subscription: Any) -> None: ...
 
@@ -210,14 +210,21 @@ class Subscriber(Protocol):
 class ReplicaFeed:
     """A leader's subscribed followers for one partition, and its cache of the newest batches."""
 
-    __slots__ = ("_near", "_unwritten", "awaited_end_offset", "recent", "subscriptions", "tail")
+    __slots__ = (
+        "_tail_subscriptions",
+        "_unwritten",
+        "awaited_end_offset",
+        "recent",
+        "subscriptions",
+        "tail",
+    )
 
     def __init__(self, budget: TailBudget) -> None:
-        self.tail = Tail(budget)
+        self.tail = TailCache(budget)
         self.recent = RecentBatches(budget)
         self._unwritten: list[tuple[int, int, Buffer]] = []
         self.subscriptions: list[Subscriber] = []
-        self._near: list[Subscriber] = []
+        self._tail_subscriptions: list[Subscriber] = []
         """The subscriptions for which the tail is kept. A follower that catches up would keep it
         too long.
         """
@@ -243,34 +250,34 @@ class ReplicaFeed:
         return True
 
     def _subscriptions_changed(self) -> None:
-        self._near = [
+        self._tail_subscriptions = [
             subscription for subscription in self.subscriptions if not subscription.catch_up
         ]
-        if self._near:
-            self.sent()
+        if self._tail_subscriptions:
+            self.on_sent()
         else:
             self.tail.clear()
 
-    def appended(self, base_offset: int, next_offset: int, batch: Buffer) -> None:
+    def on_appended(self, base_offset: int, next_offset: int, batch: Buffer) -> None:
         """Hold a new batch back from the followers until the leader has written it to its log."""
         if self.subscriptions:
             self._unwritten.append((base_offset, next_offset, batch))
 
-    def written(self, end_offset: int) -> None:
+    def on_written(self, end_offset: int) -> None:
         """Cache the newly written batches below `end_offset`, and notify the subscriptions."""
         count = bisect_right(self._unwritten, end_offset, key=_next_offset_in)
         size = 0
         for base_offset, next_offset, batch in self._unwritten[:count]:
             size += len(batch)
-            if self._near:
+            if self._tail_subscriptions:
                 self.tail.append(base_offset, next_offset, batch)
         del self._unwritten[:count]
         for subscription in self.subscriptions:
-            subscription.session.appended(subscription, size)
+            subscription.session.on_appended(subscription, size)
 
     def state_changed(self) -> None:
         for subscription in self.subscriptions:
-            subscription.session.mark_state(subscription)
+            subscription.session.mark_state_changed(subscription)
 
     def cancel_all(self, code: ErrorCode) -> None:
         for subscription in self.subscriptions:
@@ -294,9 +301,9 @@ class ReplicaFeed:
             return cached
         return log.read(position, bytes_max, end_offset=end_offset, at_least_one=True)
 
-    def sent(self) -> None:
+    def on_sent(self) -> None:
         """Evict the cached batches that were sent to all followers."""
-        self.tail.release(min(map(_position_of, self._near), default=0))
+        self.tail.release(min(map(_position_of, self._tail_subscriptions), default=0))
 
 
 def next_offset_of(batches: Buffer) -> int:

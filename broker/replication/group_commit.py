@@ -34,7 +34,7 @@ class GroupCommit:
         counts: WorkCounts,
         clock: Clock,
     ) -> None:
-        self._flushed = flushed
+        self._on_flushed = flushed
         self._counts = counts
         self._clock = clock
         self._dirty: dict[LogDirectory, dict[Partition, None]] = {
@@ -78,7 +78,7 @@ class GroupCommit:
             if log.health.usable:  # safe to retry: only file descriptors or space were lacking
                 asyncio.get_running_loop().call_later(RETRY_MS / 1000, self.request, partition)
         else:
-            self._flushed(partition)
+            self._on_flushed(partition)
 
 
 class LogStartCommit:
@@ -90,12 +90,12 @@ class LogStartCommit:
 
     def __init__(self, logs: LogManager, saved: Callable[[Partition, int], None]) -> None:
         self._logs = logs
-        self._saved = saved
-        self._moved: dict[Partition, None] = {}
+        self._on_saved = saved
+        self._unsaved: dict[Partition, None] = {}
         self._woken = asyncio.Event()
 
     def request(self, partition: Partition) -> None:
-        self._moved[partition] = None
+        self._unsaved[partition] = None
         self._woken.set()
 
     async def run(self) -> None:
@@ -104,13 +104,13 @@ class LogStartCommit:
             self._woken.clear()
             moved = [
                 (partition, log, log.log_start_offset)
-                for partition in self._moved
+                for partition in self._unsaved
                 if (log := partition.log) is not None and log.health.usable
             ]
-            self._moved.clear()
+            self._unsaved.clear()
             if await self._logs.housekeeping.save_log_starts([log for _, log, _ in moved]):
                 for partition, log, start in moved:
-                    self._saved(partition, min(start, log.log_start_offset))
+                    self._on_saved(partition, min(start, log.log_start_offset))
             else:
                 for partition, _, _ in moved:
                     self.request(partition)

@@ -13,9 +13,9 @@ from ottla.core.identifiers import Uuid
 
 if TYPE_CHECKING:
     from storage.log.log import Log, LogSlice
-    from storage.log.retention import Hold
+    from storage.log.retention import ArchiveHold
     from storage.segments.epochs import LeaderEpochCache
-    from storage.segments.search import Found
+    from storage.segments.search import TimestampAndOffset
     from storage.segments.transaction_index import AbortedTransaction
 
 Offsets = tuple[int, int, int]
@@ -100,8 +100,10 @@ class ReadableLog(Protocol):
         self, offset: int, max_bytes: int, *, end_offset: int, at_least_one: bool = True
     ) -> LogSlice | None: ...
     def aborted_transactions(self, offset: int, end_offset: int) -> list[AbortedTransaction]: ...
-    def offset_for_timestamp(self, timestamp_ms: int, end_offset: int) -> Found | None: ...
-    def max_timestamp_offset(self, end_offset: int) -> Found | None: ...
+    def offset_for_timestamp(
+        self, timestamp_ms: int, end_offset: int
+    ) -> TimestampAndOffset | None: ...
+    def max_timestamp_offset(self, end_offset: int) -> TimestampAndOffset | None: ...
 
 
 class TieredLog(ReadableLog, Protocol):
@@ -114,7 +116,7 @@ class TieredLog(ReadableLog, Protocol):
 class RemoteTier(Protocol):
     """Replication's access to tiered storage (broker/archive/remote.py)."""
 
-    def hold(self, log: Log) -> Hold: ...
+    def hold(self, log: Log) -> ArchiveHold: ...
     def open(self, log: Log, *, is_leader: bool = False) -> TieredLog: ...
     def is_tiered(self, log: Log) -> bool: ...
     def call_after_change(self, waiter: Callable[[], object]) -> None: ...
@@ -130,7 +132,7 @@ class IsrController(Protocol):
     async def alter_partition(self, proposal: IsrProposal) -> PartitionMetadata: ...
 
 
-def view_of(info: PartitionMetadata) -> PartitionView:
+def partition_view_of(info: PartitionMetadata) -> PartitionView:
     return PartitionView(
         info.leader_id,
         info.leader_epoch,

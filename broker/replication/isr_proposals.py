@@ -7,7 +7,7 @@ import logging
 import random
 from collections.abc import Callable, Coroutine
 
-from broker.replication.interfaces import IsrController, IsrProposal, view_of
+from broker.replication.interfaces import IsrController, IsrProposal, partition_view_of
 from broker.replication.partition import Partition
 from broker.replication.state.isr import IsrChange
 from broker.replication.state.partition_machine import REFUSAL_PAUSE_MS
@@ -54,10 +54,10 @@ class IsrProposals:
                 partition.index,
                 change.isr[0][0],
             )
-        self._spawn(self._settle(partition, change))
+        self._spawn(self._send_and_recheck(partition, change))
 
-    async def _settle(self, partition: Partition, change: IsrChange) -> None:
-        await settle(partition, change, self._controller, self._rng)
+    async def _send_and_recheck(self, partition: Partition, change: IsrChange) -> None:
+        await send_until_resolved(partition, change, self._controller, self._rng)
         if partition.machine.partition_epoch == change.partition_epoch:
             # The change was refused. Check the ISR again after the state machine's back-off, since
             # the periodic check can be far off. The wait is doubled because timers can fire early.
@@ -65,7 +65,7 @@ class IsrProposals:
             partition.tick()
 
 
-async def settle(
+async def send_until_resolved(
     partition: Partition, change: IsrChange, controller: IsrController, rng: random.Random
 ) -> None:
     """Send an ISR change to the controller until it is accepted, refused or superseded.
@@ -87,9 +87,9 @@ async def settle(
         except ProtocolError as error:
             logger.info("the ISR %s of %r was not taken: %s", change.isr, partition, error)
             if error.code in REFUSALS:
-                partition.isr_refused(change)
+                partition.on_isr_refused(change)
                 return
         else:
-            partition.isr_accepted(change, view_of(info))
+            partition.on_isr_accepted(change, partition_view_of(info))
             return
         await asyncio.sleep(backoff.next_seconds())

@@ -17,10 +17,10 @@ from ottla.core.health.steps import Action, manual_step
 from ottla.core.text.units import bytes_text
 from storage.damage.log_damage import NotRepaired
 from storage.errors import DISK_FULL, DamagedBatch, is_shortage
-from storage.lookups import when_cached
-from storage.manager.moving import take_over
+from storage.lookups import run_lookup
+from storage.manager.moving import promote_copy
 from storage.manager.pending_moves import PendingMove
-from storage.manifest.standing import Standing
+from storage.manifest.standing import LogTrust
 from storage.names import LOG_SUFFIX
 
 if TYPE_CHECKING:
@@ -39,10 +39,10 @@ SWAP_STALLED_MS_MAX: Final = 50
 SWAP_RETRY_MS: Final = 200
 THROTTLE_CHECK_MS: Final = 200
 RETRY_MS: Final = 5_000
-LOOK_MS: Final = 1_000
+OPEN_POLL_MS: Final = 1_000
 
 
-class _GivenUp(Exception):
+class _CopyAbandoned(Exception):
     """The copy is abandoned: the source log was truncated or closed, or the move was cancelled."""
 
 
@@ -201,7 +201,7 @@ class LogMoves:
                 self._logs.get_log(*move.key) is not None for move in self._pending.all()
             )
             try:
-                async with asyncio.timeout((RETRY_MS if are_open else LOOK_MS) / 1_000):
+                async with asyncio.timeout((RETRY_MS if are_open else OPEN_POLL_MS) / 1_000):
                     await self._woken.wait()
             except TimeoutError:
                 pass
@@ -237,7 +237,7 @@ class LogMoves:
                 self._end(move)
             return
         log = partition.log
-        if log is None or log.damage.ranges or log.facts.standing is not Standing.SOUND:
+        if log is None or log.damage.ranges or log.facts.standing is not LogTrust.SOUND:
             return
         if log.directory is directory:  # a damaged log was replicated again, into the target
             self._end(move)
@@ -246,7 +246,7 @@ class LogMoves:
             return
         try:
             await self._move(key, partition, partition.usable_log, directory)
-        except _GivenUp:
+        except _CopyAbandoned:
             logger.info("%s: the copy in %s is given up", name, directory.path)
         except (DamagedBatch, NotRepaired) as error:
             logger.warning("%s moves to %s after a repair: %s", name, directory.path, error)
@@ -259,7 +259,7 @@ class LogMoves:
             if error.code is not ErrorCode.KAFKA_STORAGE_ERROR:
                 self._end(move)  # the source log is invalid, so a retry cannot help
         self._logs.drop_copy(*key)
-        self._logs.note_placed()
+        self._logs.notify_placement()
 
     def _end(self, move: PendingMove) -> None:
         """Forget a move, unless a later request has replaced it."""
@@ -283,11 +283,11 @@ class LogMoves:
                 or not copy.health.usable
                 or copy.log_end_offset < log.log_start_offset
             ):
-                raise _GivenUp
+                raise _CopyAbandoned
 
         copy = await asyncio.to_thread(self._logs.moving.begin, log, directory)
         self._logs.moving.add(copy)
-        self._logs.note_placed()
+        self._logs.notify_placement()
         if log.log_start_offset:
             copy.reset_to(log.log_start_offset)
         copy.deletions.inherit(removed)
@@ -306,7 +306,7 @@ class LogMoves:
             check()
             if not is_whole:
                 logger.warning("somebody has removed a file of the copy in %s", copy.folder)
-                raise _GivenUp
+                raise _CopyAbandoned
             stalled_ms = max(replica_log.directory.writer.stalled_ms for replica_log in (log, copy))
             is_announced = self._logs.placement is None or self._logs.placement.may_swap(*key)
             if not (saved and is_announced) or stalled_ms > SWAP_STALLED_MS_MAX:
@@ -329,7 +329,7 @@ class LogMoves:
 
         unsynced, damaged_offset = 0, None
         while copy.log_end_offset < log.log_end_offset:
-            found = await when_cached(find)
+            found = await run_lookup(find)
             if found is None:
                 return
             try:
@@ -361,9 +361,9 @@ class LogMoves:
         complete, and the caller must have checked that neither disk is stalled.
         """
         if log.damage.replay_offset is not None:  # the copy would inherit wrong producer state
-            raise _GivenUp
+            raise _CopyAbandoned
         log.write_queued()
-        partition.written()
+        partition.on_written()
         copied = 0
         while copy.log_end_offset < log.log_end_offset:
             found = log.read(copy.log_end_offset, CHUNK_BYTES, end_offset=log.log_end_offset)
@@ -378,9 +378,9 @@ class LogMoves:
             retired = self._logs.replace(log, copy)
         except OSError as error:
             log.directory.fail(error)
-            raise _GivenUp from None
+            raise _CopyAbandoned from None
         self._pending.remove((log.topic_id, log.partition))
-        take_over(copy, log)
+        promote_copy(copy, log)
         partition.use_log(copy)
         if partition.flush_due:
             partition.request_flush()

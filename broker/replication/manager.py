@@ -37,12 +37,12 @@ from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
 from broker.replication.state.disk_delay import DiskDelay
 from broker.replication.state.isr import IsrChange
-from broker.replication.stream.transport import Dial, call_dial
+from broker.replication.stream.transport import Dial, make_dial
 from broker.replication.throttle import Throttle, pause_problems
 from broker.replication.traffic import TopicTraffic
 from broker.replication.without_archive import NoRemoteTier
 from broker.rpc.server import GrpcServer
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import PartitionMetadata, TopicMetadata
 from ottla.core.clock import Clock
 from ottla.core.configs.broker_configs import FOLLOWER_THROTTLED_RATE, LEADER_THROTTLED_RATE
@@ -52,8 +52,8 @@ from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
 from storage.config import LogConfig
 from storage.damage.log_damage import Damage
-from storage.manifest.deletions import KEEP_ALL, Limits
-from storage.process.tasks import start_in
+from storage.manifest.deletions import KEEP_ALL, DeletionLimits
+from storage.process.tasks import start_in_group
 
 if TYPE_CHECKING:
     from storage.log.log import Log
@@ -95,11 +95,11 @@ class ReplicaManager:
         self._logs = log_manager
         self._no_tier: NoRemoteTier | None = NoRemoteTier(metadata)
         self.remote_tier: RemoteTier = self._no_tier
-        log_manager.set_holds(self.remote_tier.hold)
+        log_manager.set_hold_provider(self.remote_tier.hold)
         self._metadata = metadata
         self._controller = controller
         self._settings = settings
-        self._dial = dial or call_dial(tls, settings)
+        self._dial = dial or make_dial(tls, settings)
         self._rng = rng or random.Random()
         self._proposals = IsrProposals(settings.node_id, controller, self._rng, self._spawn)
         self._streams = FollowerStreams(self._stream_to)
@@ -126,7 +126,7 @@ class ReplicaManager:
         """Notifies broker/repair when damage is found or repaired in a replica's log."""
         self._listeners: list[Callable[[LeadershipChange], None]] = []
         self._group_commit = GroupCommit(
-            log_manager.directories, Partition.written, log_manager.housekeeping.counts, clock
+            log_manager.directories, Partition.on_written, log_manager.housekeeping.counts, clock
         )
         self.log_moves = LogMoves(
             log_manager, self._partitions.get, Throttle(settings.log_dirs_rate), clock
@@ -175,17 +175,17 @@ class ReplicaManager:
         """Set once this broker is registered and has opened its logs."""
         return self._assigned.opening.opened
 
-    async def until_open(self) -> None:
+    async def wait_until_open(self) -> None:
         """Wait up to a second for the logs of new partitions to open."""
-        await self._assigned.opening.until_open()
+        await self._assigned.opening.wait_until_open()
 
     def is_opening_to_lead(self, topic_id: Uuid, index: int) -> bool:
         """Whether this broker is the partition's leader, and has yet to open the log."""
         return self._assigned.opening.is_opening_to_lead((topic_id, index))
 
-    async def while_opening_to_lead(self, topic_id: Uuid, index: int) -> None:
+    async def wait_while_opening_to_lead(self, topic_id: Uuid, index: int) -> None:
         """Wait until `is_opening_to_lead` is false. The caller must bound the wait."""
-        await self._assigned.opening.while_opening_to_lead((topic_id, index))
+        await self._assigned.opening.wait_while_opening_to_lead((topic_id, index))
 
     def partition(self, topic: str, index: int) -> Partition:
         """Return the local replica. Raises UNKNOWN_TOPIC_OR_PARTITION or NOT_LEADER_OR_FOLLOWER."""
@@ -195,7 +195,7 @@ class ReplicaManager:
         known = self._metadata.state.topic_named(topic)
         if known is None:
             raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-        raise self._absent(known, index)
+        raise self._missing_replica_error(known, index)
 
     def log_config(self, topic: TopicMetadata) -> LogConfig:
         """Return the topic's log settings, even if it has no replica here."""
@@ -215,9 +215,9 @@ class ReplicaManager:
         known = self._metadata.state.topics.get(topic_id)
         if known is None:
             raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID)
-        raise self._absent(known, index)
+        raise self._missing_replica_error(known, index)
 
-    def compaction_limits(self, log: Log) -> Limits:
+    def compaction_limits(self, log: Log) -> DeletionLimits:
         """Return which tombstones `log` may drop, and up to which offset it should be compacted.
 
         A replica normally drops a tombstone only after all replicas have compacted past it. A
@@ -275,10 +275,10 @@ class ReplicaManager:
         yield from self._no_tier.problems() if self._no_tier else ()
         yield from self._replica_logs.problems(self._metadata.state)
         yield from self._assigned.missing_logs.problems(self._metadata.state)
-        yield from self._paused_replication()
+        yield from self._paused_replication_problems()
         yield from self.log_moves.problems(self._settings.node_id)
 
-    def _paused_replication(self) -> Iterator[Problem]:
+    def _paused_replication_problems(self) -> Iterator[Problem]:
         """Yield a problem for each throttle whose rate of 0 keeps followers out of the ISR."""
         node_id, partitions = self._settings.node_id, self._partitions.values()
         if self._service.throttle.is_paused:
@@ -286,7 +286,7 @@ class ReplicaManager:
                 f"{partition.topic}-{partition.index}"
                 for partition in partitions
                 if partition.is_leader
-                and partition.throttled.sends(node_id)
+                and partition.throttled.throttles_leader(node_id)
                 and partition.machine.followers.keys() - {*partition.isr}
             )
             yield from pause_problems(LEADER_THROTTLED_RATE.name, node_id, unsent)
@@ -294,7 +294,7 @@ class ReplicaManager:
             unreceived = (
                 f"{partition.topic}-{partition.index}"
                 for partition in partitions
-                if partition.throttled.takes(node_id) and node_id not in partition.isr
+                if partition.throttled.throttles_follower(node_id) and node_id not in partition.isr
             )
             yield from pause_problems(FOLLOWER_THROTTLED_RATE.name, node_id, unreceived)
 
@@ -312,7 +312,7 @@ class ReplicaManager:
         records until they are uploaded.
         """
         self.remote_tier, self._no_tier = tier, None
-        self._logs.set_holds(tier.hold)
+        self._logs.set_hold_provider(tier.hold)
 
     def delay_leaders(self, must_wait: Callable[[Partition, PartitionMetadata], bool]) -> None:
         """Set a check that can keep an elected leader from serving. Call this before `run`.
@@ -421,7 +421,7 @@ class ReplicaManager:
 
     @property
     def level(self) -> int:
-        return rules_of(self._metadata.state)
+        return finalized_level(self._metadata.state)
 
     def propose(self, partition: Partition, change: IsrChange) -> None:
         self._proposals.propose(partition, change)
@@ -450,9 +450,9 @@ class ReplicaManager:
     def damage_changed(self, partition: Partition) -> None:
         self.on_damage(partition)
 
-    def follower_at_damage(self, partition: Partition, damage: Damage) -> bool:
+    def on_follower_at_damage(self, partition: Partition, damage: Damage) -> bool:
         state = self._metadata.state
-        if rules_of(state) < Level.REPAIRS:
+        if finalized_level(state) < Level.REPAIRS:
             return False
         action = decide_at_damage(partition, damage, state)
         if action is Action.RESIGN:
@@ -484,15 +484,15 @@ class ReplicaManager:
         self._streams.note_log_start(partition)
 
     def _on_tick(self, due: list[Partition]) -> None:
-        self._health.look(due)
+        self._health.check_replicas(due)
         if self.clock.now_ms() >= self._reopen_at_ms:
             self._reopen_at_ms = self.clock.now_ms() + REOPEN_MS
-            self._replica_logs.try_full_again()
+            self._replica_logs.retry_full_logs()
 
     def _spawn(self, work: Coroutine[object, object, None]) -> None:
-        start_in(self._group, work)
+        start_in_group(self._group, work)
 
-    def _absent(self, topic: TopicMetadata, index: int) -> ProtocolError:
+    def _missing_replica_error(self, topic: TopicMetadata, index: int) -> ProtocolError:
         if 0 <= index < len(topic.partitions):
             return ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         return ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)

@@ -67,11 +67,11 @@ class OpeningProgress:
             or key in self._missing_logs.missing
         )
 
-    async def while_opening_to_lead(self, key: PartitionKey) -> None:
+    async def wait_while_opening_to_lead(self, key: PartitionKey) -> None:
         while self.is_opening_to_lead(key):
             await self._has_progressed.wait()
 
-    async def until_open(self) -> None:
+    async def wait_until_open(self) -> None:
         """Wait until all assigned logs are open, for OPEN_WAIT_MS_MAX at most."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(OPEN_WAIT_MS_MAX / 1000):

@@ -13,7 +13,10 @@ from broker.replication.interfaces import Admission, Appended, LeadershipChange,
 from broker.replication.replica.admissions import PendingAdmissions
 from broker.replication.replica.commit_futures import CommitFuture
 from broker.replication.replica.consumer_view import ConsumerView, ViewHost
-from broker.replication.replica.damaged_retries import as_stored, check_unreplayed
+from broker.replication.replica.damaged_retries import (
+    check_not_retry_of_damaged,
+    with_stored_offset_and_epoch,
+)
 from broker.replication.replica.missed_markers import MissedMarkers
 from broker.replication.replica.serving import ServingState, offline_error
 from broker.replication.replica.waiting_requests import ACKS_ALL, WaitingRequests
@@ -40,7 +43,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.record.control import end_transaction_batch
 from storage.lookups import NotDownloaded
-from storage.manifest.standing import Standing
+from storage.manifest.standing import LogTrust
 from storage.process.slicing import no_pauses
 
 if TYPE_CHECKING:
@@ -49,7 +52,7 @@ if TYPE_CHECKING:
     from controller.metadata.state import PartitionMetadata
     from storage.damage.log_damage import Damage
     from storage.log.log import Append, Log, LogSlice
-    from storage.log.message_rules import Prepared
+    from storage.log.message_rules import PreparedBatch
 
 
 class PartitionHost(ViewHost, Protocol):
@@ -90,7 +93,7 @@ class PartitionHost(ViewHost, Protocol):
         """
         ...
 
-    def follower_at_damage(self, partition: Partition, damage: Damage) -> bool:
+    def on_follower_at_damage(self, partition: Partition, damage: Damage) -> bool:
         """Handle a follower that has waited too long for the repair of the leader's log.
 
         Return whether to send it a placeholder, which marks those offsets as damaged in its log, so
@@ -209,14 +212,14 @@ class Partition:
             self.host.watch_disks(self)  # the log has moved to another disk
             log.note_high_watermark(self.high_watermark)
         self.log = self.serving.log = self.consumer_view.log = self.requests.log = log
-        log.on_written = self.written
-        log.on_rewritten = self._rewritten
-        self._rewritten()
+        log.on_written = self.on_written
+        log.on_rewritten = self._on_rewritten
+        self._on_rewritten()
         log.damage.on_change = self._damage_changed
         if log.damage.ranges:
             self._damage_changed()
 
-    def _rewritten(self) -> None:
+    def _on_rewritten(self) -> None:
         self.feed.recent.clear()
         self.check_soon()
         self.consumer_view.wake_fetchers()
@@ -282,7 +285,7 @@ class Partition:
     def is_unproven(self) -> bool:
         """Whether the log may be replaced once it is compared with the leader's (SAFETY
         rule 49)."""
-        return self.log is not None and self.log.facts.standing >= Standing.START_UNPROVEN
+        return self.log is not None and self.log.facts.standing >= LogTrust.START_UNPROVEN
 
     @property
     def log_end_offset(self) -> int:
@@ -298,7 +301,7 @@ class Partition:
     @property
     def full(self) -> bool:
         """Whether the disk is full or hangs, and so accepts no appends."""
-        return self.log is not None and self.log.directory.is_unable
+        return self.log is not None and self.log.directory.is_full_or_stuck
 
     @property
     def durable(self) -> bool:
@@ -333,7 +336,7 @@ class Partition:
         acks: int,
         internal: bool = False,
         expected_leader_epoch: int | None = None,
-        prepared: Prepared | None = None,
+        prepared: PreparedBatch | None = None,
     ) -> Appended:
         """Append one batch as leader. `requests.notify` waits for its write or its commit.
 
@@ -349,7 +352,7 @@ class Partition:
         """
         log = self._appendable_log(acks, expected_leader_epoch)
         if log.damage.unreplayed and not internal:
-            check_unreplayed(log, batch, has_followers=len(self.replicas) > 1)
+            check_not_retry_of_damaged(log, batch, has_followers=len(self.replicas) > 1)
         try:
             result = log.append_as_leader(
                 batch,
@@ -385,7 +388,7 @@ class Partition:
                 ErrorCode.NOT_LEADER_OR_FOLLOWER, f"the leader epoch is {machine.leader_epoch} now"
             )
         if checked.is_on:
-            machine.compare_resolved()
+            machine.check_cached_isr_state()
         if acks == ACKS_ALL and not machine.enough_replicas:
             raise ProtocolError(
                 ErrorCode.NOT_ENOUGH_REPLICAS,
@@ -405,7 +408,7 @@ class Partition:
         """
         log = self.usable_log
         if log.damage.at(base_offset) is not None:
-            self.resent_batch = as_stored(log, batch, base_offset)
+            self.resent_batch = with_stored_offset_and_epoch(log, batch, base_offset)
             self._damage_changed()
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "the stored batch is being repaired")
 
@@ -413,7 +416,7 @@ class Partition:
         """Prepare a new batch for the followers and the consumers."""
         end_offset = result.last_offset + 1
         self.traffic.records_in += end_offset - result.base_offset
-        self.feed.appended(result.base_offset, end_offset, result.batch)
+        self.feed.on_appended(result.base_offset, end_offset, result.batch)
         if result.is_abort:
             self.feed.recent.clear()
         elif self.consumer_view.has_readers:
@@ -424,7 +427,7 @@ class Partition:
         if log.config.has_flush_limit and self.flush_due:
             self.request_flush()
         if not log.directory.writer.is_running:
-            self.written()
+            self.on_written()
 
     def wait_committed(self, next_offset: int, leader_epoch: int) -> asyncio.Future[None]:
         """Return a future that completes when the high watermark reaches `next_offset`.
@@ -479,7 +482,10 @@ class Partition:
         """
         self.serving.check_role()
         self.missed_markers.write(self)
-        if self.usable_log.producers.has_open(producer_id, producer_epoch) and not even_if_open:
+        if (
+            self.usable_log.producers.has_open_transaction(producer_id, producer_epoch)
+            and not even_if_open
+        ):
             return None
         return self.admissions.begin(producer_id, producer_epoch)
 
@@ -597,7 +603,7 @@ class Partition:
         if self.is_leader and machine.has_slow_disk:
             self.host.watch_disks(self)
 
-    def isr_accepted(self, change: IsrChange, view: PartitionView) -> None:
+    def on_isr_accepted(self, change: IsrChange, view: PartitionView) -> None:
         self.apply(view)  # a change that completes a reassignment starts a new leader epoch
         self.run(self.machine.on_accepted(change, view, self.host.clock.now_ms()))
 
@@ -609,7 +615,7 @@ class Partition:
         if before != self.isr:
             self.consumer_view.wake_fetchers()  # the preferred read replica may have changed
 
-    def isr_refused(self, change: IsrChange) -> None:
+    def on_isr_refused(self, change: IsrChange) -> None:
         self.run(self.machine.on_refused(change, self.host.clock.now_ms()))
 
     # ---- events of the log
@@ -618,43 +624,43 @@ class Partition:
         self.run(self.machine.on_log_start_saved(log_start_offset))
 
     def request_flush(self) -> None:
-        """Schedule an fsync of the log. When it completes, `self.written()` is called."""
+        """Schedule an fsync of the log. When it completes, `self.on_written()` is called."""
         self.host.request_flush(self)
 
-    def written(self, has_dropped: bool = False) -> None:
+    def on_written(self, has_dropped: bool = False) -> None:
         """Handle a completed write or fsync.
 
         `has_dropped` means that the disk is full and the log has discarded its unwritten batches.
         """
         if self.log is None or has_dropped or not self.log.health.usable:
-            self._write_failed(has_dropped)
+            self._on_write_failed(has_dropped)
         elif self.machine.role is Role.LEADER:
-            self.run(self._written_as_leader(self.log.written_end_offset))
+            self.run(self._on_written_as_leader(self.log.written_end_offset))
         elif self.acknowledge is not None and self.machine.role is Role.FOLLOWER:
             self.acknowledge(self, False)
 
-    def _written_as_leader(self, end_offset: int) -> Sequence[Effect]:
+    def _on_written_as_leader(self, end_offset: int) -> Sequence[Effect]:
         if end_offset > self.machine.log_end_offset:
-            self.feed.written(end_offset)
+            self.feed.on_written(end_offset)
         return self.machine.on_local_end(end_offset, self.counted_end, self.host.clock.now_ms())
 
-    def _write_failed(self, has_dropped: bool) -> None:
+    def _on_write_failed(self, has_dropped: bool) -> None:
         log = self.log
         if log is None or self.machine.role is Role.OFFLINE:
             return
         if not log.health.usable:
             self.note_failure(ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR))
         elif self.is_leader:
-            effects = self._written_as_leader(log.written_end_offset)
-            self.run([*effects, *self._dropped_as_leader(log)])
+            effects = self._on_written_as_leader(log.written_end_offset)
+            self.run([*effects, *self._on_dropped_as_leader(log)])
         else:
-            self.truncated()
+            self.on_truncated()
             if self.acknowledge is not None:
                 self.acknowledge(self, True)
         if has_dropped:
             self.host.log_failed(self)
 
-    def _dropped_as_leader(self, log: Log) -> Sequence[Effect]:
+    def _on_dropped_as_leader(self, log: Log) -> Sequence[Effect]:
         self.requests.note_dropped()
         effects = self.machine.on_unwritten_dropped()
         self.feed.cancel_all(ErrorCode.KAFKA_STORAGE_ERROR)
@@ -671,11 +677,11 @@ class Partition:
         self.serving.has_unchecked_tail = False
         self.usable_log.facts.note_compared()
 
-    def truncated(self) -> None:
+    def on_truncated(self) -> None:
         """Update the state machine after a follower's log was truncated."""
         before, log = self.high_watermark, self.usable_log
         self.machine.on_truncated(log.log_end_offset, log.log_start_offset)
-        self._rewritten()
+        self._on_rewritten()
         if self.high_watermark < before:
             # Save the lower value, or the old checkpoint would cover new, uncommitted records.
             log.note_high_watermark(self.high_watermark)
@@ -701,15 +707,15 @@ class Partition:
 
     def go_offline(self) -> None:
         """Stop serving, because the log or its directory failed."""
-        self._end(ErrorCode.KAFKA_STORAGE_ERROR)
+        self._stop_serving(ErrorCode.KAFKA_STORAGE_ERROR)
 
     def retire(self, *, is_moved: bool) -> None:
         """Stop serving, because the replica was reassigned (`is_moved`) or its topic deleted."""
-        self._end(
+        self._stop_serving(
             ErrorCode.NOT_LEADER_OR_FOLLOWER if is_moved else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         )
 
-    def _end(self, code: ErrorCode) -> None:
+    def _stop_serving(self, code: ErrorCode) -> None:
         was_leader = self.is_leader
         self.serving.offline_code = code
         self.run(self.machine.on_offline(code))
@@ -726,12 +732,12 @@ class Partition:
             match effect:
                 case HighWatermarkMoved():
                     self.feed.state_changed()
-                    self.moved()
+                    self.on_high_watermark_moved()
                 case WaitersReleased():
                     self.requests.release(effect.waiters)
                 case WaitersFailed():
                     # The failed request's connection may go on to a fetch, before `wake_fetchers`.
-                    self.consumer_view.forget_offsets()
+                    self.consumer_view.invalidate_offsets()
                     self.requests.fail(effect.waiters, effect.code)
                 case ProposeIsr():
                     self.host.propose(self, effect.change)
@@ -740,7 +746,7 @@ class Partition:
                 case BecameFollower():
                     self._become_follower()
 
-    def moved(self) -> None:
+    def on_high_watermark_moved(self) -> None:
         """Save the high watermark after it has moved, and notify the readers."""
         if self.log is not None:
             self.log.note_high_watermark(self.machine.high_watermark)
@@ -768,7 +774,7 @@ class Partition:
         self.feed.cancel_all(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if self.log is not None:
             self.log.forget_empty_epoch()
-            self.log.limit_epochs(self.leader_epoch)
+            self.log.reject_epochs_above(self.leader_epoch)
         self._report_leadership(False)
         self.consumer_view.wake_fetchers()
 

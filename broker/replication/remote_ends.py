@@ -32,14 +32,14 @@ CALL_SECONDS_MAX: Final = 2.0
 _PARTITIONS_PER_PAUSE: Final = 500
 
 TopicPartition: TypeAlias = tuple[str, int]
-Bounds: TypeAlias = tuple[int, int]
+OffsetBounds: TypeAlias = tuple[int, int]
 """A log start offset (inclusive) and a high watermark (exclusive)."""
-Report: TypeAlias = tuple[int, int, int]
+OffsetReport: TypeAlias = tuple[int, int, int]
 """(log start offset, high watermark, bit mask of the recent markers and aborted records)."""
-NOT_LED: Final = -1
+NOT_LEADER_OFFSET: Final = -1
 
 
-class RemoteEnds:
+class RemoteOffsetCache:
     """Caches the log start offsets and high watermarks of partitions on other brokers.
 
     A group coordinator needs them for its lag metrics. After each metrics scrape, the cache queries
@@ -55,91 +55,91 @@ class RemoteEnds:
         self._cluster_id = cluster_id
         self._metadata = metadata
         self._channels = channels
-        self._known: dict[TopicPartition, Report] = {}
-        self._missed: dict[TopicPartition, None] = {}
+        self._cache: dict[TopicPartition, OffsetReport] = {}
+        self._looked_up: dict[TopicPartition, None] = {}
         self._wake = asyncio.Event()
 
-    def bounds(self, topic: str, index: int) -> Bounds | None:
+    def bounds(self, topic: str, index: int) -> OffsetBounds | None:
         report = self.report(topic, index)
         return None if report is None else report[:2]
 
-    def report(self, topic: str, index: int) -> Report | None:
+    def report(self, topic: str, index: int) -> OffsetReport | None:
         """Return a partition's cached offsets, or None if there are none yet.
 
         The partition's leader is queried for new values after the current metrics scrape.
         """
-        if len(self._missed) < PARTITIONS_MAX:
-            self._missed[topic, index] = None
-        return self._known.get((topic, index))
+        if len(self._looked_up) < PARTITIONS_MAX:
+            self._looked_up[topic, index] = None
+        return self._cache.get((topic, index))
 
-    def page_is_made(self) -> None:
+    def on_scrape_finished(self) -> None:
         """Start a refresh, because a metrics scrape has finished."""
-        if self._missed or self._known:
+        if self._looked_up or self._cache:
             self._wake.set()
 
     async def run(self) -> None:
         while True:
             await self._wake.wait()
             self._wake.clear()
-            missed, self._missed = self._missed, {}
-            await self._ask(list(missed))
+            missed, self._looked_up = self._looked_up, {}
+            await self._refresh(list(missed))
 
-    async def ask(self, partitions: Sequence[TopicPartition]) -> dict[TopicPartition, Bounds]:
+    async def ask(self, partitions: Sequence[TopicPartition]) -> dict[TopicPartition, OffsetBounds]:
         """Query the leaders, bypassing the cache. Partitions without a response are omitted."""
         by_leader: dict[int, list[TopicPartition]] = {}
         for partition in partitions[:PARTITIONS_MAX]:
-            leader_id = self._maybe_leader(*partition)
+            leader_id = self._remote_leader_id(*partition)
             if leader_id is not None:
                 by_leader.setdefault(leader_id, []).append(partition)
-        found: dict[TopicPartition, Report] = {}
+        found: dict[TopicPartition, OffsetReport] = {}
         await asyncio.gather(
             *(
-                self._ask_leader(*leader_and_partitions, found)
+                self._query_leader(*leader_and_partitions, found)
                 for leader_and_partitions in by_leader.items()
             )
         )
         return {partition: report[:2] for partition, report in found.items()}
 
-    async def _ask(self, partitions: Sequence[TopicPartition]) -> None:
+    async def _refresh(self, partitions: Sequence[TopicPartition]) -> None:
         by_leader: dict[int, list[TopicPartition]] = {}
-        kept: dict[TopicPartition, Report] = {}
+        kept: dict[TopicPartition, OffsetReport] = {}
         for number, partition in enumerate(partitions, 1):
-            leader_id = self._maybe_leader(*partition)
+            leader_id = self._remote_leader_id(*partition)
             if leader_id is not None:
                 by_leader.setdefault(leader_id, []).append(partition)
-            if partition in self._known:
-                kept[partition] = self._known[partition]
+            if partition in self._cache:
+                kept[partition] = self._cache[partition]
             if number % _PARTITIONS_PER_PAUSE == 0:
                 await asyncio.sleep(0)
-        self._known = kept
+        self._cache = kept
         await asyncio.gather(
             *(
-                self._ask_leader(*leader_and_partitions, kept)
+                self._query_leader(*leader_and_partitions, kept)
                 for leader_and_partitions in by_leader.items()
             )
         )
 
-    def _maybe_leader(self, topic: str, index: int) -> int | None:
+    def _remote_leader_id(self, topic: str, index: int) -> int | None:
         known = self._metadata.state.topic_named(topic)
         if known is None or not 0 <= index < len(known.partitions):
-            self._known.pop((topic, index), None)  # the topic was deleted
+            self._cache.pop((topic, index), None)  # the topic was deleted
             return None
         leader_id = known.partitions[index].leader_id
         if leader_id is None:
-            self._known.pop((topic, index), None)  # without a leader, the lag is unknown
+            self._cache.pop((topic, index), None)  # without a leader, the lag is unknown
         return None if leader_id == self._node_id else leader_id
 
-    async def _ask_leader(
+    async def _query_leader(
         self,
         leader_id: int,
         partitions: Sequence[TopicPartition],
-        found: dict[TopicPartition, Report],
+        found: dict[TopicPartition, OffsetReport],
     ) -> None:
-        channel = await self._channels.maybe_to(leader_id)
+        channel = await self._channels.maybe_channel_to(leader_id)
         if channel is None:
             return
         stub: HighWatermarksAsyncStub = HighWatermarksStub(channel)
-        for chunk in _pieces(partitions):
+        for chunk in _chunks(partitions):
             request = TellRequest(
                 cluster_id=self._cluster_id,
                 receiver_id=leader_id,
@@ -165,7 +165,7 @@ class RemoteEnds:
                     found[partition] = starts[position], ends[position], skipped
 
 
-def _pieces(partitions: Sequence[TopicPartition]) -> Iterator[list[TopicPartition]]:
+def _chunks(partitions: Sequence[TopicPartition]) -> Iterator[list[TopicPartition]]:
     rest = iter(partitions)
     while chunk := list(islice(rest, PARTITIONS_PER_CALL)):
         yield chunk
@@ -225,9 +225,9 @@ class HighWatermarkService(HighWatermarksServicer):
             },
         )
 
-    def _report(self, topic: str, index: int) -> Report:
+    def _report(self, topic: str, index: int) -> OffsetReport:
         partition = self._partitions.maybe_partition(topic, index)
         if partition is None or not partition.is_leader:
-            return NOT_LED, NOT_LED, 0
+            return NOT_LEADER_OFFSET, NOT_LEADER_OFFSET, 0
         view = partition.consumer_view
         return view.start_offset, partition.high_watermark, view.skipped_offsets

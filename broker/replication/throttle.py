@@ -20,8 +20,8 @@ from ottla.core.reassignment.throttles import resume_step
 UNLIMITED = 2**63 - 1
 """Kafka's default throttle rate."""
 BURST_MS = 1_000
-EVERY: Final = "*"
-_NOBODY: Final[frozenset[int]] = frozenset()
+ALL_REPLICAS: Final = "*"
+_NO_BROKERS: Final[frozenset[int]] = frozenset()
 
 
 class Throttle:
@@ -31,11 +31,11 @@ class Throttle:
     overdraw the bucket, and the next message then waits longer. A rate of 0 pauses the traffic.
     """
 
-    __slots__ = ("_bytes_per_second", "_paid_until_ms", "bytes_taken")
+    __slots__ = ("_bytes_per_second", "_next_allowed_ms", "bytes_taken")
 
     def __init__(self, bytes_per_second: int) -> None:
         self._bytes_per_second = bytes_per_second
-        self._paid_until_ms: float | None = None
+        self._next_allowed_ms: float | None = None
         self.bytes_taken = 0
 
     @property
@@ -50,13 +50,13 @@ class Throttle:
         """Set the rate. A change cancels any wait caused by the old rate."""
         if bytes_per_second != self._bytes_per_second:
             self._bytes_per_second = bytes_per_second
-            self._paid_until_ms = None
+            self._next_allowed_ms = None
 
     def wait_ms(self, now_ms: int) -> float:
         """Return how long the next message must wait. The wait is infinite during a pause."""
         if self.is_paused:
             return math.inf
-        return 0.0 if self._paid_until_ms is None else max(0.0, self._paid_until_ms - now_ms)
+        return 0.0 if self._next_allowed_ms is None else max(0.0, self._next_allowed_ms - now_ms)
 
     def take(self, size: int, now_ms: int) -> None:
         """Count `size` bytes against the rate."""
@@ -64,9 +64,9 @@ class Throttle:
         if self.is_paused:
             return
         unused_since_ms = float(now_ms - BURST_MS)
-        paid = self._paid_until_ms
+        paid = self._next_allowed_ms
         start_ms = unused_since_ms if paid is None else max(paid, unused_since_ms)
-        self._paid_until_ms = start_ms + size * 1_000 / self._bytes_per_second
+        self._next_allowed_ms = start_ms + size * 1_000 / self._bytes_per_second
 
 
 def pause_problems(setting: str, broker_id: int, names: Iterable[str]) -> Iterator[Problem]:
@@ -92,28 +92,28 @@ class ThrottledReplicas:
     leaders: frozenset[int] | None
     followers: frozenset[int] | None
 
-    def sends(self, leader_id: int) -> bool:
+    def throttles_leader(self, leader_id: int) -> bool:
         """Whether `leader.replication.throttled.rate` applies to what `leader_id` sends."""
         return self.leaders is None or leader_id in self.leaders
 
-    def takes(self, follower_id: int) -> bool:
+    def throttles_follower(self, follower_id: int) -> bool:
         """Whether `follower.replication.throttled.rate` applies to what `follower_id` receives."""
         return self.followers is None or follower_id in self.followers
 
 
-NOT_THROTTLED: Final = ThrottledReplicas(_NOBODY, _NOBODY)
+NOT_THROTTLED: Final = ThrottledReplicas(_NO_BROKERS, _NO_BROKERS)
 
 
 def throttled_replicas(configs: Mapping[str, str], index: int) -> ThrottledReplicas:
     """Parse the throttled replicas of partition `index` from validated topic settings."""
-    leaders = _brokers(configs.get(LEADER_THROTTLED_REPLICAS, ""), index)
-    followers = _brokers(configs.get(FOLLOWER_THROTTLED_REPLICAS, ""), index)
-    if leaders == followers == _NOBODY:
+    leaders = _parse_brokers(configs.get(LEADER_THROTTLED_REPLICAS, ""), index)
+    followers = _parse_brokers(configs.get(FOLLOWER_THROTTLED_REPLICAS, ""), index)
+    if leaders == followers == _NO_BROKERS:
         return NOT_THROTTLED
     return ThrottledReplicas(leaders, followers)
 
 
-def throttled_in(
+def effective_throttled_replicas(
     configs: Mapping[str, str], partition: PartitionMetadata, min_insync_replicas: int
 ) -> ThrottledReplicas:
     """Return which replicas of a partition are throttled.
@@ -132,16 +132,20 @@ def throttled_in(
     adding = frozenset(partition.adding_replicas)
     is_writable = len(partition.isr) >= partition.required_in_sync(min_insync_replicas)
     are_others_in_sync = adding.union(partition.isr).issuperset(partition.target_replicas)
-    return ThrottledReplicas(None if is_writable and are_others_in_sync else _NOBODY, adding)
+    return ThrottledReplicas(None if is_writable and are_others_in_sync else _NO_BROKERS, adding)
 
 
-def _brokers(listed: str, index: int) -> frozenset[int] | None:
-    return None if listed.strip() == EVERY else _by_partition(listed).get(index, _NOBODY)
+def _parse_brokers(listed: str, index: int) -> frozenset[int] | None:
+    return (
+        None
+        if listed.strip() == ALL_REPLICAS
+        else _parse_brokers_by_partition(listed).get(index, _NO_BROKERS)
+    )
 
 
 # Cached, because all partitions of a topic parse the same list.
 @lru_cache(maxsize=64)
-def _by_partition(listed: str) -> Mapping[int, frozenset[int]]:
+def _parse_brokers_by_partition(listed: str) -> Mapping[int, frozenset[int]]:
     found: dict[int, set[int]] = {}
     for entry in filter(None, map(str.strip, listed.split(","))):
         partition, _, broker = entry.partition(":")

@@ -13,21 +13,21 @@ from controller.metadata.state import TOPIC
 from ottla.core.configs.topic_configs import is_tiered
 from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.steps import Action, manual_step
-from storage.log.retention import Hold
+from storage.log.retention import ArchiveHold
 from storage.lookups import NotDownloaded
 
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache
     from storage.log.log import Log, LogSlice
-    from storage.segments.search import Found
+    from storage.segments.search import TimestampAndOffset
 
 
 class NoRemoteTier:
     def __init__(self, metadata: MetadataCache) -> None:
         self._metadata = metadata
 
-    def hold(self, log: Log) -> Hold:
-        return Hold(is_suspended=log.topic_id in self._metadata.state.restores)
+    def hold(self, log: Log) -> ArchiveHold:
+        return ArchiveHold(is_suspended=log.topic_id in self._metadata.state.restores)
 
     def open(self, log: Log, *, is_leader: bool = False) -> LocalTier:
         return LocalTier(log)
@@ -80,10 +80,10 @@ class LocalTier:
             self.check_known()
         return self._log.read(offset, max_bytes, end_offset=end_offset, at_least_one=at_least_one)
 
-    def offset_for_timestamp(self, timestamp_ms: int, end_offset: int) -> Found | None:
+    def offset_for_timestamp(self, timestamp_ms: int, end_offset: int) -> TimestampAndOffset | None:
         self.check_known()
         return self._log.offset_for_timestamp(timestamp_ms, end_offset)
 
-    def max_timestamp_offset(self, end_offset: int) -> Found | None:
+    def max_timestamp_offset(self, end_offset: int) -> TimestampAndOffset | None:
         self.check_known()
         return self._log.max_timestamp_offset(end_offset)

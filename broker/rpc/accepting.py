@@ -14,7 +14,7 @@ from functools import partial
 from typing import Final
 
 from broker.ports.connecting import PendingConnection
-from broker.ports.listening import Backlog, hosts_to_bind
+from broker.ports.listening import BacklogAcceptor, hosts_to_bind
 from controller.callers import RefusalLog
 from controller.channels import HANDSHAKE_MS_MAX
 from ottla.core.addresses import Address
@@ -27,11 +27,13 @@ HANDSHAKE_SECONDS_MAX: Final = HANDSHAKE_MS_MAX / 1000
 TLS_HANDSHAKE: Final = b"\x16"
 """The first byte of a TLS connection (RFC 8446, 5.1)."""
 _BACKLOG: Final = 128
-_EXHAUSTED: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+_OUT_OF_RESOURCES_ERRNOS: Final = frozenset(
+    {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
+)
 _PAUSE_SECONDS: Final = 1.0
 """The pause after an accept that failed because the system lacks descriptors or memory."""
 
-_FAULTS: Final = {
+_TLS_ERROR_TEXTS: Final = {
     "CERTIFICATE_VERIFY_FAILED": "its certificate has expired, or no authority of "
     "internal.ssl.ca.location has signed it",
     "HTTP_REQUEST": "it does not use TLS",
@@ -59,8 +61,8 @@ class Acceptor:
         self.accepts_plaintext = False
         """Whether callers may also connect without TLS, because the cluster is migrating to TLS."""
         self._make_protocol = make_protocol
-        self._accepting: list[asyncio.Task[None]] = []
-        self._unfinished: dict[asyncio.Task[None], str] = {}
+        self._accept_tasks: list[asyncio.Task[None]] = []
+        self._pending_handshakes: dict[asyncio.Task[None], str] = {}
         """Each handshake with the caller's address, the oldest first."""
         self._refusals = RefusalLog(logger)
         self.port = 0
@@ -84,11 +86,11 @@ class Acceptor:
                 listening.close()
             raise
         self.port = sockets[0].getsockname()[1]
-        self._accepting = [loop.create_task(self._accept(listening)) for listening in sockets]
+        self._accept_tasks = [loop.create_task(self._accept(listening)) for listening in sockets]
 
     async def close(self) -> None:
         """Accept no more connections, and end unfinished handshakes."""
-        tasks = [*self._accepting, *self._unfinished]
+        tasks = [*self._accept_tasks, *self._pending_handshakes]
         for task in tasks:
             task.cancel()
         if tasks:
@@ -96,31 +98,31 @@ class Acceptor:
 
     async def _accept(self, listening: socket.socket) -> None:
         loop = asyncio.get_running_loop()
-        backlog = Backlog(listening)
+        backlog = BacklogAcceptor(listening)
         with listening:
             while True:
                 try:
                     caller, name = await backlog.accept()
                 except OSError as error:
                     # Any other error concerns one caller, which may have gone already.
-                    is_exhausted = error.errno in _EXHAUSTED
+                    is_exhausted = error.errno in _OUT_OF_RESOURCES_ERRNOS
                     if is_exhausted:
                         logger.error("the internal listener cannot accept connections: %s", error)
                     await asyncio.sleep(_PAUSE_SECONDS if is_exhausted else 0)
                     continue
-                if self.tls is not None and len(self._unfinished) >= HANDSHAKES_MAX:
-                    self._give_up_one()
+                if self.tls is not None and len(self._pending_handshakes) >= HANDSHAKES_MAX:
+                    self._cancel_oldest_handshake()
                 task = loop.create_task(self._connect(caller, Address(str(name[0]), int(name[1]))))
-                self._unfinished[task] = str(name[0])
-                task.add_done_callback(lambda ended: self._unfinished.pop(ended, None))
-                if len(self._unfinished) >= HANDSHAKES_MAX:
+                self._pending_handshakes[task] = str(name[0])
+                task.add_done_callback(lambda ended: self._pending_handshakes.pop(ended, None))
+                if len(self._pending_handshakes) >= HANDSHAKES_MAX:
                     await asyncio.sleep(0)  # a task must begin before it is cancelled
 
-    def _give_up_one(self) -> None:
-        (busiest, _), *_ = Counter(self._unfinished.values()).most_common(1)
-        oldest = next(task for task, host in self._unfinished.items() if host == busiest)
+    def _cancel_oldest_handshake(self) -> None:
+        (busiest, _), *_ = Counter(self._pending_handshakes.values()).most_common(1)
+        oldest = next(task for task, host in self._pending_handshakes.items() if host == busiest)
         oldest.cancel()
-        del self._unfinished[oldest]
+        del self._pending_handshakes[oldest]
 
     async def _connect(self, caller: socket.socket, address: Address) -> None:
         loop = asyncio.get_running_loop()
@@ -137,7 +139,7 @@ class Acceptor:
                     ssl_handshake_timeout=HANDSHAKE_SECONDS_MAX if tls else None,
                 )
         except ssl.SSLError as error:
-            fault = _FAULTS.get(error.reason or "", f"the TLS handshake failed: {error}")
+            fault = _TLS_ERROR_TEXTS.get(error.reason or "", f"the TLS handshake failed: {error}")
             self._refusals.warn(str(address), fault)
         except OSError as error:
             # Controllers connect and disconnect to see whether a broker's process lives.

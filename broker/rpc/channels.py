@@ -14,7 +14,7 @@ from broker.ports.addresses import Address
 from controller.channels import RetiredChannels, open_channel
 from controller.metadata.state import BrokerRegistration, ClusterState
 
-RENEWAL_SECONDS: Final = 1.0
+CHANNEL_AGE_SECONDS_MIN: Final = 1.0
 """A channel that cannot connect is kept for this long, with its own pauses between attempts."""
 
 
@@ -26,7 +26,7 @@ class StateSource(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
+class _CachedChannel:
     broker: BrokerRegistration
     opened_at: float
     channel: grpc.aio.Channel
@@ -50,7 +50,7 @@ class InternalChannels:
     ) -> None:
         self._metadata = metadata
         self._credentials = credentials
-        self._channels: dict[int, _Known] = {}
+        self._channels: dict[int, _CachedChannel] = {}
         self._retired = RetiredChannels()
 
     async def close(self) -> None:
@@ -59,7 +59,7 @@ class InternalChannels:
             await cached.channel.close()
         await self._retired.close()
 
-    async def maybe_to(self, broker_id: int) -> grpc.aio.Channel | None:
+    async def maybe_channel_to(self, broker_id: int) -> grpc.aio.Channel | None:
         """Return a channel to the broker, or None if it is fenced or not registered."""
         broker = self._metadata.state.brokers.get(broker_id)
         if broker is None or broker.fenced:
@@ -74,12 +74,12 @@ class InternalChannels:
             self._retired.add(cached.channel)
         target = str(Address(broker.internal_host, broker.internal_port))
         channel = open_channel(target, credentials)
-        self._channels[broker_id] = _Known(broker, now, channel, credentials)
+        self._channels[broker_id] = _CachedChannel(broker, now, channel, credentials)
         return channel
 
 
-def _cannot_connect(cached: _Known, now: float) -> bool:
+def _cannot_connect(cached: _CachedChannel, now: float) -> bool:
     return (
-        now - cached.opened_at >= RENEWAL_SECONDS
+        now - cached.opened_at >= CHANNEL_AGE_SECONDS_MIN
         and cached.channel.get_state() is grpc.ChannelConnectivity.TRANSIENT_FAILURE
     )

@@ -7,7 +7,7 @@ the frames of the calls that continue. A `FrameReader` divides the received byte
 
 On a slow line, a message can be in transit for longer than any time-out. The connection reports its
 progress to the streams (`Http2Stream.on_transit`). The listening end also reports it to the caller,
-with a *receipt*: a ping that has the payload `_RECEIPT`. Other frames are no progress, because a
+with a *receipt*: a ping that has the payload `_RECEIPT_PING_PAYLOAD`. Other frames are no progress, because a
 proxy sends them also for a node that is dead.
 """
 
@@ -40,8 +40,8 @@ from broker.rpc.frames import (
 )
 from broker.rpc.messages import PREFIX, FlowControlError, MessageError
 from broker.rpc.proof import PeerCertificate
-from broker.rpc.silence import TICK_MS, DistanceWatch, SilenceWatch, set_socket_options
-from broker.rpc.status import Headers, problem_of
+from broker.rpc.silence import TICK_MS, RoundTripWatch, SilenceWatch, set_socket_options
+from broker.rpc.status import Headers, failure_reason
 from broker.rpc.stream import Http2Stream, StreamClosed
 from broker.tls.peers import end_when_revoked
 from ottla.core.system.operating_system import read_tcp_state
@@ -58,7 +58,7 @@ _GOAWAY_FIELDS: Final = Struct(">II")
 """The fields of GOAWAY: the last stream that the peer processes, and an error code. Text for
 debugging may follow.
 """
-_RECEIPT: Final = b"arriving"
+_RECEIPT_PING_PAYLOAD: Final = b"arriving"
 _NO_MORE_CALLS: Final = "the peer accepts no more calls on this connection"
 
 _DATA_FRAME_BYTES_MAX: Final = (1 << 24) - 1  # HTTP/2's limit; a frame needs no memory of its own
@@ -113,7 +113,7 @@ class Http2Connection(asyncio.BufferedProtocol):
     ) -> None:
         self.send_window = _INITIAL_WINDOW_BYTES
         self.frame_bytes_max = 16_384
-        self.takes_more = True
+        self.is_writable = True
         self._window_bytes = window_bytes
         self._message_bytes_max = message_bytes_max
         self._on_call = on_call
@@ -128,8 +128,8 @@ class Http2Connection(asyncio.BufferedProtocol):
         self._transport: asyncio.Transport | None = None
         self._drained: asyncio.Future[None] | None = None
         self._deadline: asyncio.TimerHandle | None = None
-        self._silence = SilenceWatch(self._ping, self._give_up, self._is_arriving)
-        self._distance = DistanceWatch()
+        self._silence = SilenceWatch(self._ping, self._abort_silent, self._has_bytes_in_transit)
+        self._distance = RoundTripWatch()
         self._arrivals = 0
         self._next_transit_at = 0.0
         self._is_draining = False
@@ -163,7 +163,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         except h2.exceptions.H2Error as error:
             raise StreamClosed(f"the connection cannot start a call: {error}") from None
         self._flush()
-        return self._add(stream_id)
+        return self._add_stream(stream_id)
 
     def send_headers(self, stream: Http2Stream, headers: Headers, *, end: bool = False) -> None:
         """Send the headers of a response. With `end`, send its trailers and end the call."""
@@ -176,7 +176,7 @@ class Http2Connection(asyncio.BufferedProtocol):
                 self._h2.reset_stream(stream.stream_id, h2.errors.ErrorCodes.NO_ERROR)
         self._flush()
         if end:
-            self._end(stream, "the response was sent")
+            self._end_stream(stream, "the response was sent")
 
     def ping(self, stream: Http2Stream, on_pong: Callable[[], None]) -> None:
         """Send a ping, and call `on_pong` when the next response to a ping arrives.
@@ -206,7 +206,7 @@ class Http2Connection(asyncio.BufferedProtocol):
     # ---- for its streams
 
     def try_write_message(self, stream_id: int, size: int, parts: Sequence[Buffer]) -> bool:
-        if not self.takes_more or size > min(self.send_window, self.frame_bytes_max):
+        if not self.is_writable or size > min(self.send_window, self.frame_bytes_max):
             return False
         self.send_window -= size
         head = MESSAGE_FRAME.pack(size << 8 | DATA, 0, stream_id, 0, size - PREFIX.size)
@@ -227,13 +227,13 @@ class Http2Connection(asyncio.BufferedProtocol):
     def grant(self, stream_id: int, count: int) -> None:
         if stream_id == 0 or stream_id in self.streams:
             self._write(_WINDOW_UPDATE_FRAME.pack(0, 4, WINDOW_UPDATE, 0, stream_id, count))
-        self.maybe_grant()
+        self.maybe_extend_window()
 
     def reset(self, stream_id: int, code: int = h2.errors.ErrorCodes.CANCEL) -> None:
         with contextlib.suppress(h2.exceptions.H2Error):
             self._h2.reset_stream(stream_id, code)
         self._flush()
-        self._forget(stream_id)
+        self._remove_stream(stream_id)
 
     async def drained(self) -> None:
         """Wait until the transport accepts more data or is closed."""
@@ -285,7 +285,7 @@ class Http2Connection(asyncio.BufferedProtocol):
             self._on_lost(self)
 
     def pause_writing(self) -> None:
-        self.takes_more = False
+        self.is_writable = False
         self._drained = asyncio.get_running_loop().create_future()
 
     def resume_writing(self) -> None:
@@ -305,29 +305,29 @@ class Http2Connection(asyncio.BufferedProtocol):
     # ---- FrameHandler
 
     def on_preface(self, preface: bytes) -> None:
-        self._handle(self._h2.receive_data(preface))
+        self._handle_events(self._h2.receive_data(preface))
 
     def on_control_frame(self, kind: int, stream_id: int, frame: memoryview) -> None:
         if kind == WINDOW_UPDATE:
-            self._window_update(stream_id, frame[FRAME_HEADER.size :])
+            self._on_window_update(stream_id, frame[FRAME_HEADER.size :])
         elif kind == GOAWAY:
-            self._go_away(stream_id, frame[FRAME_HEADER.size :])
+            self._on_goaway(stream_id, frame[FRAME_HEADER.size :])
         else:
-            self._handle(self._h2.receive_frame(bytes(frame)))
+            self._handle_events(self._h2.receive_frame(bytes(frame)))
 
     def on_last_data(self, stream_id: int) -> None:
         # h2 has not seen the frame. It only needs to know that the stream has ended.
         frame = FRAME_HEADER.pack(0, 0, DATA, END_STREAM, stream_id)
-        self._handle(self._h2.receive_data(frame))
+        self._handle_events(self._h2.receive_data(frame))
 
-    def maybe_grant(self) -> None:
+    def maybe_extend_window(self) -> None:
         """Extend the connection's window if the peer has used a quarter of it.
 
         The windows of the streams are far smaller. It is therefore enough to check this when one
         of them is extended, and when a call begins.
         """
-        if self._frames.not_granted_bytes > _WINDOW_BYTES_MAX // 4:
-            count, self._frames.not_granted_bytes = self._frames.not_granted_bytes, 0
+        if self._frames.consumed_window_bytes > _WINDOW_BYTES_MAX // 4:
+            count, self._frames.consumed_window_bytes = self._frames.consumed_window_bytes, 0
             self.grant(0, count)
 
     def refuse_stream(self, stream: Http2Stream, error: MessageError) -> None:
@@ -338,7 +338,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         )
         logger.warning("ending a call of %s: %s", self.peer, error)
         self.reset(stream.stream_id, code)
-        self._end(stream, str(error))
+        self._end_stream(stream, str(error))
 
     def fail(self, reason: str) -> None:
         """Close the connection and end its calls with `reason`."""
@@ -352,7 +352,7 @@ class Http2Connection(asyncio.BufferedProtocol):
 
     # ---- receiving
 
-    def _is_arriving(self) -> bool:
+    def _has_bytes_in_transit(self) -> bool:
         """Return whether the kernel has received new bytes, none of which could be read yet."""
         if self._transport is None or self._transport.is_closing():
             return False
@@ -370,12 +370,12 @@ class Http2Connection(asyncio.BufferedProtocol):
             return
         self._next_transit_at = now + TICK_MS / 1000
         if not self._is_client:
-            self._ping(_RECEIPT)
+            self._ping(_RECEIPT_PING_PAYLOAD)
         for stream in self.streams.values():
             if stream.on_transit is not None:
                 stream.on_transit()
 
-    def _window_update(self, stream_id: int, payload: memoryview) -> None:
+    def _on_window_update(self, stream_id: int, payload: memoryview) -> None:
         if len(payload) != 4:
             raise FrameError(f"a WINDOW_UPDATE frame has {len(payload)} bytes instead of 4")
         count = int.from_bytes(payload, "big") & 0x7FFFFFFF
@@ -395,7 +395,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         else:
             target.window_opened()
 
-    def _go_away(self, stream_id: int, payload: memoryview) -> None:
+    def _on_goaway(self, stream_id: int, payload: memoryview) -> None:
         """Process a GOAWAY frame.
 
         If it has no error code, the calls that the peer has accepted continue (RFC 9113, 6.8).
@@ -404,31 +404,33 @@ class Http2Connection(asyncio.BufferedProtocol):
             raise FrameError("a GOAWAY frame is too short, or names a stream")
         last_stream_id, code = _GOAWAY_FIELDS.unpack_from(payload)
         if code:
-            raise FrameError(f"the peer closed the connection ({_name_of(code)})")
+            raise FrameError(f"the peer closed the connection ({_error_code_name(code)})")
         self._is_draining = True
         if not self.streams:
             self.close()
         elif self._is_client:
             for stream in [*self.streams.values()]:
                 if stream.stream_id > last_stream_id & STREAM_ID_MASK:
-                    self._end(stream, _NO_MORE_CALLS)
+                    self._end_stream(stream, _NO_MORE_CALLS)
 
-    def _handle(self, events: list[h2.events.Event]) -> None:
+    def _handle_events(self, events: list[h2.events.Event]) -> None:
         for event in events:
             match event:
                 case h2.events.RequestReceived(stream_id=int(stream_id), headers=headers):
                     if self._on_call is not None:
                         text = cast(Headers, headers)
-                        self._on_call(self, self._add(stream_id), text)
+                        self._on_call(self, self._add_stream(stream_id), text)
                 case h2.events.ResponseReceived() | h2.events.TrailersReceived():
                     self._on_response(event)
                 case h2.events.StreamEnded(stream_id=int(stream_id)):
-                    self._peer_is_done(stream_id)
+                    self._on_peer_end_stream(stream_id)
                 case h2.events.StreamReset(stream_id=int(stream_id), error_code=code):
-                    self._end_by_id(stream_id, f"the peer reset the call ({_name_of(code)})")
+                    self._end_by_id(
+                        stream_id, f"the peer reset the call ({_error_code_name(code)})"
+                    )
                 case h2.events.RemoteSettingsChanged():
                     self._settings_changed()
-                case h2.events.PingReceived(ping_data=payload) if payload == _RECEIPT:
+                case h2.events.PingReceived(ping_data=payload) if payload == _RECEIPT_PING_PAYLOAD:
                     self._report_transit()
                 case h2.events.PingAckReceived():
                     for stream in [*self.streams.values()]:
@@ -440,21 +442,21 @@ class Http2Connection(asyncio.BufferedProtocol):
         stream = self.streams.get(event.stream_id or 0)
         if stream is None:
             return
-        problem = problem_of(cast(Headers, event.headers or []))
+        problem = failure_reason(cast(Headers, event.headers or []))
         if problem is not None:
-            self._end(stream, problem)
+            self._end_stream(stream, problem)
 
-    def _peer_is_done(self, stream_id: int) -> None:
+    def _on_peer_end_stream(self, stream_id: int) -> None:
         stream = self.streams.get(stream_id)
         if stream is None:
             return
         if self._is_client:
-            self._end(stream, "the peer ended the call")
+            self._end_stream(stream, "the peer ended the call")
         else:
             stream.end_incoming("the peer has no more to send")
 
     def _settings_changed(self) -> None:
-        self._watch_idleness()
+        self._reset_idle_deadline()
         settings = self._h2.remote_settings
         self.frame_bytes_max = settings.max_frame_size
         change = settings.initial_window_size - self._peer_window
@@ -465,7 +467,7 @@ class Http2Connection(asyncio.BufferedProtocol):
 
     # ---- ends
 
-    def _add(self, stream_id: int) -> Http2Stream:
+    def _add_stream(self, stream_id: int) -> Http2Stream:
         stream = self.streams[stream_id] = Http2Stream(
             stream_id,
             self,
@@ -473,12 +475,12 @@ class Http2Connection(asyncio.BufferedProtocol):
             window_bytes=self._window_bytes,
             message_bytes_max=self._message_bytes_max,
         )
-        self._watch_idleness()
+        self._reset_idle_deadline()
         if self._transport is not None:
             self._distance.start(self._transport)
         return stream
 
-    def _watch_idleness(self) -> None:
+    def _reset_idle_deadline(self) -> None:
         """Start the idle deadline of the listening end, or stop it while there are calls."""
         if self._deadline is not None:
             self._deadline.cancel()
@@ -492,18 +494,18 @@ class Http2Connection(asyncio.BufferedProtocol):
     def _end_by_id(self, stream_id: int, reason: str) -> None:
         stream = self.streams.get(stream_id)
         if stream is not None:
-            self._end(stream, reason)
+            self._end_stream(stream, reason)
 
-    def _end(self, stream: Http2Stream, reason: str) -> None:
-        self._forget(stream.stream_id)
+    def _end_stream(self, stream: Http2Stream, reason: str) -> None:
+        self._remove_stream(stream.stream_id)
         stream.end(reason)
 
-    def _forget(self, stream_id: int) -> None:
+    def _remove_stream(self, stream_id: int) -> None:
         stream = self.streams.pop(stream_id, None)
         if stream is not None and self._frames.data_stream is stream:
             self._frames.data_stream = None  # drop the rest of its frame
         if not self.streams and self._transport is not None:
-            self._watch_idleness()
+            self._reset_idle_deadline()
             self._distance.stop()
             if self._is_draining:
                 self.close()
@@ -514,7 +516,7 @@ class Http2Connection(asyncio.BufferedProtocol):
             self._h2.ping(payload)
         self._flush()
 
-    def _give_up(self) -> None:
+    def _abort_silent(self) -> None:
         """Close the connection of a silent peer at once, without sending what is buffered."""
         self.fail("the connection is silent")
         if self._transport is not None:
@@ -526,7 +528,7 @@ class Http2Connection(asyncio.BufferedProtocol):
             self._transport.abort()
 
     def _resume(self) -> None:
-        self.takes_more = True
+        self.is_writable = True
         drained, self._drained = self._drained, None
         if drained is not None and not drained.done():
             drained.set_result(None)
@@ -541,7 +543,7 @@ class Http2Connection(asyncio.BufferedProtocol):
             self._transport.write(data)
 
 
-def _name_of(code: object) -> str:
+def _error_code_name(code: object) -> str:
     return next(
         (known_code.name for known_code in h2.errors.ErrorCodes if known_code == code),
         f"error {code}",

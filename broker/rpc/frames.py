@@ -56,7 +56,7 @@ class FrameHandler(Protocol):
         """Process the end of a DATA frame that has the flag END_STREAM."""
         ...
 
-    def maybe_grant(self) -> None: ...
+    def maybe_extend_window(self) -> None: ...
     def refuse_stream(self, stream: Http2Stream, error: MessageError) -> None: ...
     def fail(self, reason: str) -> None: ...
 
@@ -71,17 +71,17 @@ class FrameReader:
 
     __slots__ = (
         "_buffer",
-        "_data_ends",
         "_data_left",
+        "_ending_stream_id",
         "_filled",
         "_has_advanced",
         "_message_bytes_max",
         "_preface_left",
         "_reads_into_body",
         "_skip_left",
+        "consumed_window_bytes",
         "data_stream",
         "is_between_frames",
-        "not_granted_bytes",
         "view",
     )
 
@@ -93,7 +93,7 @@ class FrameReader:
         """Whether the last read ended between frames. If so, the next read goes into `view`, and
         `receive_messages` processes it first.
         """
-        self.not_granted_bytes = 0
+        self.consumed_window_bytes = 0
         """The bytes of DATA frames since the connection last extended its window."""
         self._filled = 0
         self._preface_left = _PREFACE_BYTES if expects_preface else 0
@@ -101,7 +101,7 @@ class FrameReader:
         """The stream of the DATA frame that is arriving. None if its call has ended."""
         self._data_left = 0
         """How many bytes of the arriving DATA frame are still missing."""
-        self._data_ends: int | None = None
+        self._ending_stream_id: int | None = None
         """The id of the stream, if the arriving DATA frame is the stream's last."""
         self._skip_left = 0
         """Bytes to discard after `_data_left`: padding, or the payload of an unknown frame."""
@@ -120,7 +120,7 @@ class FrameReader:
             if stream is None or not stream.is_between_messages or size > self._message_bytes_max:
                 break
             position = start + size
-            self.not_granted_bytes += PREFIX.size + size
+            self.consumed_window_bytes += PREFIX.size + size
             try:
                 stream.received_message(self.view[start:position].tobytes())
             except MessageError as error:
@@ -187,7 +187,7 @@ class FrameReader:
             elif not (taken := self._begin_frame(handler, view[position:])):
                 break
             position += taken
-        handler.maybe_grant()
+        handler.maybe_extend_window()
         return position
 
     def _begin_frame(self, handler: FrameHandler, view: memoryview) -> int:
@@ -226,10 +226,10 @@ class FrameReader:
     def _begin_data(
         self, handler: FrameHandler, stream_id: int, length: int, flags: int, padding_bytes: int = 0
     ) -> None:
-        self.not_granted_bytes += length
+        self.consumed_window_bytes += length
         stream = self.data_stream = handler.streams.get(stream_id)
         self._data_left = length - padding_bytes
-        self._data_ends = stream_id if flags & END_STREAM else None
+        self._ending_stream_id = stream_id if flags & END_STREAM else None
         if stream is not None and padding_bytes:
             try:
                 stream.received_padding(padding_bytes)
@@ -263,6 +263,6 @@ class FrameReader:
 
     def _end_data(self, handler: FrameHandler) -> None:
         self.data_stream = None
-        ends, self._data_ends = self._data_ends, None
+        ends, self._ending_stream_id = self._ending_stream_id, None
         if ends is not None:
             handler.on_last_data(ends)

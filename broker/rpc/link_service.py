@@ -96,7 +96,7 @@ class LinkService:
         elif first.hello.cluster_id != self._cluster_id or first.hello.receiver_id != self._node_id:
             fault = "the call is for another broker or cluster"
         else:
-            fault = context.fault_as(first.hello.sender_id)
+            fault = context.identity_fault(first.hello.sender_id)
         if fault is not None:
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, fault)
         return int(first.hello.sender_id)

@@ -41,7 +41,7 @@ class Transport(Protocol):
         ...
 
 
-async def call_with_records(
+async def call_with_idle_timeout(
     transport: Transport, broker_id: int, request: bytes, silent_seconds_max: float
 ) -> bytes:
     """Make a call whose request or response may need any time to cross a slow line.
@@ -66,7 +66,7 @@ class Metadata(Protocol):
     def subscribe(self, listener: Callable[[object], None]) -> object: ...
 
 
-class Links:
+class BrokerLinks:
     """The `Transport` for one method. `tls` returns the context of a new connection, or None.
 
     Calls to a fenced broker fail at once, unless `reaches_fenced`.
@@ -95,7 +95,7 @@ class Links:
         """Call a broker over its link, as `Transport.call` describes."""
         broker = self._metadata.state.brokers.get(broker_id)
         if broker is None or (broker.fenced and not self._reaches_fenced):
-            raise _unreachable(broker_id, "it is not alive")
+            raise _unreachable_error(broker_id, "it is not alive")
         link = self._links.get(broker_id)
         if link is None or link.task.done():
             hello = Hello(
@@ -148,7 +148,7 @@ class _Link:
             del self._waiting[number], self._on_transit[number]
             self._unsent.pop(number, None)
         if reply is None:
-            raise _unreachable(self.broker.broker_id, self._end_reason)
+            raise _unreachable_error(self.broker.broker_id, self._end_reason)
         if reply.error_code:
             raise error_of(reply.error_code, reply.error_message)
         return reply.payload
@@ -209,7 +209,7 @@ def error_of(code: int, message: str) -> ProtocolError:
         return ProtocolError(ErrorCode.UNKNOWN_SERVER_ERROR, f"error {code}: {message}")
 
 
-def _unreachable(broker_id: int, reason: str) -> ProtocolError:
+def _unreachable_error(broker_id: int, reason: str) -> ProtocolError:
     return ProtocolError(
         ErrorCode.NETWORK_EXCEPTION, f"broker {broker_id} does not respond: {reason}"
     )

@@ -22,12 +22,12 @@ from controller.quorum.tls import PemContents
 from ottla.core.addresses import Address
 
 _TRIAL_SECONDS_MAX: Final = 5.0
-_CURVES: Final = ("secp256r1", "secp384r1")
-_KEYS: Final = "use an RSA key, or an EC key on the curve P-256 or P-384"
+_SUPPORTED_CURVES: Final = ("secp256r1", "secp384r1")
+_KEY_ADVICE: Final = "use an RSA key, or an EC key on the curve P-256 or P-384"
 
 
 @dataclass(frozen=True, slots=True)
-class Needs:
+class CertificateRequirements:
     """The requirements that the certificate of a node must meet."""
 
     node_id: int
@@ -36,21 +36,21 @@ class Needs:
     name_required: bool
 
 
-def unusable(path: list[x509.Certificate], needs: Needs | None) -> str | None:
+def why_unusable(path: list[x509.Certificate], needs: CertificateRequirements | None) -> str | None:
     """Return why nodes cannot use this certificate and its signers, or None if they can."""
     leaf = path[0]
     try:
         key = leaf.public_key()
     except (ValueError, UnsupportedAlgorithm):
-        return f"gRPC does not support its key; {_KEYS}"
+        return f"gRPC does not support its key; {_KEY_ADVICE}"
     if isinstance(key, ec.EllipticCurvePublicKey):
-        if key.curve.name not in _CURVES:
-            return f"gRPC does not support keys on the curve {key.curve.name}; {_KEYS}"
+        if key.curve.name not in _SUPPORTED_CURVES:
+            return f"gRPC does not support keys on the curve {key.curve.name}; {_KEY_ADVICE}"
     elif not isinstance(key, rsa.RSAPublicKey):
         kind = type(key).__name__.removesuffix("PublicKey")
-        return f"gRPC does not support {kind} keys; {_KEYS}"
+        return f"gRPC does not support {kind} keys; {_KEY_ADVICE}"
     if getattr(leaf, "public_key_algorithm_oid", None) == SignatureAlgorithmOID.RSASSA_PSS:
-        return f"gRPC does not support RSA-PSS keys; {_KEYS}"
+        return f"gRPC does not support RSA-PSS keys; {_KEY_ADVICE}"
     required_usages = {"serverAuth": ExtendedKeyUsageOID.SERVER_AUTH}
     if needs is None or needs.calls_others:
         required_usages["clientAuth"] = ExtendedKeyUsageOID.CLIENT_AUTH

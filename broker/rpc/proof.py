@@ -9,7 +9,7 @@ from typing import Any, Final, Protocol, TypeAlias
 import grpc
 
 from controller.callers import (
-    NAMELESS,
+    NO_NODE_NAME_FAULT,
     NODE_NAMES_FEATURE,
     RefusalLog,
     certificate_fault,
@@ -22,7 +22,7 @@ logger = logging.getLogger(__name__)
 
 PeerCertificate: TypeAlias = "Mapping[str, Any]"
 """A certificate in the form of `ssl.SSLSocket.getpeercert`."""
-_NAMELESS_MAX: Final = 1_000
+_UNNAMED_NODES_MAX: Final = 1_000
 """The most nodes that are remembered as having a certificate that does not name them."""
 
 
@@ -36,7 +36,7 @@ class Peer(Protocol):
     def peer_certificate(self) -> PeerCertificate | None: ...
 
 
-class Proof:
+class CallerAuthenticator:
     """Checks the node id that a caller claims against its certificate.
 
     Each refusal is logged, and so is each node whose certificate lacks its name. Without TLS, every
@@ -50,7 +50,7 @@ class Proof:
         self._node_name_required = node_name_required
         self.states: list[Callable[[], ClusterState]] = []
         self._refusals = RefusalLog(logger)
-        self._nameless: set[int] = set()
+        self._warned_node_ids: set[int] = set()
 
     def _requires_names(self) -> bool | None:
         """Return whether certificates must name their nodes.
@@ -78,8 +78,8 @@ class Proof:
             return grpc.StatusCode.UNAVAILABLE, "the node does not have the metadata yet"
         if not required:
             return None
-        self._refusals.warn(caller.peer, NAMELESS)
-        return grpc.StatusCode.PERMISSION_DENIED, NAMELESS
+        self._refusals.warn(caller.peer, NO_NODE_NAME_FAULT)
+        return grpc.StatusCode.PERMISSION_DENIED, NO_NODE_NAME_FAULT
 
     def fault(self, caller: Peer, node_id: int) -> str | None:
         """Return why the caller may not act as this node; None if it may."""
@@ -91,13 +91,13 @@ class Proof:
         if fault is not None:
             self._refusals.warn(caller.peer, fault)
         elif identity(node_id) not in names:
-            self._warn_nameless(node_id)
+            self._warn_certificate_lacks_name(node_id)
         return fault
 
-    def _warn_nameless(self, node_id: int) -> None:
-        if node_id in self._nameless or len(self._nameless) >= _NAMELESS_MAX:
+    def _warn_certificate_lacks_name(self, node_id: int) -> None:
+        if node_id in self._warned_node_ids or len(self._warned_node_ids) >= _UNNAMED_NODES_MAX:
             return
-        self._nameless.add(node_id)
+        self._warned_node_ids.add(node_id)
         logger.warning(
             "the certificate of node %d does not contain the DNS name %s, so its owner can act as "
             "any broker: add the name, and set internal.ssl.node.name.required=true when all "

@@ -12,17 +12,17 @@ import grpc
 import grpc.aio
 from google.protobuf.message import DecodeError as ProtobufDecodeError
 
-from broker.ports.fair_share import Holders
+from broker.ports.fair_share import ItemsByOwner
 from broker.rpc.accepting import Acceptor
 from broker.rpc.connection import Http2Connection
-from broker.rpc.proof import Proof
+from broker.rpc.proof import CallerAuthenticator
 from broker.rpc.status import CONTENT_TYPE, Headers, response_headers, trailers
 from broker.rpc.stream import Http2Stream, StreamClosed
 
 logger = logging.getLogger(__name__)
 
 Handler: TypeAlias = "grpc.RpcMethodHandler[Any, Any]"
-Admits: TypeAlias = Callable[[Http2Connection, str], bool]
+CallFilter: TypeAlias = Callable[[Http2Connection, str], bool]
 """Returns whether a call with this user agent is served. A refused call receives no response."""
 
 CONNECTIONS_MAX: Final = 1_000
@@ -52,15 +52,15 @@ class GrpcServer:
         *,
         message_bytes_max: int,
         node_name_required: bool | None = False,
-        admits: Admits | None = None,
+        admits: CallFilter | None = None,
     ) -> None:
         self._admits = admits
         self._message_bytes_max = message_bytes_max
-        self.proof = Proof(node_name_required=node_name_required)
-        self._generic: list[grpc.GenericRpcHandler] = []
+        self.proof = CallerAuthenticator(node_name_required=node_name_required)
+        self._generic_handlers: list[grpc.GenericRpcHandler] = []
         self._acceptor = Acceptor(self._connection)
         self._connections: set[Http2Connection] = set()
-        self._by_host: Holders[Http2Connection] = Holders()
+        self._by_host: ItemsByOwner[Http2Connection] = ItemsByOwner()
         self._calls: set[asyncio.Task[None]] = set()
 
     @property
@@ -72,7 +72,7 @@ class GrpcServer:
         self, generic_rpc_handlers: Iterable[grpc.GenericRpcHandler]
     ) -> None:
         """Serve the methods of these handlers too. Call this before `start`."""
-        self._generic += generic_rpc_handlers
+        self._generic_handlers += generic_rpc_handlers
 
     def add_registered_method_handlers(
         self, service_name: str, method_handlers: Mapping[str, Handler]
@@ -122,12 +122,12 @@ class GrpcServer:
         connection = Http2Connection(
             window_bytes=WINDOW_BYTES,
             message_bytes_max=self._message_bytes_max,
-            on_call=self._begin,
-            on_lost=self._forget,
+            on_call=self._begin_call,
+            on_lost=self._remove_connection,
         )
         is_full = len(self._connections) >= CONNECTIONS_MAX
         if is_full and (displaced := self._by_host.displaced_by(host)) is not None:
-            self._forget(displaced)
+            self._remove_connection(displaced)
             displaced.close()
         if len(self._connections) < CONNECTIONS_MAX:
             self._connections.add(connection)
@@ -140,11 +140,13 @@ class GrpcServer:
             asyncio.get_running_loop().call_soon(connection.close)
         return connection
 
-    def _forget(self, connection: Http2Connection) -> None:
+    def _remove_connection(self, connection: Http2Connection) -> None:
         self._connections.discard(connection)
         self._by_host.discard(connection)
 
-    def _begin(self, connection: Http2Connection, stream: Http2Stream, headers: Headers) -> None:
+    def _begin_call(
+        self, connection: Http2Connection, stream: Http2Stream, headers: Headers
+    ) -> None:
         fields = dict(headers)
         if self._admits is not None and not self._admits(connection, fields.get("user-agent", "")):
             return
@@ -156,7 +158,7 @@ class GrpcServer:
         if (refusal := self.proof.refusal(connection)) is not None:
             context.finish(*refusal)
             return
-        handler = self._find(path, headers)
+        handler = self._find_handler(path, headers)
         if handler is None:
             context.finish(grpc.StatusCode.UNIMPLEMENTED, f"there is no method {path}")
             return
@@ -165,9 +167,9 @@ class GrpcServer:
         task.add_done_callback(self._calls.discard)
         stream.on_end = task.cancel
 
-    def _find(self, path: str, headers: Headers) -> Handler | None:
-        details = _Details(path, tuple(headers))
-        for generic in self._generic:
+    def _find_handler(self, path: str, headers: Headers) -> Handler | None:
+        details = _CallDetails(path, tuple(headers))
+        for generic in self._generic_handlers:
             handler: Handler | None = generic.service(details)
             if handler is not None:
                 return handler
@@ -195,7 +197,9 @@ class GrpcServer:
 class CallContext:
     """The part of a call that its handler uses."""
 
-    def __init__(self, connection: Http2Connection, stream: Http2Stream, proof: Proof) -> None:
+    def __init__(
+        self, connection: Http2Connection, stream: Http2Stream, proof: CallerAuthenticator
+    ) -> None:
         self._proof = proof
         self._connection = connection
         self._stream = stream
@@ -216,7 +220,7 @@ class CallContext:
         """
         self._connection.ping(self._stream, on_pong)
 
-    def fault_as(self, node_id: int) -> str | None:
+    def identity_fault(self, node_id: int) -> str | None:
         """Return why the caller may not act as this node; None if it may."""
         return self._proof.fault(self._connection, node_id)
 
@@ -277,7 +281,7 @@ async def _handle(handler: Any, context: CallContext) -> None:
         raise _Aborted(grpc.StatusCode.UNIMPLEMENTED, "calls of this kind are not served")
 
 
-class _Details:
+class _CallDetails:
     """The details of a call, in the form of `grpc.HandlerCallDetails`."""
 
     def __init__(self, method: str, metadata: tuple[tuple[str, str | bytes], ...]) -> None:

@@ -102,7 +102,7 @@ class SilenceWatch:
         return self._silent_ms >= KEEPALIVE_MS + max(ping_ms, distance.silence_ms_min())
 
 
-class DistanceWatch:
+class RoundTripWatch:
     """Measures the round trip of a connection for controller/distance.py, while it has calls."""
 
     def __init__(self) -> None:
@@ -110,7 +110,7 @@ class DistanceWatch:
 
     def start(self, transport: asyncio.Transport) -> None:
         if self._timer is None:
-            self._plan(transport)
+            self._schedule_tick(transport)
 
     def stop(self) -> None:
         if self._timer is not None:
@@ -118,7 +118,7 @@ class DistanceWatch:
             self._timer = None
         distance.forget(self)
 
-    def _plan(self, transport: asyncio.Transport) -> None:
+    def _schedule_tick(self, transport: asyncio.Transport) -> None:
         """Schedule the next tick, aligned so that all connections share one wake-up of the loop."""
         loop, period = asyncio.get_running_loop(), TICK_MS / 1000
         self._timer = loop.call_at(
@@ -128,7 +128,7 @@ class DistanceWatch:
     def _tick(self, transport: asyncio.Transport) -> None:
         if not transport.is_closing() and (channel := transport.get_extra_info("socket")):
             distance.measure(self, channel)
-            self._plan(transport)
+            self._schedule_tick(transport)
 
 
 def set_socket_options(channel: socket.socket | None) -> None:

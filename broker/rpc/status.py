@@ -12,8 +12,8 @@ Headers: TypeAlias = Sequence[tuple[str, str]]
 
 CONTENT_TYPE: Final = "application/grpc"
 _MESSAGE_CHARACTERS_MAX: Final = 1_024
-_PLAIN: Final = "".join(map(chr, range(0x20, 0x7F))).replace("%", "")
-_BY_NUMBER: Final = {code.value[0]: code for code in grpc.StatusCode}
+_UNESCAPED_CHARACTERS: Final = "".join(map(chr, range(0x20, 0x7F))).replace("%", "")
+_STATUS_CODES_BY_NUMBER: Final = {code.value[0]: code for code in grpc.StatusCode}
 
 
 def request_headers(path: str, authority: str, *, tls: bool) -> Headers:
@@ -36,11 +36,11 @@ def trailers(code: grpc.StatusCode, details: str = "") -> Headers:
     number: int = code.value[0]
     if not details:
         return (("grpc-status", str(number)),)
-    message = quote(details[:_MESSAGE_CHARACTERS_MAX], safe=_PLAIN)
+    message = quote(details[:_MESSAGE_CHARACTERS_MAX], safe=_UNESCAPED_CHARACTERS)
     return (("grpc-status", str(number)), ("grpc-message", message))
 
 
-def problem_of(headers: Headers) -> str | None:
+def failure_reason(headers: Headers) -> str | None:
     """Return why the call failed, by its headers or trailers; None if they report no error."""
     fields = dict(headers)
     status = fields.get(":status", "200")
@@ -52,5 +52,5 @@ def problem_of(headers: Headers) -> str | None:
     message = unquote(fields.get("grpc-message", ""))
     if message:
         return message
-    code = _BY_NUMBER.get(int(number)) if number.isdecimal() else None
+    code = _STATUS_CODES_BY_NUMBER.get(int(number)) if number.isdecimal() else None
     return f"status {number}" if code is None else code.name

@@ -15,13 +15,13 @@ class StreamClosed(Exception):
     """The other end closed the stream, refused it or went away; the text says which."""
 
 
-class Carrier(Protocol):
+class StreamConnection(Protocol):
     """The part of a connection (Http2Connection) that its streams use."""
 
     send_window: int
     """Bytes that all streams together may send."""
     frame_bytes_max: int
-    takes_more: bool
+    is_writable: bool
 
     def try_write_message(self, stream_id: int, size: int, parts: Sequence[Buffer]) -> bool:
         """Send a message as one DATA frame, unless it has to wait. `size` includes the prefix."""
@@ -46,18 +46,18 @@ class Http2Stream:
     """
 
     __slots__ = (
-        "_carrier",
-        "_end",
-        "_grant_bytes_min",
+        "_connection",
+        "_consumed_window_bytes",
+        "_end_reason",
         "_incoming",
-        "_incoming_end",
-        "_not_granted",
+        "_incoming_end_reason",
         "_reader",
         "_receive",
         "_unread_bytes",
         "_waiting_reader",
         "_waiting_writer",
         "_window_bytes",
+        "_window_update_bytes_min",
         "is_between_messages",
         "on_end",
         "on_pong",
@@ -69,7 +69,7 @@ class Http2Stream:
     def __init__(
         self,
         stream_id: int,
-        carrier: Carrier,
+        carrier: StreamConnection,
         *,
         send_window: int,
         window_bytes: int,
@@ -86,16 +86,16 @@ class Http2Stream:
         """Called a few times a second while an incomplete message advances on the connection. A
         user that limits its wait for messages must count this as a sign of life."""
         self.is_between_messages = True
-        self._carrier = carrier
+        self._connection = carrier
         self._window_bytes = window_bytes
-        self._grant_bytes_min = window_bytes // 2
-        self._not_granted = 0
+        self._window_update_bytes_min = window_bytes // 2
+        self._consumed_window_bytes = 0
         self._unread_bytes = 0
         self._reader = MessageReader(message_bytes_max)
         self._incoming: deque[Message] = deque()
         self._receive: Callable[[Message], object] | None = None
-        self._incoming_end: str | None = None
-        self._end: str | None = None
+        self._incoming_end_reason: str | None = None
+        self._end_reason: str | None = None
         self._waiting_reader: asyncio.Future[None] | None = None
         self._waiting_writer: asyncio.Future[None] | None = None
 
@@ -103,7 +103,7 @@ class Http2Stream:
 
     @property
     def is_over(self) -> bool:
-        return self._end is not None
+        return self._end_reason is not None
 
     async def read(self) -> Message:
         """Return the next message.
@@ -111,14 +111,14 @@ class Http2Stream:
         Raises StreamClosed if the call has ended and all messages are read.
         """
         while not self._incoming:
-            if self._incoming_end is not None:
-                raise StreamClosed(self._incoming_end)
+            if self._incoming_end_reason is not None:
+                raise StreamClosed(self._incoming_end_reason)
             self._waiting_reader = asyncio.get_running_loop().create_future()
             await self._waiting_reader
         message = self._incoming.popleft()
         self._unread_bytes -= len(message)
-        if self._not_granted and self._end is None:
-            self._maybe_grant()
+        if self._consumed_window_bytes and self._end_reason is None:
+            self._maybe_extend_window()
         return message
 
     async def read_each(self, receive: Callable[[Message], object]) -> NoReturn:
@@ -139,13 +139,13 @@ class Http2Stream:
 
         Raises StreamClosed if the call has ended.
         """
-        if self._end is None and not self._carrier.takes_more:
-            await self._carrier.drained()
+        if self._end_reason is None and not self._connection.is_writable:
+            await self._connection.drained()
         if not self.try_write(parts):
             prefix = PREFIX.pack(0, sum(map(len, parts)))
             await self._write_in_parts(memoryview(b"".join((prefix, *parts))))
-        elif not self._carrier.takes_more:
-            await self._carrier.drained()
+        elif not self._connection.is_writable:
+            await self._connection.drained()
 
     def try_write(self, parts: Sequence[Buffer]) -> bool:
         """Send one message, unless the call has ended or the message has to wait.
@@ -153,23 +153,23 @@ class Http2Stream:
         Returns whether the message was sent.
         """
         size = PREFIX.size + sum(map(len, parts))
-        if self._end is not None or size > self.send_window:
+        if self._end_reason is not None or size > self.send_window:
             return False
-        if is_sent := self._carrier.try_write_message(self.stream_id, size, parts):
+        if is_sent := self._connection.try_write_message(self.stream_id, size, parts):
             self.send_window -= size
         return is_sent
 
     def cancel(self) -> None:
         """End the call at both ends at once."""
-        if self._end is None:
-            self._carrier.reset(self.stream_id)
+        if self._end_reason is None:
+            self._connection.reset(self.stream_id)
             self.end("this node cancelled the call")
 
     async def _write_in_parts(self, rest: memoryview) -> None:
-        carrier = self._carrier
+        carrier = self._connection
         while rest:
-            if self._end is not None:
-                raise StreamClosed(self._end)
+            if self._end_reason is not None:
+                raise StreamClosed(self._end_reason)
             size = min(self.send_window, carrier.send_window, carrier.frame_bytes_max, len(rest))
             if size > 0:
                 self.send_window -= size
@@ -191,44 +191,44 @@ class Http2Stream:
 
         Raises MessageError if the peer exceeds its window.
         """
-        self._count(count)
+        self._consume_window(count)
         message = self._reader.advance(count)
         if message is not None:
             self.is_between_messages = True
             self._deliver(message)
-        self._maybe_grant()
+        self._maybe_extend_window()
 
     def received(self, data: memoryview) -> None:
         """Process received bytes.
 
         Raises MessageError if they are not valid messages, or if the peer exceeds its window.
         """
-        self._count(len(data))
+        self._consume_window(len(data))
         for message in self._reader.feed(data):
             self._deliver(message)
         self.is_between_messages = self._reader.is_between_messages
-        self._maybe_grant()
+        self._maybe_extend_window()
 
     def received_message(self, message: bytes) -> None:
         """Process a whole message without its prefix. The stream must be between messages.
 
         Raises FlowControlError if the peer exceeds its window.
         """
-        self._not_granted += PREFIX.size + len(message)
-        if self._not_granted < self._grant_bytes_min:
+        self._consumed_window_bytes += PREFIX.size + len(message)
+        if self._consumed_window_bytes < self._window_update_bytes_min:
             self._deliver(message)
         else:
             self._check_window()
             self._deliver(message)
-            self._maybe_grant()
+            self._maybe_extend_window()
 
     def received_padding(self, count: int) -> None:
         """Count padding against the window.
 
         Raises FlowControlError if the peer exceeds the window.
         """
-        self._count(count)
-        self._maybe_grant()
+        self._consume_window(count)
+        self._maybe_extend_window()
 
     def received_pong(self) -> None:
         on_pong, self.on_pong = self.on_pong, None
@@ -242,25 +242,25 @@ class Http2Stream:
 
     def end_incoming(self, reason: str) -> None:
         """Note that the peer sends no more. This end may still send."""
-        if self._incoming_end is None:
-            self._incoming_end = reason
+        if self._incoming_end_reason is None:
+            self._incoming_end_reason = reason
             self._wake_reader()
 
     def end(self, reason: str) -> None:
         """End the call. Messages that have arrived can still be read."""
-        if self._end is None:
-            self._end = reason
+        if self._end_reason is None:
+            self._end_reason = reason
             self.end_incoming(reason)
             self.window_opened()
             if self.on_end is not None:
                 self.on_end()
 
-    def _count(self, count: int) -> None:
-        self._not_granted += count
+    def _consume_window(self, count: int) -> None:
+        self._consumed_window_bytes += count
         self._check_window()
 
     def _check_window(self) -> None:
-        if self._not_granted > self._window_bytes:
+        if self._consumed_window_bytes > self._window_bytes:
             raise FlowControlError("the peer sent more bytes than its window allows")
 
     def _deliver(self, message: Message) -> None:
@@ -279,8 +279,8 @@ class Http2Stream:
         if self._waiting_reader is not None and not self._waiting_reader.done():
             self._waiting_reader.set_result(None)
 
-    def _maybe_grant(self) -> None:
+    def _maybe_extend_window(self) -> None:
         """Extend the peer's window, unless too many of its messages are unread."""
-        if self._not_granted >= self._grant_bytes_min > self._unread_bytes:
-            self._carrier.grant(self.stream_id, self._not_granted)
-            self._not_granted = 0
+        if self._consumed_window_bytes >= self._window_update_bytes_min > self._unread_bytes:
+            self._connection.grant(self.stream_id, self._consumed_window_bytes)
+            self._consumed_window_bytes = 0

@@ -13,12 +13,12 @@ import grpc
 
 from broker.rpc.settings import NodeTlsSettings, OwnNode
 from broker.tls.certificates import (
-    Renewed,
+    Reloadable,
+    basic_server_context,
     expiry_timestamp,
-    plain_context,
+    has_root_and_intermediate,
     read_pem,
-    refusal,
-    root_beside_intermediate,
+    verification_failure,
 )
 from broker.tls.peers import CheckedContext, Revocations
 from controller.quorum.tls import PemContents, QuorumTls
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from broker.tls.revocation import CertificateId
 
 
-def _pem(settings: NodeTlsSettings) -> PemContents | None:
+def _read_pem_files(settings: NodeTlsSettings) -> PemContents | None:
     certificate = settings.certificate
     key = settings.key
     authority = settings.authority
@@ -49,7 +49,7 @@ def listening_context(settings: NodeTlsSettings) -> CheckedContext | None:
 
     Each caller must present a certificate.
     """
-    return _context(settings, ssl.PROTOCOL_TLS_SERVER)
+    return _build_context(settings, ssl.PROTOCOL_TLS_SERVER)
 
 
 def dialling_context(settings: NodeTlsSettings) -> CheckedContext | None:
@@ -57,10 +57,10 @@ def dialling_context(settings: NodeTlsSettings) -> CheckedContext | None:
 
     The listener must present a certificate for the name to which this node connects.
     """
-    return _context(settings, ssl.PROTOCOL_TLS_CLIENT)
+    return _build_context(settings, ssl.PROTOCOL_TLS_CLIENT)
 
 
-def _context(settings: NodeTlsSettings, side: int) -> CheckedContext | None:
+def _build_context(settings: NodeTlsSettings, side: int) -> CheckedContext | None:
     certificate, key, authority = settings.certificate, settings.key, settings.authority
     if certificate is None or key is None or authority is None:
         return None
@@ -99,7 +99,7 @@ class NodeTls:
 
 def node_tls(
     settings: NodeTlsSettings, node: OwnNode | None = None, *, tries_grpc: bool = True
-) -> Renewed[NodeTls]:
+) -> Reloadable[NodeTls]:
     """Return the TLS state for connections between nodes, which is renewed when its files change.
 
     Raises ConfigError if a file is unusable. With `tries_grpc`, the checks start gRPC's threads, so
@@ -107,16 +107,16 @@ def node_tls(
     """
     certificate, key, authority = settings.certificate, settings.key, settings.authority
     if certificate is None or key is None or authority is None:
-        return Renewed("nodes", (), lambda: (NodeTls(), None))
+        return Reloadable("nodes", (), lambda: (NodeTls(), None))
     revocations = None
     if settings.revocation_list:
         name = "internal.ssl.crl.location"
         revocations = Revocations("nodes", name, settings.revocation_list, authority)
-    return Renewed(
+    return Reloadable(
         "nodes",
         (certificate, key, authority),
         lambda: _load(settings, node, revocations, tries_grpc),
-        faults=lambda: _faults(certificate, key, authority, node),
+        faults=lambda: _peer_refusals(certificate, key, authority, node),
         beside=None if revocations is None else revocations.run,
     )
 
@@ -132,7 +132,7 @@ def check_node_tls(
     warnings = list(tls.faults)
     if (revocations := tls.current().revocations) is not None:
         warnings += revocations.list.current().warnings
-    if root_beside_intermediate(settings.authority or ""):
+    if has_root_and_intermediate(settings.authority or ""):
         warnings.append(
             f"internal.ssl.ca.location: {settings.authority} contains an authority and the one "
             "above it; remove the upper one, unless it signs certificates of nodes itself"
@@ -148,13 +148,13 @@ def _load(
 ) -> tuple[NodeTls, float | None]:
     from broker.tls.chains import Authorities
 
-    pem = _pem(settings)
+    pem = _read_pem_files(settings)
     listening, dialling = listening_context(settings), dialling_context(settings)
     if pem is None or listening is None or dialling is None:
         return NodeTls(), None
     authorities = Authorities(pem.authority)
     pem = replace(pem, authority=authorities.for_grpc())
-    fault = _unusable(settings, node, pem, authorities, revocations)
+    fault = _why_unusable(settings, node, pem, authorities, revocations)
     if fault is None and tries_grpc and node is not None and node.calls_others:
         fault = _grpc_refusal(settings, pem, node.host)
     if fault is not None:
@@ -171,25 +171,27 @@ def _load(
     return loaded, expiry_timestamp(listening, settings.certificate or "", settings.authority)
 
 
-def _unusable(
+def _why_unusable(
     settings: NodeTlsSettings,
     node: OwnNode | None,
     pem: PemContents,
     authorities: Authorities,
     revocations: Revocations | None,
 ) -> str | None:
-    from broker.rpc.own_certificate import Needs, unusable
-    from broker.tls.chains import certificates_in, encoded
+    from broker.rpc.own_certificate import CertificateRequirements, why_unusable
+    from broker.tls.chains import certificates_in, to_der
 
     path = authorities.path(certificates_in(pem.certificate))
     needs = None
     if node is not None:
         name_required = node.has_other_voters or bool(settings.node_name_required)
-        needs = Needs(node.node_id, calls_others=node.calls_others, name_required=name_required)
+        needs = CertificateRequirements(
+            node.node_id, calls_others=node.calls_others, name_required=name_required
+        )
     with contextlib.suppress(ValueError):  # OpenSSL accepts some certificates that are malformed
-        if path and (fault := unusable(path, needs)) is not None:
+        if path and (fault := why_unusable(path, needs)) is not None:
             return fault
-        if revocations and (fault := revocations.fault(revocations.ids_of(encoded(path)))):
+        if revocations and (fault := revocations.fault(revocations.ids_of(to_der(path)))):
             return fault
     return None
 
@@ -197,25 +199,25 @@ def _unusable(
 def _grpc_refusal(settings: NodeTlsSettings, pem: PemContents, host: str) -> str | None:
     from broker.rpc.own_certificate import grpc_refusal
 
-    serving = plain_context(settings.certificate or "", settings.key, None)
-    is_accepted = refusal(serving, settings.authority or "", host) is None
-    return grpc_refusal(pem, host) if is_accepted else None  # else `_faults` reports it
+    serving = basic_server_context(settings.certificate or "", settings.key, None)
+    is_accepted = verification_failure(serving, settings.authority or "", host) is None
+    return grpc_refusal(pem, host) if is_accepted else None  # else `_peer_refusals` reports it
 
 
-def _faults(certificate: str, key: str, authority: str, node: OwnNode | None) -> list[str]:
+def _peer_refusals(certificate: str, key: str, authority: str, node: OwnNode | None) -> list[str]:
     """Return why other nodes would refuse this node, if they have the same file of authorities."""
     from broker.rpc.own_certificate import names_in
-    from broker.tls.chains import Authorities, certificates_in, encoded
+    from broker.tls.chains import Authorities, certificates_in, to_der
 
     if node is None:
         return []
     setting = "internal.ssl.certificate.location"
     chain = certificates_in(read_pem(setting, certificate))
     faults = []
-    fault = refusal(plain_context(certificate, key, None), authority, node.host)
+    fault = verification_failure(basic_server_context(certificate, key, None), authority, node.host)
     if fault is None and chain:
         authorities = Authorities(read_pem("internal.ssl.ca.location", authority))
-        fault = authorities.chain_fault(encoded(chain))
+        fault = authorities.chain_fault(to_der(chain))
     if fault is not None:
         faults.append(
             f"{setting}: other nodes connect to {node.host} and refuse {certificate}: {fault}; "
@@ -230,7 +232,7 @@ def _faults(certificate: str, key: str, authority: str, node: OwnNode | None) ->
     return faults
 
 
-def quorum_tls(tls: Renewed[NodeTls]) -> QuorumTls | None:
+def quorum_tls(tls: Reloadable[NodeTls]) -> QuorumTls | None:
     """Return the same certificates for the quorum's own listener, or None without TLS."""
     if tls.current().pem is None:
         return None
@@ -241,7 +243,7 @@ def quorum_tls(tls: Renewed[NodeTls]) -> QuorumTls | None:
         return pem
 
     initial = tls.current()
-    callers = _Callers(tls)
+    callers = _QuorumCallerChecks(tls)
     return QuorumTls(
         current,
         accepts_plaintext=initial.accepts_plaintext,
@@ -251,40 +253,40 @@ def quorum_tls(tls: Renewed[NodeTls]) -> QuorumTls | None:
     )
 
 
-class _Callers:
+class _QuorumCallerChecks:
     """The checks of broker/tls/peers.py for the callers of gRPC's own server.
 
     `shown` is the chain that a caller has sent, in PEM. Any thread may call the methods.
     """
 
-    def __init__(self, tls: Renewed[NodeTls]) -> None:
+    def __init__(self, tls: Reloadable[NodeTls]) -> None:
         self._tls = tls
         self._revocations = tls.current().revocations
         self._ids = functools.lru_cache(maxsize=64)(self._read_ids)
 
     def fault(self, shown: bytes) -> str | None:
-        from broker.tls.chains import certificates_in, encoded
+        from broker.tls.chains import certificates_in, to_der
 
         authorities = self._tls.current().authorities
         assert authorities is not None
         chain = certificates_in(shown)
         if len(chain) != shown.count(b"-----BEGIN"):
-            is_checked = self._revocations is not None or authorities.is_narrowed
+            is_checked = self._revocations is not None or authorities.restricts_roots
             return "its certificate is malformed" if is_checked else None
         if any(
             certificate.not_valid_after_utc.timestamp() <= time.time() for certificate in chain[:1]
         ):
             return "its certificate has expired"  # the session is a resumed one
-        return authorities.chain_fault(encoded(chain)) or self.revocation(shown)
+        return authorities.chain_fault(to_der(chain)) or self.revocation(shown)
 
     def revocation(self, shown: bytes) -> str | None:
         return None if self._revocations is None else self._revocations.fault(self._ids(shown))
 
     def _read_ids(self, shown: bytes) -> tuple[CertificateId, ...]:
-        from broker.tls.chains import certificates_in, encoded
+        from broker.tls.chains import certificates_in, to_der
 
         authorities = self._tls.current().authorities
         assert authorities is not None
         assert self._revocations is not None
         chain = certificates_in(shown)
-        return self._revocations.ids_of(encoded([*chain, *authorities.path(chain)]))
+        return self._revocations.ids_of(to_der([*chain, *authorities.path(chain)]))

@@ -39,8 +39,8 @@ class SchemaFollower:
         changes whenever `state` changes.
         """
         self._store = store
-        self._is_wanted = asyncio.Event()
-        self._next_round: asyncio.Future[ProtocolError | None] | None = None
+        self._is_requested = asyncio.Event()
+        self._next_read: asyncio.Future[ProtocolError | None] | None = None
         self._task: asyncio.Task[None] | None = None
 
     async def catch_up(self) -> None:
@@ -50,10 +50,10 @@ class SchemaFollower:
         """
         if self._task is None:
             self._task = asyncio.create_task(self._run(), context=contextvars.Context())
-        if self._next_round is None:
-            self._next_round = asyncio.get_running_loop().create_future()
-            self._is_wanted.set()
-        if (error := await asyncio.shield(self._next_round)) is not None:
+        if self._next_read is None:
+            self._next_read = asyncio.get_running_loop().create_future()
+            self._is_requested.set()
+        if (error := await asyncio.shield(self._next_read)) is not None:
             raise ProtocolError(error.code, error.message)
 
     @cached_property
@@ -72,11 +72,11 @@ class SchemaFollower:
     async def _run(self) -> None:
         loop = asyncio.get_running_loop()
         while True:
-            timer = loop.call_later(POLL_SECONDS, self._is_wanted.set)
-            await self._is_wanted.wait()
+            timer = loop.call_later(POLL_SECONDS, self._is_requested.set)
+            await self._is_requested.wait()
             timer.cancel()
-            self._is_wanted.clear()
-            waiters, self._next_round = self._next_round, None
+            self._is_requested.clear()
+            waiters, self._next_read = self._next_read, None
             failure: ProtocolError | None = ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR)
             try:
                 await self._read_to_end()

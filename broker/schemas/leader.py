@@ -29,13 +29,13 @@ if TYPE_CHECKING:
 
 READ_BYTES: Final = 256 * 1024
 """A response ends with the batch that reaches this size."""
-TURN_SECONDS: Final = 0.2
+RESERVED_TURN_SECONDS: Final = 0.2
 """How long the next append is reserved for a broker that lost a race."""
-ERA_MS_MIN: Final = 60_000
+LOG_ID_PERIOD_MS_MIN: Final = 60_000
 _ACKS_ALL: Final = -1
 _ID_BYTES: Final = 16
 
-CheckAlone = Callable[[bool], Awaitable[None]]
+CheckNoOtherRegistry = Callable[[bool], Awaitable[None]]
 """Raises if another registry is running. Its argument is true if this leader did not append the
 last record.
 """
@@ -47,12 +47,12 @@ class SchemasLeader:
     Its methods raise the partition's ProtocolError. The caller limits every wait.
     """
 
-    def __init__(self, clock: Clock, check_alone: CheckAlone) -> None:
+    def __init__(self, clock: Clock, check_alone: CheckNoOtherRegistry) -> None:
         self._clock = clock
-        self._check_alone = check_alone
+        self._check_no_other_registry = check_alone
         self._last_append: tuple[bytes, int] | None = None
         """The log id of this leader's last append, and the log end offset after that append."""
-        self._losers: dict[int, asyncio.Event] = {}
+        self._waiting_writers: dict[int, asyncio.Event] = {}
         """The brokers that lost a race, by id and in the order of their turns. Without turns, the
         leader's own web process would win every race.
         """
@@ -65,7 +65,7 @@ class SchemasLeader:
         leader_epoch = partition.leader_epoch
         log_id = self._log_id(topic_id, partition)
         # A new leader's high watermark may be below what its predecessor acknowledged.
-        await _committed(partition, partition.epoch_start_offset, leader_epoch)
+        await _wait_until_committed(partition, partition.epoch_start_offset, leader_epoch)
         is_appended = False
         if request.records:
             if await self._append(log_id, partition, leader_epoch, request):
@@ -77,7 +77,7 @@ class SchemasLeader:
                 return SchemasResponse(
                     log_id=log_id, records=records, next_offset=end, is_appended=True
                 )
-            await _committed(partition, partition.log_end_offset, leader_epoch)
+            await _wait_until_committed(partition, partition.log_end_offset, leader_epoch)
             if request.is_retry and log_id.startswith(request.log_id[:_ID_BYTES]):
                 is_appended = await _has_records(partition, request)
         if request.only_end:
@@ -94,7 +94,7 @@ class SchemasLeader:
         The id changes if the topic is replaced, if an election may have truncated the log, and
         before compaction may remove a tombstone that the reader has not read.
         """
-        era_ms = max(partition.usable_log.config.delete_retention_ms // 2, ERA_MS_MIN)
+        era_ms = max(partition.usable_log.config.delete_retention_ms // 2, LOG_ID_PERIOD_MS_MIN)
         era = self._clock.timestamp_ms() // era_ms
         return topic_id + struct.pack(">iq", partition.leader_epoch, era)
 
@@ -108,10 +108,10 @@ class SchemasLeader:
 
         _check_writable(partition)
         if is_current():
-            await self._check_alone(self._last_append != (log_id, request.offset))
+            await self._check_no_other_registry(self._last_append != (log_id, request.offset))
             await self._wait_for_turn(request.sender_id)
         if not is_current():
-            self._losers.setdefault(request.sender_id, asyncio.Event())
+            self._waiting_writers.setdefault(request.sender_id, asyncio.Event())
             return False
         self._end_turn(request.sender_id)
         now_ms = self._clock.timestamp_ms()
@@ -126,17 +126,17 @@ class SchemasLeader:
         return True
 
     async def _wait_for_turn(self, sender_id: int) -> None:
-        first = next(iter(self._losers), sender_id)
+        first = next(iter(self._waiting_writers), sender_id)
         if first != sender_id:
-            turn = self._losers[first]
+            turn = self._waiting_writers[first]
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(TURN_SECONDS):
+                async with asyncio.timeout(RESERVED_TURN_SECONDS):
                     await turn.wait()
             if not turn.is_set():
                 self._end_turn(first)
 
     def _end_turn(self, sender_id: int) -> None:
-        if (turn := self._losers.pop(sender_id, None)) is not None:
+        if (turn := self._waiting_writers.pop(sender_id, None)) is not None:
             turn.set()
 
 
@@ -144,22 +144,22 @@ def value_of(record: SchemaRecord) -> bytes | None:
     return record.value if record.HasField("value") else None
 
 
-def read_only(reason: str) -> ProtocolError:
+def read_only_error(reason: str) -> ProtocolError:
     return ProtocolError(ErrorCode.POLICY_VIOLATION, f"the schema registry only reads: {reason}")
 
 
 def _check_writable(partition: Partition) -> None:
     config = partition.usable_log.config
     if config.deletes and (config.retention_ms is not None or config.retention_bytes is not None):
-        raise read_only(
+        raise read_only_error(
             f"retention would delete the schemas in topic '{partition.topic}'; run 'ottla config "
             f"set cleanup.policy=compact --topic {partition.topic}'"
         )
     if partition.consumer_view.last_stable_offset < partition.high_watermark:
-        raise read_only(f"a producer has an open transaction in topic '{partition.topic}'")
+        raise read_only_error(f"a producer has an open transaction in topic '{partition.topic}'")
 
 
-async def _committed(partition: Partition, next_offset: int, leader_epoch: int) -> None:
+async def _wait_until_committed(partition: Partition, next_offset: int, leader_epoch: int) -> None:
     if partition.high_watermark < next_offset:
         await partition.wait_committed(next_offset, leader_epoch)
     if not partition.is_leader or partition.leader_epoch != leader_epoch:

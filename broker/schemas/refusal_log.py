@@ -13,7 +13,7 @@ LINES_MAX: Final = 20
 PERIOD_MS: Final = 60_000
 _CLIENT_CHARACTERS_MAX: Final = 200
 _REASON_CHARACTERS_MAX: Final = 500
-_MAY_QUOTE: Final = re.compile(r"(does not fit schema [\w-]+):.*", re.DOTALL)
+_REASON_WITH_RECORD_DATA: Final = re.compile(r"(does not fit schema [\w-]+):.*", re.DOTALL)
 """Matches a reason that may quote a record. Readers of the node's log may have no right to read the
 topic.
 """
@@ -40,7 +40,7 @@ class RefusalLog:
         if len(self._logged) >= LINES_MAX or key in self._logged:
             return
         self._logged.add(key)
-        shown = _MAY_QUOTE.sub(r"\1", reason[:_REASON_CHARACTERS_MAX])
+        shown = _REASON_WITH_RECORD_DATA.sub(r"\1", reason[:_REASON_CHARACTERS_MAX])
         logger.warning(
             "topic %s demands a schema, and refuses a batch of %s: %s",
             topic,

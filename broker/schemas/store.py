@@ -12,13 +12,13 @@ from broker.control.errors import ClientLeft
 from broker.control.requests import NewTopic
 from broker.control.topic_creation import (
     CreationWarning,
-    Reserved,
-    not_created,
+    ReservedNames,
+    not_created_text,
     reserved_error,
-    too_few_brokers,
+    too_few_brokers_text,
 )
 from broker.generated.gateway_pb2 import SchemaRecord, SchemasRequest, SchemasResponse
-from broker.schemas.leader import SchemasLeader, read_only
+from broker.schemas.leader import SchemasLeader, read_only_error
 from controller.metadata.rules import level_fault
 from controller.metadata.state import TOPIC
 from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
@@ -40,7 +40,7 @@ CALL_SECONDS_MAX: Final = 15.0
 longer.
 """
 RETRY_SECONDS: Final = 0.05
-RESERVED_ATTEMPTS: Final = 5
+RESERVED_NAME_CHECKS_MAX: Final = 5
 """How often to check whether the topic's name is reserved for a restore. Each attempt waits for a
 second if the broker has not read its archive yet.
 """
@@ -60,7 +60,7 @@ _TIMEOUT_MS: Final = 5_000
 
 Call = Callable[[int, SchemasRequest], Awaitable[SchemasResponse]]
 """A function that sends a request to another broker, which runs `SchemaStore.serve`."""
-Pair = tuple[bytes | None, bytes | None]
+KeyValue = tuple[bytes | None, bytes | None]
 _REPLICAS_WANTED: Final = 3
 
 
@@ -86,7 +86,7 @@ class SchemaStore:
         controller: ControllerClient,
         clock: Clock,
         call: Call,
-        reserved: Reserved | None = None,
+        reserved: ReservedNames | None = None,
         confirmation: Confirmation | None = None,
     ) -> None:
         """`reserved` is None without an archive."""
@@ -102,13 +102,13 @@ class SchemaStore:
         self._controller = controller
         self._clock = clock
         self._call_other = call
-        self._leader = SchemasLeader(clock, self._check_alone)
-        self._alone_until_ms = -math.inf
+        self._leader = SchemasLeader(clock, self._check_no_other_registry)
+        self._survey_valid_until_ms = -math.inf
         self._warning = CreationWarning()
 
     async def end(self) -> tuple[bytes, int]:
         """Return the position after the last acknowledged write."""
-        response = await self._ask_leader(SchemasRequest(only_end=True))
+        response = await self._send_to_leader(SchemasRequest(only_end=True))
         return response.log_id, response.next_offset
 
     async def read(self, log_id: bytes, offset: int) -> SchemasResponse:
@@ -116,27 +116,29 @@ class SchemaStore:
 
         Unless the response sets `has_more`, it includes every acknowledged write.
         """
-        return await self._ask_leader(SchemasRequest(log_id=log_id, offset=offset))
+        return await self._send_to_leader(SchemasRequest(log_id=log_id, offset=offset))
 
-    async def append(self, log_id: bytes, offset: int, records: Sequence[Pair]) -> SchemasResponse:
+    async def append(
+        self, log_id: bytes, offset: int, records: Sequence[KeyValue]
+    ) -> SchemasResponse:
         """Append the records if the log ends at this position, and `read` from the position.
 
         The topic is created if it is missing.
         """
         state = self._metadata.state
         if fault := level_fault(state, Level.SCHEMAS, "changes need"):
-            raise read_only(fault)
+            raise read_only_error(fault)
         topic = state.topic_named(self.topic)
         self._check_not_mirrored()
         if topic is not None and len(topic.partitions) > 1:
-            raise read_only(
+            raise read_only_error(
                 f"topic '{self.topic}' has {len(topic.partitions)} partitions, and only the first "
                 "is read; copy its records into a topic with one, and name it in http.schemas.topic"
             )
         if topic is None:
             await self._check_not_reserved()
         listed = [SchemaRecord(key=key or b"", value=value) for key, value in records]
-        return await self._ask_leader(
+        return await self._send_to_leader(
             SchemasRequest(log_id=log_id, offset=offset, records=listed, sender_id=self._node_id)
         )
 
@@ -169,7 +171,7 @@ class SchemaStore:
             self._check_not_mirrored()
         partition = self._replicas.partition_by_id(topic.topic_id, 0)
         if self._reserved is not None and not self._replicas.log_config(topic).is_backed_up:
-            await self._turn_backup_on()
+            await self._enable_backup()
         return await self._leader.serve(topic.topic_id, partition, request)
 
     async def _confirm_leadership(self) -> None:
@@ -194,7 +196,7 @@ class SchemaStore:
         topic_id = state.topic_ids.get(self.topic)
         if topic_id is not None and state.is_mirrored(topic_id):
             link = state.mirrored_topics[topic_id].link
-            raise read_only(
+            raise read_only_error(
                 f"topic '{self.topic}' is mirrored by link '{link}'. Send changes to the source's "
                 f"registry, or run 'ottla mirror promote {link}'"
             )
@@ -204,7 +206,7 @@ class SchemaStore:
 
         Without this early failure, the time-out of HTTP would hide the cause.
         """
-        for _ in range(RESERVED_ATTEMPTS):
+        for _ in range(RESERVED_NAME_CHECKS_MAX):
             if self._reserved is None or not await self._reserved([self.topic]):
                 return
         raise ProtocolError(
@@ -213,7 +215,7 @@ class SchemaStore:
             "run 'ottla restore', or create it with one partition and cleanup.policy=compact",
         )
 
-    async def _turn_backup_on(self) -> None:
+    async def _enable_backup(self) -> None:
         """Enable the topic's backup, because restored records are useless without their schemas.
 
         If that fails, the next request tries again.
@@ -222,7 +224,7 @@ class SchemaStore:
         with contextlib.suppress(ProtocolError):
             await self._controller.configs.alter(TOPIC, self.topic, [change], timeout_ms=1_000)
 
-    async def _ask_leader(self, request: SchemasRequest) -> SchemasResponse:
+    async def _send_to_leader(self, request: SchemasRequest) -> SchemasResponse:
         cause = "its leader or a replica does not respond"
         try:
             async with asyncio.timeout(CALL_SECONDS_MAX):
@@ -266,43 +268,45 @@ class SchemaStore:
             [result] = await self._controller.create_topics([new], timeout_ms=_TIMEOUT_MS)
         except ProtocolError as error:
             if not isinstance(error, ClientLeft):
-                self._warning.log(not_created(self.topic, error))
+                self._warning.log(not_created_text(self.topic, error))
             raise
         if result.code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
             self._warning.log(
-                too_few_brokers(self.topic, count, broker_count, "default.replication.factor")
+                too_few_brokers_text(self.topic, count, broker_count, "default.replication.factor")
                 if broker_count < count
-                else not_created(self.topic, result.message)
+                else not_created_text(self.topic, result.message)
             )
             is_transient = result.code == ErrorCode.INVALID_REPLICATION_FACTOR
             code = ErrorCode.NOT_ENOUGH_REPLICAS if is_transient else ErrorCode(result.code)
             raise ProtocolError(code, f"topic '{self.topic}' cannot be created: {result.message}")
 
-    async def _check_alone(self, is_strict: bool) -> None:
+    async def _check_no_other_registry(self, is_strict: bool) -> None:
         """Ask all brokers for the groups of other registries, and raise if such a registry runs.
 
         If `is_strict`, all brokers have to respond. A broker that responds also knows the topic. It
         will therefore not report an empty registry after the first write.
         """
         now_ms = self._clock.now_ms()
-        if not is_strict and now_ms < self._alone_until_ms:
+        if not is_strict and now_ms < self._survey_valid_until_ms:
             return
         brokers = self._metadata.state.brokers.values()
         surveys = [
-            self._survey(broker.broker_id, is_strict) for broker in brokers if not broker.fenced
+            self._list_registry_groups(broker.broker_id, is_strict)
+            for broker in brokers
+            if not broker.fenced
         ]
         for group_ids in await asyncio.gather(*surveys):
             for group_id in group_ids:
                 if group_id not in self._ignored_groups:
-                    self._alone_until_ms = -math.inf
-                    raise read_only(
+                    self._survey_valid_until_ms = -math.inf
+                    raise read_only_error(
                         f"another registry is running, because group '{group_id}' has members. "
                         f"Send changes to it, or stop it. If it does not write topic "
                         f"'{self.topic}', add the group to http.schemas.ignored.groups"
                     )
-        self._alone_until_ms = self._clock.now_ms() + SURVEY_VALID_MS
+        self._survey_valid_until_ms = self._clock.now_ms() + SURVEY_VALID_MS
 
-    async def _survey(self, broker_id: int, is_strict: bool) -> Sequence[str]:
+    async def _list_registry_groups(self, broker_id: int, is_strict: bool) -> Sequence[str]:
         try:
             async with asyncio.timeout(SURVEY_SECONDS_MAX):
                 return (await self._call(broker_id, SchemasRequest(is_survey=True))).registry_groups

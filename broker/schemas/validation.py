@@ -17,19 +17,29 @@ from collections.abc import Mapping
 from typing import Final, Protocol
 
 from broker.schemas.refusal_log import RefusalLog
-from broker.schemas.validation_pattern import WINDOW_BYTES, compile_run, read_runs
-from broker.schemas.validation_records import SCHEMAS_MAX, Named, frames, named_schemas
+from broker.schemas.validation_pattern import WINDOW_BYTES, compile_run_pattern, match_schema_ids
+from broker.schemas.validation_records import (
+    SCHEMAS_MAX,
+    SchemaId,
+    iter_schema_frames,
+    read_schema_ids,
+)
 from broker.schemas.validation_worker import ERRORS_MAX, Faults, Job, Worker
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
 from ottla.record.batch import ATTRIBUTES_POSITION, COMPRESSION_MASK, HEADER_SIZE, BatchHeader
 from ottla.record.compression import Buffer, Compression, TooLarge
 from ottla.schemas.state import Content, RegistryState, Version
 from storage.config import LogConfig, SchemaRule
-from storage.log.message_rules import Prepared, decompressed_bytes_max, prepare, too_large
-from storage.process.slicing import Brief, Pace, TooLong, wait
-from storage.process.threads import unpacked
+from storage.log.message_rules import (
+    PreparedBatch,
+    decompressed_bytes_max,
+    prepare,
+    too_large_error,
+)
+from storage.process.slicing import BriefPace, Pace, TooLong, wait
+from storage.process.threads import decompressed_records
 
-_ACCEPTED_MAX: Final = 20_000
+_CACHED_IDS_MAX: Final = 20_000
 """How many accepted ids a broker remembers. At the limit, it forgets all of them."""
 _CHARACTERS_PER_STEP: Final = 32
 
@@ -53,7 +63,7 @@ class SchemaValidator:
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
-        self._accepted: dict[tuple[str, str, str, Named], tuple[Version, str]] = {}
+        self._accepted: dict[tuple[str, str, str, SchemaId], tuple[Version, str]] = {}
         """The accepted versions, by topic, part, strategy and schema id. An entry is valid while
         the state has the identical version, and the name beside it is the version's subject or an
         alias of that subject.
@@ -81,7 +91,7 @@ class SchemaValidator:
             if not matched or matched.end() != len(batch):
                 return False
             schema_id = int.from_bytes(matched[1])
-            if not self._known((topic, rule.part, rule.strategy, schema_id)):
+            if not self._cached_version((topic, rule.part, rule.strategy, schema_id)):
                 return False
         return True
 
@@ -89,11 +99,11 @@ class SchemaValidator:
         self,
         topic: str,
         batch: memoryview,
-        prepared: Prepared | None,
+        prepared: PreparedBatch | None,
         config: LogConfig,
         timestamp_ms: int,
         pace: Pace | None,
-    ) -> Prepared:
+    ) -> PreparedBatch:
         """Check a batch against the topic's schema rules. Return `prepared`, or a refusal instead.
 
         Without `pace`, raises TooLong unless the work is brief.
@@ -105,7 +115,7 @@ class SchemaValidator:
         if pace is None:
             if any(rule.is_full for rule in config.schema_rules):
                 raise TooLong
-            pace = Brief()
+            pace = BriefPace()
         prepared = prepared or prepare(batch, config, timestamp_ms, pace)
         if isinstance(prepared.outcome, ProtocolError):
             return prepared
@@ -114,12 +124,12 @@ class SchemaValidator:
             for rule in config.schema_rules:
                 self._check(topic, rule, header, packed, decompressed_bytes_max(config), pace)
         except TooLarge as error:
-            return Prepared(header, too_large(error))
+            return PreparedBatch(header, too_large_error(error))
         except DecodeError as error:
-            return Prepared(header, ProtocolError(ErrorCode.INVALID_RECORD, str(error)))
+            return PreparedBatch(header, ProtocolError(ErrorCode.INVALID_RECORD, str(error)))
         except ProtocolError as error:
             error.__context__ = None  # it may refer to the decompressed records
-            return Prepared(header, error.with_traceback(None))
+            return PreparedBatch(header, error.with_traceback(None))
         return prepared
 
     def _check(
@@ -133,29 +143,33 @@ class SchemaValidator:
     ) -> None:
         codec, count = header.compression, header.record_count
         if codec is Compression.NONE:
-            schema_ids = self._names(packed, count, rule.part, pace)
+            schema_ids = self._read_schema_ids(packed, count, rule.part, pace)
         else:
-            with unpacked(packed, codec, bytes_max, pace) as data:
-                schema_ids = self._names(data, count, rule.part, pace)
+            with decompressed_records(packed, codec, bytes_max, pace) as data:
+                schema_ids = self._read_schema_ids(data, count, rule.part, pace)
         versions = {
-            schema_id: self._version(topic, rule, schema_id, pace) for schema_id in schema_ids
+            schema_id: self._accepted_version(topic, rule, schema_id, pace)
+            for schema_id in schema_ids
         }
         if not all(versions.values()):
-            if isinstance(pace, Brief):
+            if isinstance(pace, BriefPace):
                 raise TooLong
             if any(
                 schema_id is not None and version is None for schema_id, version in versions.items()
             ):
                 self._catch_up()
                 versions = {
-                    schema_id: self._version(topic, rule, schema_id, pace)
+                    schema_id: self._accepted_version(topic, rule, schema_id, pace)
                     for schema_id in schema_ids
                 }
             if refused := [schema_id for schema_id, version in versions.items() if version is None]:
                 reasons = {
-                    schema_id: self._reason(topic, rule, schema_id, pace) for schema_id in refused
+                    schema_id: self._refusal_reason(topic, rule, schema_id, pace)
+                    for schema_id in refused
                 }
-                raise _refusal(_find(header, packed, bytes_max, rule, reasons, pace), header)
+                raise _refusal(
+                    _find_refused_records(header, packed, bytes_max, rule, reasons, pace), header
+                )
         if rule.is_full and versions:
             state = self._registry.state
             try:
@@ -171,15 +185,15 @@ class SchemaValidator:
             if faults[0]:
                 raise _refusal(faults, header)
 
-    def _names(self, data: Buffer, count: int, part: str, pace: Pace) -> set[Named]:
+    def _read_schema_ids(self, data: Buffer, count: int, part: str, pace: Pace) -> set[SchemaId]:
         if part not in self._runs:
             self._runs[part] = None
             threading.Thread(
-                target=lambda: self._runs.update({part: compile_run(part)}), daemon=True
+                target=lambda: self._runs.update({part: compile_run_pattern(part)}), daemon=True
             ).start()
         run = self._runs[part]
-        schema_ids = run and read_runs(run, data, count, pace.step, SCHEMAS_MAX)
-        return schema_ids or named_schemas(data, count, part, pace.step)
+        schema_ids = run and match_schema_ids(run, data, count, pace.step, SCHEMAS_MAX)
+        return schema_ids or read_schema_ids(data, count, part, pace.step)
 
     def _catch_up(self) -> None:
         try:
@@ -190,23 +204,25 @@ class SchemaValidator:
                 f"the topic demands a schema, but the broker cannot read the registry: {error}",
             ) from None
 
-    def _version(
-        self, topic: str, rule: SchemaRule, schema_id: Named, pace: Pace
+    def _accepted_version(
+        self, topic: str, rule: SchemaRule, schema_id: SchemaId, pace: Pace
     ) -> Version | None:
         """Return the version of the topic's subject that has this id or GUID, or None."""
         key = (topic, rule.part, rule.strategy, schema_id)
-        if known := self._known(key):
+        if known := self._cached_version(key):
             return known
-        versions = [version for version in self._holders(schema_id, pace) if not version.deleted]
-        found = self._of_topic(versions, topic, rule, pace)
+        versions = [
+            version for version in self._versions_with_id(schema_id, pace) if not version.deleted
+        ]
+        found = self._first_accepted_version(versions, topic, rule, pace)
         if found is None:
             return None
-        if len(self._accepted) >= _ACCEPTED_MAX:
+        if len(self._accepted) >= _CACHED_IDS_MAX:
             self._accepted.clear()
         self._accepted[key] = found
         return found[0]
 
-    def _of_topic(
+    def _first_accepted_version(
         self, versions: list[Version], topic: str, rule: SchemaRule, pace: Pace
     ) -> tuple[Version, str] | None:
         """Return the first version that the topic accepts, and the subject that serializers ask
@@ -215,17 +231,17 @@ class SchemaValidator:
         The versions that an alias hides still count, since running producers remember their ids.
         """
         for version in versions:
-            if _is_subject(version.subject, version.content, topic, rule, pace):
+            if _subject_fits_topic(version.subject, version.content, topic, rule, pace):
                 return version, version.subject
         state, by_subject = self._registry.state, {version.subject: version for version in versions}
         for name in [*filter(None, state.configs)] if versions else ():
             pace.step(1)
             target = by_subject.get(state.alias_target(name) or "")
-            if target and _is_subject(name, target.content, topic, rule, pace):
+            if target and _subject_fits_topic(name, target.content, topic, rule, pace):
                 return target, name
         return None
 
-    def _known(self, key: tuple[str, str, str, Named]) -> Version | None:
+    def _cached_version(self, key: tuple[str, str, str, SchemaId]) -> Version | None:
         if (entry := self._accepted.get(key)) is None:
             return None
         (known, name), state = entry, self._registry.state
@@ -233,7 +249,7 @@ class SchemaValidator:
             return None
         return known if state.version(known.subject, known.version) is known else None
 
-    def _holders(self, schema_id: Named, pace: Pace) -> list[Version]:
+    def _versions_with_id(self, schema_id: SchemaId, pace: Pace) -> list[Version]:
         if schema_id is None:
             return []
         state = self._registry.state
@@ -251,7 +267,7 @@ class SchemaValidator:
         pace.step(1 + len(found))
         return found
 
-    def _reason(self, topic: str, rule: SchemaRule, schema_id: Named, pace: Pace) -> str:
+    def _refusal_reason(self, topic: str, rule: SchemaRule, schema_id: SchemaId, pace: Pace) -> str:
         """Return why a schema is refused.
 
         The text names no other subject, since the producer may lack the right to see it.
@@ -267,7 +283,10 @@ class SchemaValidator:
                 "it with a serializer for a schema registry, or name the subject in 'ottla "
                 "produce', the console or the HTTP API"
             )
-        is_deleted = self._of_topic(self._holders(schema_id, pace), topic, rule, pace) is not None
+        is_deleted = (
+            self._first_accepted_version(self._versions_with_id(schema_id, pace), topic, rule, pace)
+            is not None
+        )
         return (
             f"the {rule.part} names schema {schema_id}, which is "
             f"{'deleted from' if is_deleted else 'not registered for'} {subject}; register it "
@@ -275,7 +294,9 @@ class SchemaValidator:
         )
 
 
-def _is_subject(name: str, content: Content, topic: str, rule: SchemaRule, pace: Pace) -> bool:
+def _subject_fits_topic(
+    name: str, content: Content, topic: str, rule: SchemaRule, pace: Pace
+) -> bool:
     if rule.strategy == "TopicNameStrategy":
         return name == f"{topic}-{rule.part}"
     prefix = f"{topic}-" if rule.strategy == "TopicRecordNameStrategy" else ""
@@ -306,18 +327,18 @@ def _has_type(content: Content, name: str) -> bool:
     return name == (f"{namespace}.{type_name}" if namespace and "." not in type_name else type_name)
 
 
-def _find(
+def _find_refused_records(
     header: BatchHeader,
     packed: memoryview,
     bytes_max: int,
     rule: SchemaRule,
-    reasons: Mapping[Named, str],
+    reasons: Mapping[SchemaId, str],
     pace: Pace,
 ) -> Faults:
     """Return the count and the first of the records that name a schema in `reasons`."""
     count, faults = 0, []
-    with unpacked(packed, header.compression, bytes_max, pace) as data:
-        for index, framed in frames(data, header.record_count, rule.part, pace.step):
+    with decompressed_records(packed, header.compression, bytes_max, pace) as data:
+        for index, framed in iter_schema_frames(data, header.record_count, rule.part, pace.step):
             if (reason := reasons.get(framed and framed.schema)) is not None:
                 count += 1
                 if count <= ERRORS_MAX:

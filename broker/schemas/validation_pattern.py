@@ -30,14 +30,14 @@ records.
 """
 
 
-def _short(first: int = 0) -> bytes:
+def _short_field_pattern(first: int = 0) -> bytes:
     """Return the pattern's branches for fields of `first` to 63 bytes."""
     return b"|".join(
         rb"\x%02x.{%d}" % (2 * length, length) for length in range(first, _ONE_BYTE_LENGTHS)
     )
 
 
-def _long() -> bytes:
+def _long_field_pattern() -> bytes:
     """Return the pattern's branches for fields of 64 to 4,095 bytes.
 
     A loop is fast enough for longer fields.
@@ -52,32 +52,43 @@ def _long() -> bytes:
     return b"|".join(branches)
 
 
-def compile_run(part: str) -> re.Pattern[bytes]:
+def compile_run_pattern(part: str) -> re.Pattern[bytes]:
     """Compile a pattern for a run of records whose `part` starts with the same id, which is group
     1.
 
     Compiling takes about 0.1 s.
     """
     head = _VARINT + b"." + _VARINT + _VARINT
-    small = rb"(?:%s|%s)" % (_NULL, _short())
-    header = rb"(?!.__(?:key|value)_schema_id)(?:%s)%s" % (_short(), small)
+    small = rb"(?:%s|%s)" % (_NULL, _short_field_pattern())
+    header = rb"(?!.__(?:key|value)_schema_id)(?:%s)%s" % (_short_field_pattern(), small)
     headers = b"|".join(
         rb"\x%02x(?:%s){%d}" % (2 * count, header, count) for count in range(1, _HEADERS_MAX + 1)
     )
     same_id = rb"(?=%s\1)" % _SHORT_VARINT
     if part == "key":
         before = head
-        fields = rb"%s(?:%s)(?:%s|%s)" % (same_id, _short(_FRAME_BYTES), _long(), small)
+        fields = rb"%s(?:%s)(?:%s|%s)" % (
+            same_id,
+            _short_field_pattern(_FRAME_BYTES),
+            _long_field_pattern(),
+            small,
+        )
     else:
         before = head + small
-        fields = rb"%s(?:%s(?:%s|%s)|%s)" % (small, same_id, _long(), _short(_FRAME_BYTES), _NULL)
+        fields = rb"%s(?:%s(?:%s|%s)|%s)" % (
+            small,
+            same_id,
+            _long_field_pattern(),
+            _short_field_pattern(_FRAME_BYTES),
+            _NULL,
+        )
     # After a null, the count of headers and the next record would look like an id.
     first_id = rb"(?=%s(?!%s)%s(\0....))" % (before, _NULL, _SHORT_VARINT)
     # Not `++`, which Python before 3.11.5 gets wrong for a group.
     return re.compile(rb"%s(?>%s%s(?:\0|%s))+" % (first_id, head, fields, headers), re.DOTALL)
 
 
-def read_runs(
+def match_schema_ids(
     run: re.Pattern[bytes], data: Buffer, count: int, step: Callable[[int], None], most: int
 ) -> set[int | str | None] | None:
     """Return the schema ids in `count` decompressed records.

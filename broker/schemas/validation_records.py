@@ -27,13 +27,13 @@ one, with pauses.
 """
 _unpack_frame: Final = struct.Struct(">BI").unpack_from
 
-Step: TypeAlias = Callable[[int], None]
+WorkCallback: TypeAlias = Callable[[int], None]
 """A callback that receives the work done since its last call, in microseconds or records."""
-Named: TypeAlias = int | str | None
+SchemaId: TypeAlias = int | str | None
 """A schema's id or GUID, or None for a key or value that names no schema."""
 
 
-def named_schemas(data: Buffer, count: int, part: str, step: Step) -> set[Named]:
+def read_schema_ids(data: Buffer, count: int, part: str, step: WorkCallback) -> set[SchemaId]:
     """Return the schemas that the keys or values (`part`) of `count` decompressed records name.
 
     Raises DecodeError.
@@ -44,24 +44,26 @@ def named_schemas(data: Buffer, count: int, part: str, step: Step) -> set[Named]
         schema_ids = None
     if schema_ids is None:
         schema_ids = set()
-        for _, framed in frames(data, count, part, step):
+        for _, framed in iter_schema_frames(data, count, part, step):
             schema_ids.add(framed and framed.schema)
             if len(schema_ids) > SCHEMAS_MAX:
                 raise DecodeError(f"the {part}s of one batch name over {SCHEMAS_MAX:,} schemas")
     return schema_ids
 
 
-def _leading_ids(data: Buffer, count: int, is_key: bool, step: Step) -> set[Named] | None:
-    """Return the ids at the start of the keys or values, several times as fast as `frames`.
+def _leading_ids(
+    data: Buffer, count: int, is_key: bool, step: WorkCallback
+) -> set[SchemaId] | None:
+    """Return the ids at the start of the keys or values, several times as fast as `iter_schema_frames`.
 
-    Returns None if a record needs `frames`, for example because its id is not at the start, or is
+    Returns None if a record needs `iter_schema_frames`, for example because its id is not at the start, or is
     a GUID. The loop runs for each record, so it decodes short zig-zag varints without a call:
 
         0x01                      null
         byte < 0x80               byte >> 1
         byte, then second < 0x80  (second << 6) + (byte >> 1) - 64; the 64 is the top bit of byte
     """
-    schema_ids: set[Named] = set()
+    schema_ids: set[SchemaId] = set()
     last = None
     end = 0
     for first in range(0, count, _RECORDS_PER_STEP):
@@ -124,8 +126,8 @@ def _leading_ids(data: Buffer, count: int, is_key: bool, step: Step) -> set[Name
     return schema_ids if end == len(data) else None
 
 
-def frames(
-    data: Buffer, count: int, part: str, step: Step, *, is_whole: bool = False
+def iter_schema_frames(
+    data: Buffer, count: int, part: str, step: WorkCallback, *, is_whole: bool = False
 ) -> Iterator[tuple[int, Framed | None]]:
     """Yield the index of each record whose `part` is not null, and how that part names its schema.
 
@@ -145,13 +147,13 @@ def frames(
             end = at + length
             _timestamp_delta, at = read_varint(view, at + 1)  # after the attributes
             _offset_delta, at = read_varint(view, at)
-            key, at = _field(view, at)
-            value, at = _field(view, at)
+            key, at = _read_field(view, at)
+            value, at = _read_field(view, at)
             headers, at = read_varint(view, at)
             for _ in range(headers):
                 step(1)
-                header_key, at = _field(view, at)
-                header_value, at = _field(view, at)
+                header_key, at = _read_field(view, at)
+                header_value, at = _read_field(view, at)
                 if header_key == header_name:
                     header = header_value
         except IndexError:
@@ -165,6 +167,6 @@ def frames(
         raise DecodeError(f"{len(view) - at} bytes are left over after the last record")
 
 
-def _field(view: memoryview, at: int) -> tuple[memoryview | None, int]:
+def _read_field(view: memoryview, at: int) -> tuple[memoryview | None, int]:
     length, at = read_varint(view, at)
     return (None, at) if length < 0 else (view[at : at + length], at + length)

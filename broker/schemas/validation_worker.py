@@ -4,7 +4,7 @@ The libraries that decode hold the GIL, so a thread would stall the event loop. 
 with the first batch, and ends when its input closes. Batches take turns in it:
 
     request   a line of JSON (see `Worker._exchange`), then the records as the client sent them
-    response  a line of JSON (see `_Turn`)
+    response  a line of JSON (see `_TurnResult`)
 
 A time-out refuses no record. The producer receives an error that it retries, and the check of the
 same batch then continues where it stopped.
@@ -25,7 +25,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import cache, partial
 from typing import Any, Final, NamedTuple
 
-from broker.schemas.validation_records import Named, frames
+from broker.schemas.validation_records import SchemaId, iter_schema_frames
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.system.child_process import ChildProcess, python_command
 from ottla.record.compression import Compression, decompress
@@ -41,20 +41,20 @@ this long ends the process.
 TURN_SECONDS: Final = 2.0
 """After this time, the process finishes its record and lets other batches go first."""
 _WARNING_INTERVAL_SECONDS: Final = 60
-_UNFINISHED_MAX: Final = 1_000
+_UNFINISHED_JOBS_MAX: Final = 1_000
 ERRORS_MAX: Final = 1_000
 """How many refused records the response names for one batch."""
 _FAULT_CHARACTERS_MAX: Final = 300
-_KEPT_CHARACTERS_MAX: Final = 4_000_000
+_SCHEMA_CACHE_CHARACTERS_MAX: Final = 4_000_000
 """If the parsed schemas have more characters than this, the process forgets them all before the
 next batch.
 """
-_START: Final = f"from {__name__} import serve; serve()"
+_START_CODE: Final = f"from {__name__} import serve; serve()"
 
 Faults = tuple[int, list[tuple[int, str]]]
 """The number of refused records, and the first ERRORS_MAX of them."""
 _LazySchema = Callable[[], Schema | InvalidSchema]
-_Resolved = tuple[str, str, tuple[tuple[str, str], ...]]
+_ResolvedSchema = tuple[str, str, tuple[tuple[str, str], ...]]
 """A schema's kind, its text and its referenced texts. The texts are needed because a reference's
 subject and version can later mean another schema.
 """
@@ -68,11 +68,11 @@ class Job(NamedTuple):
     codec: Compression
     bytes_max: int
     record_count: int
-    schemas: Mapping[Named, tuple[Content, Mapping[str, str]]]
+    schemas: Mapping[SchemaId, tuple[Content, Mapping[str, str]]]
     """The schemas that the batch names, each with the texts of its references."""
 
 
-class _Turn(NamedTuple):
+class _TurnResult(NamedTuple):
     refused: int
     faults: list[tuple[int, str]]
     next_index: int | None = None
@@ -92,11 +92,11 @@ class Worker:
     def __init__(self) -> None:
         self._thread = ThreadPoolExecutor(1, "schema-validation")
         self._process: ChildProcess | None = None
-        self._numbers: dict[_Resolved, int] = {}
+        self._schema_numbers: dict[_ResolvedSchema, int] = {}
         """The number of each schema that the process has received."""
-        self._unfinished: dict[bytes, int] = {}
+        self._unfinished_jobs: dict[bytes, int] = {}
         """How many records of each unfinished job are known to be valid, by the job's digest."""
-        self._characters = 0
+        self._cached_characters = 0
         self._next_warning = 0.0
 
     async def check(self, job: Job) -> Faults:
@@ -122,8 +122,8 @@ class Worker:
         """End the process after the batches that wait."""
         self._thread.submit(self._stop)
 
-    def _check(self, job: Job) -> _Turn:
-        first = self._unfinished.pop(_digest(job), 0) if self._unfinished else 0
+    def _check(self, job: Job) -> _TurnResult:
+        first = self._unfinished_jobs.pop(_digest(job), 0) if self._unfinished_jobs else 0
         try:
             turn = self._exchange(job, first)
         except (OSError, ValueError) as error:
@@ -131,31 +131,31 @@ class Worker:
             cause = f"its process failed: {error if status is None else f'exit code {status}'}"
             if status == -signal.SIGALRM:
                 cause = f"the check took over {BATCH_SECONDS_MAX} s"
-            turn = _Turn(refused=0, faults=[], next_index=first, obstacle=cause)
+            turn = _TurnResult(refused=0, faults=[], next_index=first, obstacle=cause)
         if turn.obstacle and time.monotonic() >= self._next_warning:  # some clients drop reasons
             self._next_warning = time.monotonic() + _WARNING_INTERVAL_SECONDS
             logger.warning("the full check of a batch did not finish: %r", turn.obstacle)
         if turn.next_index:
-            self._unfinished[_digest(job)] = turn.next_index
-            if len(self._unfinished) > _UNFINISHED_MAX:
-                del self._unfinished[next(iter(self._unfinished))]
+            self._unfinished_jobs[_digest(job)] = turn.next_index
+            if len(self._unfinished_jobs) > _UNFINISHED_JOBS_MAX:
+                del self._unfinished_jobs[next(iter(self._unfinished_jobs))]
         return turn
 
-    def _exchange(self, job: Job, first: int) -> _Turn:
+    def _exchange(self, job: Job, first: int) -> _TurnResult:
         if self._process is None or self._process.poll() is not None:
             self._stop()
-            self._process = ChildProcess(python_command(_START))
-        if self._characters > _KEPT_CHARACTERS_MAX:
-            self._numbers, self._characters = {}, 0
-        kept = len(self._numbers)
+            self._process = ChildProcess(python_command(_START_CODE))
+        if self._cached_characters > _SCHEMA_CACHE_CHARACTERS_MAX:
+            self._schema_numbers, self._cached_characters = {}, 0
+        kept = len(self._schema_numbers)
         new, numbers = [], []
         for schema_id, (content, references) in job.schemas.items():
             resolved = (content.kind, content.text, tuple(references.items()))
-            if resolved not in self._numbers:
-                self._numbers[resolved] = len(self._numbers)
-                self._characters += len(content.text) + sum(map(len, references.values()))
+            if resolved not in self._schema_numbers:
+                self._schema_numbers[resolved] = len(self._schema_numbers)
+                self._cached_characters += len(content.text) + sum(map(len, references.values()))
                 new.append((content.kind, content.text, references))
-            numbers.append((schema_id, self._numbers[resolved]))
+            numbers.append((schema_id, self._schema_numbers[resolved]))
         request = {
             **job._asdict(),
             "records": len(job.records),
@@ -167,12 +167,12 @@ class Worker:
             "seconds": BATCH_SECONDS_MAX,
         }
         self._process.send(request, job.records)
-        return _Turn(*json.loads(self._process.stdout.readline()))
+        return _TurnResult(*json.loads(self._process.stdout.readline()))
 
     def _stop(self) -> int | None:
         """Stop the process, and return its exit code. Returns None if there was no process."""
         process, self._process = self._process, None
-        self._numbers, self._characters = {}, 0
+        self._schema_numbers, self._cached_characters = {}, 0
         return None if process is None else process.stop()
 
 
@@ -194,18 +194,18 @@ def serve() -> None:
         packed = sys.stdin.buffer.read(request["records"])
         signal.alarm(request["seconds"])
         del parsed[request["kept"] :]
-        parsed += [cache(partial(_parsed, *definition)) for definition in request["new"]]
+        parsed += [cache(partial(_parse_schema, *definition)) for definition in request["new"]]
         schemas = {schema_id: parsed[number] for schema_id, number in request["schemas"]}
         try:
-            turn = _faults(request, packed, schemas)
+            turn = _validate_records(request, packed, schemas)
         except DecodeError as error:
-            turn = _Turn(refused=1, faults=[(0, f"the batch is damaged: {error}")])
+            turn = _TurnResult(refused=1, faults=[(0, f"the batch is damaged: {error}")])
         signal.alarm(0)
         responses.write(json.dumps(turn).encode() + b"\n")
         responses.flush()
 
 
-def _parsed(kind: str, text: str, references: Mapping[str, str]) -> Schema | InvalidSchema:
+def _parse_schema(kind: str, text: str, references: Mapping[str, str]) -> Schema | InvalidSchema:
     try:
         return parse(kind, text, references)
     except Undecided:
@@ -214,19 +214,21 @@ def _parsed(kind: str, text: str, references: Mapping[str, str]) -> Schema | Inv
         return error
 
 
-def _faults(
-    request: Mapping[str, Any], packed: bytes, schemas: Mapping[Named, _LazySchema]
-) -> _Turn:
+def _validate_records(
+    request: Mapping[str, Any], packed: bytes, schemas: Mapping[SchemaId, _LazySchema]
+) -> _TurnResult:
     part = request["part"]
     data = decompress(packed, Compression(request["codec"]), request["bytes_max"])
     refused = 0
     faults: list[tuple[int, str]] = []
     deadline = None
-    for index, framed in frames(data, request["record_count"], part, lambda _: None, is_whole=True):
+    for index, framed in iter_schema_frames(
+        data, request["record_count"], part, lambda _: None, is_whole=True
+    ):
         if index < request["first"]:
             continue
         if deadline and time.monotonic() >= deadline:
-            return _interrupted(refused, faults, index)
+            return _interrupted_result(refused, faults, index)
         if framed is None or framed.schema not in schemas:  # the node has checked the ids
             raise DecodeError(f"record {index} does not fit its length")
         fault = None
@@ -237,7 +239,7 @@ def _faults(
             else:
                 schema.validate(framed.payload)
         except Undecided as error:
-            return _interrupted(refused, faults, index, f"schema {framed.schema}: {error}")
+            return _interrupted_result(refused, faults, index, f"schema {framed.schema}: {error}")
         except InvalidValue as error:
             fault = f"the {part} does not fit schema {framed.schema}: {error}"
         is_first_fault = fault is not None and refused == 0
@@ -251,13 +253,13 @@ def _faults(
         refused += 1
         if refused <= ERRORS_MAX:
             faults.append((index, fault[:_FAULT_CHARACTERS_MAX]))
-    return _Turn(refused, faults)
+    return _TurnResult(refused, faults)
 
 
-def _interrupted(
+def _interrupted_result(
     refused: int, faults: list[tuple[int, str]], index: int, obstacle: str = ""
-) -> _Turn:
+) -> _TurnResult:
     """Return the result of a turn that ends before the record `index`."""
     if refused:  # one fault decides the batch, so the other records need no check
-        return _Turn(refused, faults, obstacle=obstacle)
-    return _Turn(refused, faults, next_index=index, obstacle=obstacle)
+        return _TurnResult(refused, faults, obstacle=obstacle)
+    return _TurnResult(refused, faults, next_index=index, obstacle=obstacle)

@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from broker.api.discovery.departures import Departures
-from broker.api.discovery.peer_check import DIAL_MS_MAX, KnownAddresses, PeerCheck
+from broker.api.discovery.peer_check import DIAL_MS_MAX, CachingRefusalProbe, PeerCheck
 from broker.api.fetching.sessions import FetchSessionCache
 from broker.api.handlers.lazy_mirror import LazyMirror
 from broker.api.handlers.services import BrokerServices
@@ -19,7 +19,7 @@ from broker.api.security.authorizer import AclAuthorizer, AllowAll, Authorizer
 from broker.api.security.delegation_tokens import DelegationTokens
 from broker.api.security.settings import AccessSettings
 from broker.confirmation import questions
-from broker.confirmation.confirmation import PATIENCE_MS_MIN, Confirmation
+from broker.confirmation.confirmation import RESPONSE_TIMEOUT_MS_MIN, Confirmation
 from broker.control.client import ControllerClient
 from broker.control.directory_reports import DirectoryReports
 from broker.control.disk_reports import measure_disks
@@ -42,10 +42,10 @@ from broker.repair.service import RepairService
 from broker.replication.health.unproven_replicas import UnprovenReplicas
 from broker.replication.leader.cold_reads import ColdReads
 from broker.replication.manager import ReplicaManager
-from broker.replication.remote_ends import HighWatermarkService, RemoteEnds
+from broker.replication.remote_ends import HighWatermarkService, RemoteOffsetCache
 from broker.rpc.channels import InternalChannels
 from broker.rpc.link_service import LinkService
-from broker.rpc.links import Links
+from broker.rpc.links import BrokerLinks
 from broker.rpc.tls import NodeTls
 from broker.server.settings import NodeSettings
 from broker.server.settings.exposure import RegistryAddress
@@ -54,8 +54,8 @@ from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
 from broker.shares.lazy import LazyShareGroups, Shares
 from broker.shares.state.client import ShareStateClient
 from broker.shares.state.share_coordinator import ShareCoordinator
-from broker.tls.certificates import Renewed
-from controller.active.fencing import refuses
+from broker.tls.certificates import Reloadable
+from controller.active.fencing import make_refusal_probe
 from controller.metadata.state import Endpoint
 from controller.partitions.cordons import cordon_setting
 from ottla.core.clock import Clock
@@ -84,7 +84,7 @@ class Broker:
         logs: LogManager,
         cache: MetadataCache,
         clock: Clock,
-        tls: Renewed[NodeTls],
+        tls: Reloadable[NodeTls],
     ) -> None:
         departures = Departures()
         self.settings = settings
@@ -107,13 +107,13 @@ class Broker:
         self.telemetry = _open_telemetry(settings, cache, clock)
         self.ready = asyncio.Event()
         self._logs = logs
-        self._archive_parts: tuple[Links | ColdReads, ...] = ()
+        self._archive_parts: tuple[BrokerLinks | ColdReads, ...] = ()
         replicas_changed = asyncio.Event()
         cache.subscribe(
             lambda delta: departures.note_metadata(cache.state, delta.brokers, clock.now_ms())
         )
         self.client = ControllerClient(
-            _identity(settings, logs),
+            _broker_identity(settings, logs),
             cache,
             # gRPC dials an IPv6 address only with brackets around it.
             replace(
@@ -167,11 +167,13 @@ class Broker:
         self.channel = TransactionChannel(
             settings.node_id, settings.cluster_id, markers, self.channels
         )
-        self.remote_ends = RemoteEnds(settings.node_id, settings.cluster_id, cache, self.channels)
+        self.remote_ends = RemoteOffsetCache(
+            settings.node_id, settings.cluster_id, cache, self.channels
+        )
         self.high_watermarks = HighWatermarkService(
             settings.node_id, settings.cluster_id, self.replicas
         )
-        producer_ids = ProducerIds(self.client.must_draw_producer_ids)
+        producer_ids = ProducerIds(self.client.needs_new_producer_id_range)
         self.transactions = TransactionCoordinator(
             self.replicas,
             cache,
@@ -232,17 +234,17 @@ class Broker:
                 settings.node_id,
                 cache,
                 departures,
-                KnownAddresses(refuses(DIAL_MS_MAX), clock),
+                CachingRefusalProbe(make_refusal_probe(DIAL_MS_MAX), clock),
                 clock,
             ),
             fetch_sessions=fetch_sessions,
-            authorizer=_authorizer(settings.access, cache, fetch_sessions),
+            authorizer=_create_authorizer(settings.access, cache, fetch_sessions),
             archive=self.archive,
             mirror=self.mirror,
         )
         self.services.topic_creation.size = settings.automatic_topic_size()
         self.transactions.on_offsets_sent = self.services.awaited_offsets.forget
-        self.services.topic_creation.mirrored = self.mirror.reserved_among
+        self.services.topic_creation.mirrored = self.mirror.reserved_topic_names
         if self.archive is not None:
             reservations = self.archive.restorer.reservations
             self.services.topic_creation.reserved = reservations.names_among
@@ -251,7 +253,7 @@ class Broker:
         self.client.measure_disks = partial(
             measure_disks, settings.node_id, logs, cache, self.repair.needed
         )
-        self.client.is_full = lambda: all(d.offline or d.is_unable for d in logs.directories)
+        self.client.is_full = lambda: all(d.offline or d.is_full_or_stuck for d in logs.directories)
         self.client.unreachable_brokers = self.replicas.unreachable_brokers
         self.directory_reports = DirectoryReports(
             settings.node_id, logs, cache, self.client.reports.report_directories
@@ -267,12 +269,12 @@ class Broker:
         settings: NodeSettings,
         cache: MetadataCache,
         clock: Clock,
-        tls: Renewed[NodeTls],
+        tls: Reloadable[NodeTls],
     ) -> None:
         """Create the share coordinator and the dead letter writer, with their links."""
         node_id, cluster_id = settings.node_id, settings.cluster_id
-        self._state_links, self._letter_links = (
-            Links(method, node_id, cluster_id, cache, lambda: tls.current().dialling)
+        self._state_links, self._dead_letter_links = (
+            BrokerLinks(method, node_id, cluster_id, cache, lambda: tls.current().dialling)
             for method in ("ShareStates", "DeadLetters")
         )
         self.share_coordinator: ShareCoordinator = ShareCoordinator(
@@ -291,7 +293,7 @@ class Broker:
             self.replicas,
             cache,
             self.client,
-            self._letter_links,
+            self._dead_letter_links,
             settings.dead_letters,
             clock,
         )
@@ -305,10 +307,10 @@ class Broker:
         settings: NodeSettings,
         cache: MetadataCache,
         clock: Clock,
-        tls: Renewed[NodeTls],
+        tls: Reloadable[NodeTls],
     ) -> None:
         node_id, cluster_id = settings.node_id, settings.cluster_id
-        self._audit_links = Links(
+        self._audit_links = BrokerLinks(
             "AuditEntries", node_id, cluster_id, cache, lambda: tls.current().dialling
         )
         topic = None
@@ -334,10 +336,10 @@ class Broker:
         self.link_services += (LinkService("AuditEntries", node_id, cluster_id, serve),)
 
     def _open_confirmation(
-        self, settings: NodeSettings, cache: MetadataCache, tls: Renewed[NodeTls]
+        self, settings: NodeSettings, cache: MetadataCache, tls: Reloadable[NodeTls]
     ) -> Confirmation:
         node_id, cluster_id = settings.node_id, settings.cluster_id
-        self._role_links = Links(
+        self._role_links = BrokerLinks(
             "Roles", node_id, cluster_id, cache, lambda: tls.current().dialling, reaches_fenced=True
         )
         serve = partial(questions.respond, cache)
@@ -347,10 +349,10 @@ class Broker:
             cache,
             self.client,
             self._role_links,
-            refuses=refuses(settings.controller.redial_ms),
+            refuses=make_refusal_probe(settings.controller.redial_ms),
             now_ms=elapsed_ms,
             heartbeat_ms=settings.control.heartbeat_ms,
-            patience_ms=max(PATIENCE_MS_MIN, settings.controller.lease_ms),
+            patience_ms=max(RESPONSE_TIMEOUT_MS_MIN, settings.controller.lease_ms),
         )
         return confirmation
 
@@ -359,18 +361,20 @@ class Broker:
         settings: NodeSettings,
         cache: MetadataCache,
         clock: Clock,
-        tls: Renewed[NodeTls],
+        tls: Reloadable[NodeTls],
     ) -> Archive | None:
         node_id, cluster_id = settings.node_id, settings.cluster_id
         if settings.archive.url is None:
-            self.link_services += (LinkService("Archiving", node_id, cluster_id, _no_archive),)
+            self.link_services += (
+                LinkService("Archiving", node_id, cluster_id, _refuse_archive_request),
+            )
             return None
         from broker.archive.restore.restoring import RestoreHost
         from broker.archive.service import Archive
         from broker.coordinators.restoring import RestoredCoordinators
         from storage.archive.stores import open_store
 
-        links = Links("Archiving", node_id, cluster_id, cache, lambda: tls.current().dialling)
+        links = BrokerLinks("Archiving", node_id, cluster_id, cache, lambda: tls.current().dialling)
         reads = ColdReads()
         self._archive_parts = (links, reads)
         access = settings.access
@@ -410,10 +414,10 @@ class Broker:
         settings: NodeSettings,
         cache: MetadataCache,
         clock: Clock,
-        tls: Renewed[NodeTls],
+        tls: Reloadable[NodeTls],
     ) -> RepairService:
         node_id, cluster_id = settings.node_id, settings.cluster_id
-        self._repair_links = links = Links(
+        self._repair_links = links = BrokerLinks(
             "Repair", node_id, cluster_id, cache, lambda: tls.current().dialling
         )
         view = None if self.archive is None else self.archive.view
@@ -428,10 +432,10 @@ class Broker:
         settings: NodeSettings,
         cache: MetadataCache,
         clock: Clock,
-        tls: Renewed[NodeTls],
+        tls: Reloadable[NodeTls],
     ) -> LazyMirror:
         node_id, cluster_id = settings.node_id, settings.cluster_id
-        self._mirror_links = links = Links(
+        self._mirror_links = links = BrokerLinks(
             "Mirror", node_id, cluster_id, cache, lambda: tls.current().dialling
         )
 
@@ -467,7 +471,7 @@ class Broker:
         self.link_services += (LinkService("Mirror", node_id, cluster_id, mirror.serve),)
         return mirror
 
-    async def keep_producer_ids(self) -> None:
+    async def prefetch_producer_ids(self) -> None:
         """Keep a block of producer ids in advance, until cancelled.
 
         A cluster without topics needs none. It may also be waiting for a restore, which moves the
@@ -481,7 +485,7 @@ class Broker:
 
         unsubscribe = cache.subscribe(lambda _delta: producer_ids.wake())
         try:
-            await producer_ids.keep_block(self.client.allocate_producer_ids, is_wanted)
+            await producer_ids.prefetch_blocks(self.client.allocate_producer_ids, is_wanted)
         finally:
             unsubscribe()
 
@@ -493,7 +497,12 @@ class Broker:
         self._role_links.close()
         self._repair_links.close()
         self._mirror_links.close()
-        for part in (self.share_states, self.dead_letters, self._state_links, self._letter_links):
+        for part in (
+            self.share_states,
+            self.dead_letters,
+            self._state_links,
+            self._dead_letter_links,
+        ):
             part.close()
 
     def _apply_settings(self, settings: NodeSettings) -> None:
@@ -520,11 +529,11 @@ def _apply_cordons(
         logs.cordon(cordoned_paths(cordon_setting(cache.state, node_id), paths))
 
 
-async def _no_archive(_request: bytes) -> bytes:
+async def _refuse_archive_request(_request: bytes) -> bytes:
     raise ProtocolError(ErrorCode.INVALID_CONFIG, "it has no setting ottla.archive.url")
 
 
-def _authorizer(
+def _create_authorizer(
     settings: AccessSettings, cache: MetadataCache, sessions: FetchSessionCache
 ) -> Authorizer:
     if not settings.has_authorizer:
@@ -537,7 +546,7 @@ def _authorizer(
     )
 
 
-def compactor(
+def create_compactor(
     settings: NodeSettings, replicas: ReplicaManager, vfs: OsVfs, clock: Clock
 ) -> Compactor:
     """Create the compactor that compacts this broker's logs in the background."""
@@ -551,7 +560,7 @@ def compactor(
     )
 
 
-def _identity(settings: NodeSettings, logs: LogManager) -> BrokerIdentity:
+def _broker_identity(settings: NodeSettings, logs: LogManager) -> BrokerIdentity:
     internal = settings.addresses.advertised_internal()
     return BrokerIdentity(
         cluster_id=settings.cluster_id,

@@ -18,7 +18,7 @@ from storage.process.setting_fields import (
     ANY_ROLE,
     BROKER_ROLE,
     CONTROLLER_ROLE,
-    NOTHING,
+    NEEDS_NOTHING,
     SECTION,
     SETTING,
     TOPIC_DEFAULTS_FIELD,
@@ -28,7 +28,7 @@ from storage.process.setting_fields import (
     update_mode,
 )
 
-TOPIC_NAMES: Final[Mapping[str, str]] = {
+TOPIC_SETTING_NAMES: Final[Mapping[str, str]] = {
     config.broker_setting: config.name
     for config in TOPIC_CONFIGS.values()
     if config.broker_setting is not None
@@ -44,7 +44,7 @@ _TYPES: Final[Mapping[object, ConfigType]] = {
 }
 
 
-def declared(settings_type: type) -> Mapping[str, SettingSpec]:
+def declared_settings(settings_type: type) -> Mapping[str, SettingSpec]:
     """Return all settings of a class by name, in declaration order. Topic defaults come last."""
     return _declared(settings_type)
 
@@ -55,7 +55,7 @@ def _declared(settings_type: type) -> Mapping[str, SettingSpec]:
     receivers: list[tuple[str, str]] = []
     has_topic_defaults = False
     for holder, field, hint in _all_fields(settings_type):
-        role, needs = _of_sections(settings_type, holder)
+        role, needs = _section_role_and_needs(settings_type, holder)
         if VALUE_OF in field.metadata and SETTING not in field.metadata:
             receivers.append((field.metadata[VALUE_OF], role))
         if TOPIC_DEFAULTS_FIELD in field.metadata:
@@ -77,9 +77,9 @@ def _declared(settings_type: type) -> Mapping[str, SettingSpec]:
     return {**specs, **_TOPIC_DEFAULT_SPECS} if has_topic_defaults else specs
 
 
-def _of_sections(settings_type: type, holder: tuple[str, ...]) -> tuple[str, str]:
+def _section_role_and_needs(settings_type: type, holder: tuple[str, ...]) -> tuple[str, str]:
     """Return the role and the `needs` of a field, each from the innermost section that has one."""
-    role, needs = ANY_ROLE, NOTHING
+    role, needs = ANY_ROLE, NEEDS_NOTHING
     for name in holder:
         field, settings_type = next(
             typed_field
@@ -101,7 +101,9 @@ def values(settings: Any) -> Mapping[str, Any]:
         for name in (*holder, field.name):
             value = getattr(value, name)
         if TOPIC_DEFAULTS_FIELD in field.metadata:
-            by_name |= {name: value[topic] for name, topic in TOPIC_NAMES.items() if topic in value}
+            by_name |= {
+                name: value[topic] for name, topic in TOPIC_SETTING_NAMES.items() if topic in value
+            }
         elif SETTING in field.metadata and field.metadata[SETTING].name not in TOPIC_DEFAULTS:
             by_name[field.metadata[SETTING].name] = value
     return by_name
@@ -130,13 +132,13 @@ def config_type(hint: object) -> ConfigType:
 
 def typed_fields(settings_type: type) -> Iterator[tuple[dataclasses.Field[Any], Any]]:
     """Yield the fields of a class, each with its type."""
-    hints = _hints(settings_type)
+    hints = _type_hints(settings_type)
     for field in dataclasses.fields(settings_type):
         yield field, hints[field.name]
 
 
 @cache
-def _hints(settings_type: type) -> Mapping[str, Any]:
+def _type_hints(settings_type: type) -> Mapping[str, Any]:
     return get_type_hints(settings_type)
 
 
@@ -173,7 +175,7 @@ _TOPIC_DEFAULT_SPECS: Final = {
         config_type=config.config_type,
         allowed=config.allowed,
         role=CONTROLLER_ROLE if name in CLUSTER_WIDE_ONLY else BROKER_ROLE,
-        needs=NOTHING,
+        needs=NEEDS_NOTHING,
     )
     for name, config in TOPIC_DEFAULTS.items()
 }

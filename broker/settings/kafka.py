@@ -35,50 +35,50 @@ A node reads such a value as the minimum. The minimum has the same meaning, or i
 or the smallest size that works.
 """
 
-_NODES: Final = (
+_NODE_LISTENERS_REASON: Final = (
     "nodes speak with each other on internal.listener and raft.listener, which need no names"
 )
-_NO_CLASSES: Final = (
+_NO_JAVA_CLASSES_REASON: Final = (
     "Ottla loads no classes of Java; users and their passwords are in the cluster's metadata, and "
     "sasl.enabled.mechanisms names the mechanisms"
 )
-_PRINCIPALS: Final = "ssl.principal.mapping.rules makes the names of users from certificates"
-_STORES: Final = (
+_PRINCIPALS_REASON: Final = "ssl.principal.mapping.rules makes the names of users from certificates"
+_STORES_REASON: Final = (
     "ssl.certificate.location, ssl.key.location and ssl.ca.location name PEM files or stores"
 )
-_TUNING: Final = "Ottla has no such threads, buffers or intervals to tune"
+_TUNING_REASON: Final = "Ottla has no such threads, buffers or intervals to tune"
 
 _NOT_NEEDED: Final = {
-    r"controller\.listener\.names|inter\.broker\.listener\.name|early\.start\.listeners": _NODES,
-    r"security\.inter\.broker\.protocol|control\.plane\.listener\.name": _NODES,
-    r"sasl\.mechanism\.(inter\.broker|controller)\.protocol": _NODES,
+    r"controller\.listener\.names|inter\.broker\.listener\.name|early\.start\.listeners": _NODE_LISTENERS_REASON,
+    r"security\.inter\.broker\.protocol|control\.plane\.listener\.name": _NODE_LISTENERS_REASON,
+    r"sasl\.mechanism\.(inter\.broker|controller)\.protocol": _NODE_LISTENERS_REASON,
     r"(listener\.name\..*)?ssl\.protocol": "ssl.enabled.protocols names the versions of TLS",
     r"zookeeper\..*": "there is no ZooKeeper; controller.quorum.voters names the controllers",
     r"inter\.broker\.protocol\.version|log\.message\.(format|downconversion)\..*": (
         "Kafka 4 has removed it as well"
     ),
-    r"num\.(network|io|recovery|replica)\..*|background\.threads|.*\.threads": _TUNING,
-    r"socket\.(listen|connection)\..*|replica\.(fetch|socket)\..*": _TUNING,
-    r"queued\.max\.requests|.*\.purgatory\..*|.*\.checkpoint\.interval\.ms": _TUNING,
-    r"log\.cleaner\.io\..*|.*\.load\.buffer\.size": _TUNING,
-    r"(offsets\.topic|transaction\.state\.log)\.(segment\.bytes|compression\.codec)": _TUNING,
-    r"(request|offsets\.commit|controller\.socket)\.timeout\.ms": _TUNING,
+    r"num\.(network|io|recovery|replica)\..*|background\.threads|.*\.threads": _TUNING_REASON,
+    r"socket\.(listen|connection)\..*|replica\.(fetch|socket)\..*": _TUNING_REASON,
+    r"queued\.max\.requests|.*\.purgatory\..*|.*\.checkpoint\.interval\.ms": _TUNING_REASON,
+    r"log\.cleaner\.io\..*|.*\.load\.buffer\.size": _TUNING_REASON,
+    r"(offsets\.topic|transaction\.state\.log)\.(segment\.bytes|compression\.codec)": _TUNING_REASON,
+    r"(request|offsets\.commit|controller\.socket)\.timeout\.ms": _TUNING_REASON,
     r"controlled\.shutdown\.(enable|max\.retries|retry\..*)": "a stopping broker always hands over",
-    r"metadata\.(log|max)\..*\.(ms|bytes|snapshots)|controller\.quorum\..*\.(ms|bytes)": _TUNING,
-    r"share\.coordinator\.(append|cached|cold|load)\..*|group\..*\.offload\.enable": _TUNING,
+    r"metadata\.(log|max)\..*\.(ms|bytes|snapshots)|controller\.quorum\..*\.(ms|bytes)": _TUNING_REASON,
+    r"share\.coordinator\.(append|cached|cold|load)\..*|group\..*\.offload\.enable": _TUNING_REASON,
     r"(kafka\.)?metrics?\..*|auto\.include\.jmx\.reporter": (
         "http.listener serves metrics for Prometheus"
     ),
 }
 """Why a Kafka setting can be left out, by a regular expression for the whole name."""
 _NOT_OFFERED: Final = {
-    r"principal\.builder\.class": _PRINCIPALS,
-    r"(listener\.name\..*)?sasl\.(jaas\.config|.*\.(class|callbacks?))": _NO_CLASSES,
+    r"principal\.builder\.class": _PRINCIPALS_REASON,
+    r"(listener\.name\..*)?sasl\.(jaas\.config|.*\.(class|callbacks?))": _NO_JAVA_CLASSES_REASON,
     r"(listener\.name\..*)?sasl\.kerberos\..*": "there is no Kerberos (GSSAPI)",
     r"listener\.name\.\w+\.[\w\-]+\.connections\.max\.reauth\.ms": (
         "a listener has one value for all mechanisms: listener.name.NAME.connections.max.reauth.ms"
     ),
-    r"(listener\.name\..*)?ssl\.(keystore|truststore)\.(?!password$).*": _STORES,
+    r"(listener\.name\..*)?ssl\.(keystore|truststore)\.(?!password$).*": _STORES_REASON,
     r"remote\.(log|fetch|list)\..*|log\.remote\..*": "ottla.archive.url configures tiered storage",
     r"group\.streams\.(.*warmup\.replicas|acceptable\.recovery\.lag)": (
         "streams groups have no warm-up tasks"
@@ -90,7 +90,7 @@ _NOT_OFFERED: Final = {
 """Why Ottla lacks the effect of a Kafka setting, by a regular expression for the whole name."""
 
 _HOUR_MS: Final = 3_600_000
-OTHER_NAMES: Final[Mapping[str, tuple[str, int]]] = {
+KAFKA_ALIASES: Final[Mapping[str, tuple[str, int]]] = {
     "broker.id": ("node.id", 1),
     "log.dir": ("log.dirs", 1),
     "log.retention.minutes": ("log.retention.ms", 60_000),
@@ -104,22 +104,22 @@ OTHER_NAMES: Final[Mapping[str, tuple[str, int]]] = {
 
 The entries are in Kafka's order of precedence.
 """
-UNSOLVED: Final = "unsolved.problems"
+UNSOLVED_MARKER: Final = "unsolved.problems"
 """The name that marks an incomplete converted file. It is not a setting, so every node refuses it.
 """
 
 
-def explanation(name: str) -> str | None:
+def explain_kafka_setting(name: str) -> str | None:
     """Explain to the user why Ottla lacks Kafka's setting `name`. Returns None for other names."""
-    if name == UNSOLVED:
+    if name == UNSOLVED_MARKER:
         return "solve what the comments above this line describe, and then remove the line"
-    if name in OTHER_NAMES:
-        ottla_name, factor = OTHER_NAMES[name]
+    if name in KAFKA_ALIASES:
+        ottla_name, factor = KAFKA_ALIASES[name]
         return f"it is called {ottla_name} here" + (", in milliseconds" if factor > 1 else "")
-    return missing_effect(name) or _reason(_NOT_NEEDED, name)
+    return explain_unsupported(name) or _reason(_NOT_NEEDED, name)
 
 
-def missing_effect(name: str) -> str | None:
+def explain_unsupported(name: str) -> str | None:
     """Explain why Ottla cannot offer the effect of Kafka's setting `name`, or return None."""
     return _reason(_NOT_OFFERED, name)
 
@@ -129,10 +129,10 @@ def _reason(reasons: Mapping[str, str], name: str) -> str | None:
     return next(found, None)
 
 
-def unknown_names(text: str, known: Mapping[str, SettingSpec]) -> Iterator[str]:
+def kafka_only_setting_hints(text: str, known: Mapping[str, SettingSpec]) -> Iterator[str]:
     """Yield a sentence for each setting in a TOML file that Kafka has and Ottla lacks."""
     for name in parse_properties(text):
-        if spec_of(name, known) is None and (reason := explanation(name)) is not None:
+        if spec_of(name, known) is None and (reason := explain_kafka_setting(name)) is not None:
             yield f"{name}: {reason}"
 
 
@@ -140,4 +140,6 @@ def is_kafka_file(text: str, path: str) -> bool:
     """Whether `text` is a settings file of Kafka, judged by its path or by Kafka-only settings."""
     if is_toml(text):  # a properties file whose values are all numbers is valid TOML too
         return path.endswith(".properties") and not re.search(r"(?m)^[^#\n]*[\"']", text)
-    return path.endswith(".properties") or any(explanation(name) for name in parse_properties(text))
+    return path.endswith(".properties") or any(
+        explain_kafka_setting(name) for name in parse_properties(text)
+    )

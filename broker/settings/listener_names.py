@@ -17,7 +17,7 @@ from storage.process.setting_fields import LISTENER_PREFIX, SettingSpec, environ
 
 
 @dataclass(frozen=True, slots=True)
-class OwnSetting:
+class ListenerSetting:
     """A setting of one listener. `listener` is in capitals, as `ListenerAddress.name`."""
 
     listener: str
@@ -28,24 +28,26 @@ class OwnSetting:
         return f"{LISTENER_PREFIX}{self.listener.lower()}.{self.spec.name}"
 
 
-def of_file(name: str, known: Mapping[str, SettingSpec]) -> OwnSetting | None:
+def parse_listener_setting(name: str, known: Mapping[str, SettingSpec]) -> ListenerSetting | None:
     """Return the per-listener setting that a name in a file means, or None for any other name."""
     if not name.startswith(LISTENER_PREFIX):
         return None
     listener, _, setting = name.removeprefix(LISTENER_PREFIX).partition(".")
     spec = known.get(setting)
-    return OwnSetting(listener.upper(), spec) if spec is not None and spec.per_listener else None
+    return (
+        ListenerSetting(listener.upper(), spec) if spec is not None and spec.per_listener else None
+    )
 
 
 def spec_of(name: str, known: Mapping[str, SettingSpec]) -> SettingSpec | None:
     """Return the setting that `name` sets for the node or for one listener, or None."""
-    listener_setting = of_file(name, known)
+    listener_setting = parse_listener_setting(name, known)
     return known.get(name) if listener_setting is None else listener_setting.spec
 
 
-def of_variables(
+def listener_variables(
     environment: Mapping[str, str], known: Mapping[str, SettingSpec]
-) -> Iterator[tuple[str, OwnSetting]]:
+) -> Iterator[tuple[str, ListenerSetting]]:
     """Yield each variable that sets a per-listener setting, together with that setting."""
     start = environment_name(LISTENER_PREFIX)
     endings = {
@@ -59,4 +61,4 @@ def of_variables(
         for ending, spec in endings.items():
             listener = variable.removeprefix(start).removesuffix(ending)
             if variable.endswith(ending) and listener:
-                yield variable, OwnSetting(listener, spec)
+                yield variable, ListenerSetting(listener, spec)

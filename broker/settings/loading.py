@@ -17,16 +17,16 @@ from typing import Any, Final, Generic, TypeVar
 
 from broker.settings import listener_names, toml_text
 from broker.settings.declared import (
-    TOPIC_NAMES,
+    TOPIC_SETTING_NAMES,
     config_type,
-    declared,
+    declared_settings,
     is_settings_class,
     text_of,
     typed_fields,
     values,
 )
-from broker.settings.kafka import RAISED_TO_MINIMUM, missing_effect
-from broker.settings.listener_names import OwnSetting
+from broker.settings.kafka import RAISED_TO_MINIMUM, explain_unsupported
+from broker.settings.listener_names import ListenerSetting
 from ottla.core.configs.broker_configs import TOPIC_DEFAULTS
 from ottla.core.configs.config_spec import ConfigType
 from ottla.core.errors import ConfigError
@@ -34,7 +34,7 @@ from ottla.core.text.redaction import HIDDEN, without_secrets
 from ottla.core.text.similar_names import did_you_mean
 from ottla.core.text.units import parse_duration_ms, setting_value
 from storage.process.setting_fields import (
-    GIVEN_FIELD,
+    EXPLICIT_NAMES_FIELD,
     LISTENER_VALUES_FIELD,
     TOPIC_DEFAULTS_FIELD,
     VALUE_OF,
@@ -58,20 +58,20 @@ class MisnamedVariables(ConfigError):
 
 
 @dataclass(frozen=True, slots=True)
-class Loaded(Generic[Settings]):
+class LoadedSettings(Generic[Settings]):
     """Loaded settings, with the source of each value that is not a default."""
 
     settings: Settings
     sources: Mapping[str, str]
     unknown_variables: tuple[str, ...]
-    of_listeners: Mapping[OwnSetting, Any]
+    of_listeners: Mapping[ListenerSetting, Any]
     """The values that single listeners have of their own."""
 
     def describe(self) -> list[str]:
         """Return a line with the name, value and source of each given setting. Secrets
         are hidden."""
         by_name = values(self.settings)
-        specs = declared(type(self.settings))
+        specs = declared_settings(type(self.settings))
         lines = [
             (name, spec, by_name[name]) for name, spec in specs.items() if name in self.sources
         ]
@@ -80,11 +80,12 @@ class Loaded(Generic[Settings]):
             for listener_setting, value in self.of_listeners.items()
         ]
         return [
-            f"{name} = {_shown(spec, value)}  ({self.sources[name]})" for name, spec, value in lines
+            f"{name} = {_display_value(spec, value)}  ({self.sources[name]})"
+            for name, spec, value in lines
         ]
 
 
-def _shown(spec: SettingSpec, value: Any) -> str:
+def _display_value(spec: SettingSpec, value: Any) -> str:
     return HIDDEN if spec.secret else without_secrets(str(text_of(value)))
 
 
@@ -94,20 +95,20 @@ def load(
     text: str = "",
     file_name: str = "(no file)",
     environment: Mapping[str, str] | None = None,
-) -> Loaded[Settings]:
+) -> LoadedSettings[Settings]:
     """Read `settings_type` from TOML `text` and the environment. Raises ConfigError if invalid.
 
     A variable that begins with OTTLA_ but names no setting is reported, not refused, because
     container platforms inject such names for their services.
     """
     environment = environment or {}
-    known = declared(settings_type)
+    known = declared_settings(settings_type)
     given_values: dict[str, Any] = {}
-    listener_values: dict[OwnSetting, Any] = {}
+    listener_values: dict[ListenerSetting, Any] = {}
     sources: dict[str, str] = {}
     for name, value in toml_text.parse(text, file_name).items():
         where = f"{file_name}, line {toml_text.line_of(text, name)}"
-        listener_setting = listener_names.of_file(name, known)
+        listener_setting = listener_names.parse_listener_setting(name, known)
         if listener_setting is not None:
             listener_values[listener_setting] = read_with_unit(listener_setting.spec, value, where)
             sources[listener_setting.name] = where
@@ -119,17 +120,19 @@ def load(
     variables = {environment_name(name): name for name in known}
     for variable in sorted(environment.keys() & variables.keys()):
         name = variables[variable]
-        given_values[name] = read_with_unit(known[name], unwrapped(environment[variable]), variable)
+        given_values[name] = read_with_unit(
+            known[name], strip_quotes(environment[variable]), variable
+        )
         sources[name] = variable
-    variables_of_listeners = dict(listener_names.of_variables(environment, known))
+    variables_of_listeners = dict(listener_names.listener_variables(environment, known))
     for variable, listener_setting in variables_of_listeners.items():
-        value = unwrapped(environment[variable])
+        value = strip_quotes(environment[variable])
         listener_values[listener_setting] = read_with_unit(listener_setting.spec, value, variable)
         sources[listener_setting.name] = variable
     for spec in known.values():
         if spec.required and spec.name not in given_values:
             raise ConfigError(
-                f"{file_name}: setting '{spec.name}' is missing ({_phrase(spec.documentation)}); "
+                f"{file_name}: setting '{spec.name}' is missing ({_first_sentence(spec.documentation)}); "
                 f"add it to the file or set {environment_name(spec.name)}"
             )
     unknown = tuple(
@@ -140,17 +143,17 @@ def load(
         and variable not in variables_of_listeners
     )
     _refuse_other_units(
-        {variable: unwrapped(environment[variable]) for variable in unknown},
+        {variable: strip_quotes(environment[variable]) for variable in unknown},
         [spec for name, spec in known.items() if name not in given_values],
     )
     # Fields made by value_of() have no default of their own. Topics have theirs elsewhere.
     defaults = {name: spec.default for name, spec in known.items() if name not in TOPIC_DEFAULTS}
     settings = settings_type(
-        **_arguments(
+        **_constructor_arguments(
             settings_type, {**defaults, **given_values}, listener_values, frozenset(given_values)
         )
     )
-    return Loaded(settings, sources, unknown, listener_values)
+    return LoadedSettings(settings, sources, unknown, listener_values)
 
 
 def _refuse_other_units(unknown: Mapping[str, str], unset: Iterable[SettingSpec]) -> None:
@@ -200,7 +203,7 @@ def with_texts(settings: Settings, texts: Mapping[str, str]) -> Settings:
 
     Raises ConfigError for an invalid value or an unknown name.
     """
-    known = declared(type(settings))
+    known = declared_settings(type(settings))
     found = {}
     for name, text in texts.items():
         if name not in known:
@@ -209,29 +212,31 @@ def with_texts(settings: Settings, texts: Mapping[str, str]) -> Settings:
     return with_values(settings, found)
 
 
-def _arguments(
+def _constructor_arguments(
     settings_type: type,
     by_name: Mapping[str, Any],
-    listener_values: Mapping[OwnSetting, Any],
+    listener_values: Mapping[ListenerSetting, Any],
     given: frozenset[str],
 ) -> dict[str, Any]:
     """Return the constructor arguments of `settings_type`, creating its nested settings too."""
     arguments: dict[str, Any] = {}
     for field, hint in typed_fields(settings_type):
         if is_settings_class(hint):
-            arguments[field.name] = hint(**_arguments(hint, by_name, listener_values, given))
-        elif GIVEN_FIELD in field.metadata:
+            arguments[field.name] = hint(
+                **_constructor_arguments(hint, by_name, listener_values, given)
+            )
+        elif EXPLICIT_NAMES_FIELD in field.metadata:
             arguments[field.name] = given
         elif TOPIC_DEFAULTS_FIELD in field.metadata:
             arguments[field.name] = _topic_defaults(by_name)
         elif LISTENER_VALUES_FIELD in field.metadata:
             arguments[field.name] = _by_listener(listener_values)
         elif field.metadata.get(VALUE_OF) in by_name:
-            arguments[field.name] = _fitting(by_name[field.metadata[VALUE_OF]], hint)
+            arguments[field.name] = _convert_to_field_type(by_name[field.metadata[VALUE_OF]], hint)
     return arguments
 
 
-def _by_listener(listener_values: Mapping[OwnSetting, Any]) -> dict[str, dict[str, Any]]:
+def _by_listener(listener_values: Mapping[ListenerSetting, Any]) -> dict[str, dict[str, Any]]:
     by_listener: dict[str, dict[str, Any]] = {}
     for setting, value in listener_values.items():
         by_listener.setdefault(setting.listener, {})[setting.spec.name] = value
@@ -248,26 +253,26 @@ def with_values(settings: Settings, found: Mapping[str, Any]) -> Settings:
         elif TOPIC_DEFAULTS_FIELD in field.metadata:
             changes[field.name] = {**value, **_topic_defaults(found)}
         elif field.metadata.get(VALUE_OF) in found:
-            changes[field.name] = _fitting(found[field.metadata[VALUE_OF]], hint)
+            changes[field.name] = _convert_to_field_type(found[field.metadata[VALUE_OF]], hint)
     return dataclasses.replace(settings, **changes)  # type: ignore[type-var]
 
 
 def _topic_defaults(found: Mapping[str, Any]) -> dict[str, str]:
-    return {topic: found[name] for name, topic in TOPIC_NAMES.items() if name in found}
+    return {topic: found[name] for name, topic in TOPIC_SETTING_NAMES.items() if name in found}
 
 
-def _fitting(value: Any, hint: object) -> Any:
+def _convert_to_field_type(value: Any, hint: object) -> Any:
     """Convert a topic default, which is text, to the type of the field that receives it."""
     return convert(value, config_type(hint)) if isinstance(value, str) else value
 
 
-def _phrase(documentation: str) -> str:
+def _first_sentence(documentation: str) -> str:
     """Return the first sentence in a form that fits inside another sentence."""
     first = documentation.split(". ")[0].rstrip(".")
     return first[:1].lower() + first[1:]
 
 
-def unwrapped(value: str) -> str:
+def strip_quotes(value: str) -> str:
     """Return a variable's value without the spaces and quotes that an environment file leaves."""
     value = value.strip()
     if len(value) >= 2 and value[0] == value[-1] and value[0] in "\"'":
@@ -309,11 +314,13 @@ def read_value(spec: SettingSpec, value: Any, where: str) -> Any:
     if isinstance(converted, int) and not isinstance(converted, bool):
         low, high = spec.minimum, spec.maximum
         if (low is not None and converted < low) or (high is not None and converted > high):
-            raise ConfigError(f"{where}: {spec.name} must be {_range(low, high)}, not {converted}")
+            raise ConfigError(
+                f"{where}: {spec.name} must be {_describe_range(low, high)}, not {converted}"
+            )
     return converted
 
 
-def _range(low: int | None, high: int | None) -> str:
+def _describe_range(low: int | None, high: int | None) -> str:
     if low is not None and high is not None:
         return f"between {low} and {high}"
     return f"at least {low}" if low is not None else f"at most {high}"
@@ -345,12 +352,16 @@ def convert(value: Any, kind: ConfigType) -> Any:
     raise ValueError("a string")
 
 
-_OF_KUBERNETES: Final = re.compile(r"OTTLA(_.*)?_(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT(_.*)?)")
+_KUBERNETES_VARIABLES: Final = re.compile(
+    r"OTTLA(_.*)?_(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT(_.*)?)"
+)
 """Matches the variables that Kubernetes creates for a Service whose name begins with ottla."""
-_ALIKE_MIN: Final = 0.85
+_SIMILARITY_MIN: Final = 0.85
 
 
-def remarks(environment: Mapping[str, str], names: Iterable[str]) -> tuple[str, ...]:
+def ignored_variable_warnings(
+    environment: Mapping[str, str], names: Iterable[str]
+) -> tuple[str, ...]:
     """Return warnings about variables that were probably meant as settings, but are not read.
 
     Kafka settings that Ottla does not need cause no warning, because nobody misses their effect.
@@ -362,12 +373,12 @@ def remarks(environment: Mapping[str, str], names: Iterable[str]) -> tuple[str, 
     for variable in sorted(environment):
         if variable in known or not variable.startswith("OTTLA_"):
             continue
-        if _OF_KUBERNETES.fullmatch(variable):
+        if _KUBERNETES_VARIABLES.fullmatch(variable):
             continue
-        reason = missing_effect(variable.removeprefix("OTTLA_").lower().replace("_", "."))
+        reason = explain_unsupported(variable.removeprefix("OTTLA_").lower().replace("_", "."))
         if reason is not None:
             lacking.setdefault(reason, []).append(variable)
-        elif question := did_you_mean(variable, known, cutoff=_ALIKE_MIN):
+        elif question := did_you_mean(variable, known, cutoff=_SIMILARITY_MIN):
             warnings.append(f"{variable} is ignored; {question}")
     warnings += [
         f"{', '.join(given)} without effect: {reason}" for reason, given in lacking.items()

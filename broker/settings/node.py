@@ -12,14 +12,14 @@ from storage.process.setting_fields import (
     ANY_ROLE,
     BROKER_ROLE,
     CONTROLLER_ROLE,
-    NOTHING,
+    NEEDS_NOTHING,
     section,
     setting,
 )
 
 ROLES = ("broker", "controller")
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
-_OWN_PATHS = ("console", "v1", "openapi.json", "health", "metrics")
+_RESERVED_PATHS = ("console", "v1", "openapi.json", "health", "metrics")
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,7 +260,7 @@ class WebSettings:
         "http.schemas.topic",
         "_schemas",
         "The topic in which the schema registry stores its schemas. Set the same on all brokers.",
-        needs=NOTHING,
+        needs=NEEDS_NOTHING,
     )
     schemas_ignored_groups: tuple[str, ...] = setting(
         "http.schemas.ignored.groups",
@@ -296,6 +296,6 @@ class WebSettings:
                 f"http.base.path: '{self.base_path}' is no plain path; write it like /kafka or "
                 "/tools/kafka"
             )
-        if names[0] in _OWN_PATHS:
+        if names[0] in _RESERVED_PATHS:
             raise ConfigError(f"http.base.path: the node uses /{names[0]} itself; choose another")
         return path and "/" + path

@@ -20,7 +20,9 @@ def parse(text: str, file_name: str) -> dict[str, Any]:
     try:
         return dict(_flatten(parse_toml(text)))
     except ValueError as error:
-        raise ConfigError(f"{file_name} is not valid TOML: {error}{_typed(text, error)}") from None
+        raise ConfigError(
+            f"{file_name} is not valid TOML: {error}{_typographic_hint(text, error)}"
+        ) from None
 
 
 def assignment(name: str, value: str | int, names: Iterable[str]) -> str:
@@ -55,15 +57,15 @@ def line_of(text: str, name: str) -> int:
     for number, line in enumerate(text.splitlines(), start=1):
         stripped = line.strip()
         if header := re.match(r"\[([^\[\]]+)\]", stripped):
-            table = _bare(header[1]) + "."
+            table = _unquote_key(header[1]) + "."
         elif assignment := re.match(r"([^=#]+)=", stripped):
-            full_name = table + _bare(assignment[1])
+            full_name = table + _unquote_key(assignment[1])
             if full_name == name:
                 return number
     return 1
 
 
-def _bare(key: str) -> str:
+def _unquote_key(key: str) -> str:
     return re.sub(r"[\s\"']", "", key)
 
 
@@ -76,7 +78,7 @@ def _flatten(table: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, 
             yield name, value
 
 
-def _typed(text: str, error: ValueError) -> str:
+def _typographic_hint(text: str, error: ValueError) -> str:
     """Return a hint if the faulty line has a typographic quote or space, and otherwise "".
 
     Word processors and web pages insert such characters.

@@ -78,7 +78,7 @@ class LazyShareGroups:
         self._states = states
         self._opened: ShareGroups | None = None
         register_kind(load_share_kind)
-        groups.outside_state = self
+        groups.share_state_manager = self
 
     def open(self) -> ShareGroups:
         """Return the `ShareGroups`. Raises UNSUPPORTED_VERSION if the cluster cannot have any."""

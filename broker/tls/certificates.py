@@ -19,15 +19,15 @@ from ottla.core.health.steps import Action, manual_step
 
 logger = logging.getLogger(__name__)
 
-LOOK_SECONDS: Final = 2.0
-RETRY_LOOKS: Final = 15
+CHECK_INTERVAL_SECONDS: Final = 2.0
+CHECKS_BEFORE_RETRY: Final = 15
 """Refused files are read again after this many checks, because a certificate may be valid by then.
 """
 _NO_CHECK_TIME: Final = 0x200000
 """X509_V_FLAG_NO_CHECK_TIME of OpenSSL, which Python's ssl does not name."""
 
 T = TypeVar("T")
-Mark: TypeAlias = "tuple[int, ...] | None"
+FileFingerprint: TypeAlias = "tuple[int, ...] | None"
 """The numbers from `stat` that change with a file, or None if the file is missing."""
 
 
@@ -47,7 +47,7 @@ def read_pem(setting_name: str, path: str) -> bytes:
         ) from None
 
 
-def file_mark(path: str) -> Mark:
+def file_fingerprint(path: str) -> FileFingerprint:
     """Return numbers that differ after each change of the file; None if there is no file."""
     try:
         status = os.stat(path)
@@ -56,7 +56,7 @@ def file_mark(path: str) -> Mark:
     return status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
 
 
-class Renewed(Generic[T]):
+class Reloadable(Generic[T]):
     """A value that the node makes from its PEM files, for example a TLS context.
 
     It checks the files at short intervals. If they changed, it makes a new value for new
@@ -83,7 +83,7 @@ class Renewed(Generic[T]):
         purpose: str,
         paths: Sequence[str],
         load: Callable[[], tuple[T, float | None]],
-        mark_of: Callable[[str], Mark] = file_mark,
+        mark_of: Callable[[str], FileFingerprint] = file_fingerprint,
         *,
         faults: Callable[[], Sequence[str]] = tuple,
         beside: Callable[[], Awaitable[None]] | None = None,
@@ -92,13 +92,13 @@ class Renewed(Generic[T]):
         self.purpose = purpose
         self._paths = tuple(paths)
         self._load = load
-        self._mark_of = mark_of
-        self._seen = self._marks()
-        self._read: tuple[Mark, ...] | None = self._seen
-        self._what = what
-        self._beside = beside
+        self._fingerprint_of = mark_of
+        self._last_seen_fingerprints = self._fingerprints()
+        self._loaded_fingerprints: tuple[FileFingerprint, ...] | None = self._last_seen_fingerprints
+        self._description = what
+        self._companion_task = beside
         self._find_faults = faults
-        self._refused_looks: int | None = None
+        self._checks_since_refusal: int | None = None
         self._refusal: str | None = None
         self._in_use, self.expires_at = load()
         self.faults = faults()
@@ -112,7 +112,7 @@ class Renewed(Generic[T]):
         if (refusal := self._refusal) is not None:
             yield Problem.with_steps(
                 ProblemKind.BACKGROUND_WORK_FAILS,
-                f"the {self._what} for {self.purpose} stays the old one: {refusal}",
+                f"the {self._description} for {self.purpose} stays the old one: {refusal}",
                 manual_step(Action.REPAIR_HOST, "correct the files, which the node then reads"),
             )
 
@@ -121,12 +121,12 @@ class Renewed(Generic[T]):
 
         Returns whether the value is new.
         """
-        marks = self._marks()
-        settled, self._seen = marks == self._seen, marks
-        is_retry = marks == self._read
+        marks = self._fingerprints()
+        settled, self._last_seen_fingerprints = marks == self._last_seen_fingerprints, marks
+        is_retry = marks == self._loaded_fingerprints
         if not settled or (is_retry and not self._is_retry_due()):
             return False
-        self._refused_looks = None
+        self._checks_since_refusal = None
         fault = None
         try:
             loaded = self._load()
@@ -138,15 +138,15 @@ class Renewed(Generic[T]):
                 fault = next(
                     (found_fault for found_fault in faults if found_fault not in self.faults), None
                 )
-                self._refused_looks = None if fault is None else 0
-        if self._marks() != marks:
+                self._checks_since_refusal = None if fault is None else 0
+        if self._fingerprints() != marks:
             return False  # a file changed while it was read: the next checks read it again
-        self._read, self._refusal = marks, fault
+        self._loaded_fingerprints, self._refusal = marks, fault
         if fault is not None:
             if not is_retry:
                 logger.warning(
                     "the %s for %s stays the old one until the files change again: %s",
-                    self._what,
+                    self._description,
                     self.purpose,
                     fault,
                 )
@@ -158,48 +158,50 @@ class Renewed(Generic[T]):
         return True
 
     def _is_retry_due(self) -> bool:
-        if self._refused_looks is None:
+        if self._checks_since_refusal is None:
             return False
-        self._refused_looks += 1
-        return self._refused_looks >= RETRY_LOOKS
+        self._checks_since_refusal += 1
+        return self._checks_since_refusal >= CHECKS_BEFORE_RETRY
 
     async def run(self, use: Callable[[T], Awaitable[None]] | None = None) -> None:
         """Watch the files until cancelled. `use` receives each new value."""
-        if self._beside is None:
-            await self._follow(use)
+        if self._companion_task is None:
+            await self._watch_files(use)
             return
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._follow(use))
-            await self._beside()
+            tasks.create_task(self._watch_files(use))
+            await self._companion_task()
 
-    async def _follow(self, use: Callable[[T], Awaitable[None]] | None) -> None:
+    async def _watch_files(self, use: Callable[[T], Awaitable[None]] | None) -> None:
         while self._paths:
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(CHECK_INTERVAL_SECONDS)
             if not await asyncio.to_thread(self.look):
                 continue
             try:
                 if use is not None:
                     await use(self._in_use)
             except OSError as error:
-                self._read = None  # the next check reads the files again
+                self._loaded_fingerprints = None  # the next check reads the files again
                 logger.error(
-                    "cannot use the new %s for %s yet: %s", self._what, self.purpose, error
+                    "cannot use the new %s for %s yet: %s", self._description, self.purpose, error
                 )
             else:
-                logger.info("new connections use the new %s for %s", self._what, self.purpose)
+                logger.info(
+                    "new connections use the new %s for %s", self._description, self.purpose
+                )
 
-    def _marks(self) -> tuple[Mark, ...]:
-        return tuple(map(self._mark_of, self._paths))
+    def _fingerprints(self) -> tuple[FileFingerprint, ...]:
+        return tuple(map(self._fingerprint_of, self._paths))
 
 
-def plain_context(certificate: str, key: str | None, password: str | None) -> ssl.SSLContext:
+def basic_server_context(certificate: str, key: str | None, password: str | None) -> ssl.SSLContext:
     """Return a server context that only presents this certificate. Raises OSError."""
     serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     load_identity(serving, certificate, key, password)
     return serving
 
 
-def shake_hands(
+def handshake_in_memory(
     serving: ssl.SSLContext, dialing: ssl.SSLContext, host: str | None = None
 ) -> ssl.SSLObject:
     """Run a handshake in memory until the client has finished, and return the client's side.
@@ -219,7 +221,7 @@ def shake_hands(
     return client
 
 
-def trusting(authority: str) -> ssl.SSLContext:
+def client_context_trusting(authority: str) -> ssl.SSLContext:
     """Return a client context that trusts each certificate in a file, whether it is a root
     or not.
     """
@@ -242,11 +244,11 @@ def expiry_timestamp(
     """
     from broker.tls.chains import certificates_in, signers
 
-    dialing = trusting(certificate)
+    dialing = client_context_trusting(certificate)
     dialing.check_hostname = False
     dialing.verify_flags |= _NO_CHECK_TIME
     try:
-        peer_certificate = shake_hands(serving, dialing).getpeercert()
+        peer_certificate = handshake_in_memory(serving, dialing).getpeercert()
     except ssl.SSLError:
         return None
     if not peer_certificate:
@@ -260,15 +262,15 @@ def expiry_timestamp(
     )
 
 
-def refusal(serving: ssl.SSLContext, authority: str, host: str | None) -> str | None:
+def verification_failure(serving: ssl.SSLContext, authority: str, host: str | None) -> str | None:
     """Return why a peer refuses the certificate of `serving`, in OpenSSL's words, or None.
 
     The peer trusts `authority` and connects to `host`. Without `host`, names are not checked.
     """
-    dialing = trusting(authority)
+    dialing = client_context_trusting(authority)
     dialing.check_hostname = bool(host)
     try:
-        shake_hands(serving, dialing, host or None)
+        handshake_in_memory(serving, dialing, host or None)
     except ssl.SSLCertVerificationError as error:
         return error.verify_message.rstrip(".")
     except ssl.SSLError as error:
@@ -277,13 +279,13 @@ def refusal(serving: ssl.SSLContext, authority: str, host: str | None) -> str | 
 
 
 def is_wrong_name(fault: str) -> bool:
-    """Return whether a text from `refusal` reports that the certificate does not cover the host."""
+    """Return whether a text from `verification_failure` reports that the certificate does not cover the host."""
     return " mismatch, certificate is not valid for " in fault
 
 
-def root_beside_intermediate(authority: str) -> bool:
+def has_root_and_intermediate(authority: str) -> bool:
     """Return whether the file contains an authority together with the authority that signed it."""
-    certificates = trusting(authority).get_ca_certs()
+    certificates = client_context_trusting(authority).get_ca_certs()
     subjects = [certificate["subject"] for certificate in certificates]
     return any(
         certificate["issuer"] != certificate["subject"] and certificate["issuer"] in subjects

@@ -29,7 +29,7 @@ def certificates_in(pem: bytes) -> list[x509.Certificate]:
     return certificates
 
 
-def encoded(chain: Iterable[x509.Certificate]) -> list[bytes]:
+def to_der(chain: Iterable[x509.Certificate]) -> list[bytes]:
     return [certificate.public_bytes(Encoding.DER) for certificate in chain]
 
 
@@ -75,7 +75,7 @@ class Authorities:
         ]
         above = {authority.issuer for authority in self._intermediates}
         self._parents = [authority for authority in self._all if authority.subject in above]
-        self.is_narrowed = bool(self._parents)
+        self.restricts_roots = bool(self._parents)
 
     def for_grpc(self) -> bytes:
         """Return the file's content in the form for gRPC.
@@ -83,7 +83,7 @@ class Authorities:
         gRPC's BoringSSL ends a chain at an intermediate authority only if that authority is marked
         as trusted.
         """
-        plain = encoded(self._intermediates)
+        plain = to_der(self._intermediates)
         marked = (ssl.DER_cert_to_PEM_cert(der + _TRUSTED_FOR_TLS) for der in plain)
         text = "".join(marked).replace(" CERTIFICATE-----", " TRUSTED CERTIFICATE-----")
         return text.encode() + self._pem  # if two certificates are equal, the first counts
@@ -108,7 +108,7 @@ class Authorities:
 
         Raises ValueError if a certificate is malformed.
         """
-        if not self.is_narrowed:
+        if not self.restricts_roots:
             return None
         path = self.path([x509.load_der_x509_certificate(der) for der in chain])
         if path[-1] in self._all and (len(path) <= 2 or path[-1] not in self._parents):

@@ -20,7 +20,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from broker.tls.certificates import Renewed
+from broker.tls.certificates import Reloadable
 from broker.tls.files import load_authorities
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ class Revocations:
         from broker.tls import revocation
 
         def load() -> tuple[RevocationList, None]:
-            revocation_list = revocation.read_list(setting, path, authority)
+            revocation_list = revocation.read_revocation_list(setting, path, authority)
             if self._is_running:
                 revocation_list = revocation_list.after(self.list.current())
                 for warning in revocation_list.warnings:
@@ -55,7 +55,7 @@ class Revocations:
 
         self._is_running = False  # at a start, the check of the settings reports the warnings
         self.ids_of = revocation.ids_of
-        self.list: Renewed[RevocationList] = Renewed(
+        self.list: Reloadable[RevocationList] = Reloadable(
             purpose, (path, authority), load, what="revocation list"
         )
         self.open: weakref.WeakSet[_CheckedObject] = weakref.WeakSet()

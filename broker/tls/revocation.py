@@ -23,7 +23,7 @@ from ottla.core.errors import ConfigError
 CertificateId: TypeAlias = tuple[str, int]
 """The name of the issuer, and the serial number."""
 
-_LIST: Final = re.compile(rb"-----BEGIN X509 CRL-----[^-]*-----END X509 CRL-----")
+_CRL_PATTERN: Final = re.compile(rb"-----BEGIN X509 CRL-----[^-]*-----END X509 CRL-----")
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,10 +78,12 @@ class RevocationList:
 def ids_of(chain: Iterable[bytes]) -> tuple[CertificateId, ...]:
     """Return the ids of certificates in DER. Raises ValueError if a certificate is malformed."""
     parsed = map(x509.load_der_x509_certificate, chain)
-    return tuple((_text(certificate.issuer), certificate.serial_number) for certificate in parsed)
+    return tuple(
+        (_normalized_name(certificate.issuer), certificate.serial_number) for certificate in parsed
+    )
 
 
-def read_list(setting: str, path: str, authority: str) -> RevocationList:
+def read_revocation_list(setting: str, path: str, authority: str) -> RevocationList:
     """Read a file with one list in DER, or with any number in PEM. Raises ConfigError.
 
     A list whose issuer is in the file `authority` must have that issuer's signature. Otherwise the
@@ -93,10 +95,12 @@ def read_list(setting: str, path: str, authority: str) -> RevocationList:
     warnings = []
     is_any_verified = False
     try:
-        for crl in _lists(read_pem(setting, path)):
-            issuer = _text(crl.issuer)
+        for crl in _parse_crls(read_pem(setting, path)):
+            issuer = _normalized_name(crl.issuer)
             where = f"{setting}: the list of {crl.issuer.rfc4514_string()!r} in {path}"
-            keys: list[Any] = [c.public_key() for c in authorities if _text(c.subject) == issuer]
+            keys: list[Any] = [
+                c.public_key() for c in authorities if _normalized_name(c.subject) == issuer
+            ]
             if keys and not any(map(crl.is_signature_valid, keys)):
                 raise ConfigError(f"{where} is not signed by the authority in {authority}")
             if _is_indirect(crl):
@@ -107,7 +111,7 @@ def read_list(setting: str, path: str, authority: str) -> RevocationList:
                     f"{where} was due for an update on {crl.next_update_utc:%Y-%m-%d}; it still "
                     "applies, but may lack certificates that were revoked since"
                 )
-            edition = (crl.last_update_utc, _number(crl))
+            edition = (crl.last_update_utc, _crl_number(crl))
             editions[issuer] = max(edition, editions.get(issuer, edition))
             revoked.update((issuer, entry.serial_number) for entry in crl)
     except (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion):
@@ -123,8 +127,8 @@ def read_list(setting: str, path: str, authority: str) -> RevocationList:
     return RevocationList(setting, frozenset(revoked), tuple(warnings), editions)
 
 
-def _lists(data: bytes) -> Iterator[x509.CertificateRevocationList]:
-    blocks = _LIST.findall(data)
+def _parse_crls(data: bytes) -> Iterator[x509.CertificateRevocationList]:
+    blocks = _CRL_PATTERN.findall(data)
     if len(blocks) != data.count(b"-----BEGIN X509 CRL"):
         raise ValueError("a list has no end")
     if not blocks:
@@ -132,7 +136,7 @@ def _lists(data: bytes) -> Iterator[x509.CertificateRevocationList]:
     yield from map(x509.load_pem_x509_crl, blocks)
 
 
-def _number(crl: x509.CertificateRevocationList) -> int:
+def _crl_number(crl: x509.CertificateRevocationList) -> int:
     values = (extension.value for extension in crl.extensions)
     return next((value.crl_number for value in values if isinstance(value, x509.CRLNumber)), 0)
 
@@ -144,6 +148,6 @@ def _is_indirect(crl: x509.CertificateRevocationList) -> bool:
     )
 
 
-def _text(name: x509.Name) -> str:
+def _normalized_name(name: x509.Name) -> str:
     """Return a name in a form that ignores case and the type of its strings (RFC 5280, 7.1)."""
     return " ".join(name.rfc4514_string().lower().split())

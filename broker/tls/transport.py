@@ -28,7 +28,7 @@ _ENCRYPTED_BYTES: Final = RECORD_BYTES + 128
 steps.
 """
 READ_BYTES_MAX: Final = 256 * 1024
-_RECORDS_AT_ONCE: Final = 64
+_RECORDS_PER_WRITE_MAX: Final = 64
 CLOSE_SECONDS_MAX: Final = 30.0
 """How long a closed connection waits until its peer has received the rest."""
 
@@ -97,7 +97,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._encrypted = _buffers.encrypted
-        self._plain: asyncio.Transport
+        self._plain_transport: asyncio.Transport
         self._rest = b""
         """The bytes that were received before a pause, and are not yet in `_incoming`."""
         self._last_write_bytes = 0
@@ -108,7 +108,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
     # --- as a protocol ---
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._plain = cast(asyncio.Transport, transport)
+        self._plain_transport = cast(asyncio.Transport, transport)
         self._descriptor: int = transport.get_extra_info("socket").fileno()
 
     def get_buffer(self, sizehint: int) -> memoryview:
@@ -123,7 +123,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         if self._handshake is None:
             self._deliver(self._encrypted[:nbytes])
         else:
-            self._shake_hands(self._encrypted[:nbytes])
+            self._continue_handshake(self._encrypted[:nbytes])
 
     def eof_received(self) -> bool:
         return False
@@ -149,7 +149,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         if not self._handshake.done():
             self._handshake.set_result(exc or ConnectionResetError())
 
-    def _shake_hands(self, data: memoryview) -> None:
+    def _continue_handshake(self, data: memoryview) -> None:
         assert self._handshake is not None
         if self._handshake.done():  # it has failed, or was cancelled
             return
@@ -157,11 +157,11 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         try:
             self._tls.do_handshake()
         except ssl.SSLWantReadError:
-            self._plain.write(self._outgoing.read())
+            self._plain_transport.write(self._outgoing.read())
         except ssl.SSLError as error:
             self._handshake.set_result(error)
         else:
-            self._plain.write(self._outgoing.read())
+            self._plain_transport.write(self._outgoing.read())
             self._handshake.set_result(None)
             self._handshake = None
             self._protocol.connection_made(self)
@@ -201,15 +201,15 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         if data:
             self._rest = data.tobytes()
         if self._outgoing.pending and not self.is_closing():  # OpenSSL responds to some messages
-            if self._plain.get_write_buffer_size() > 16 * READ_BYTES_MAX:
+            if self._plain_transport.get_write_buffer_size() > 16 * READ_BYTES_MAX:
                 self.abort()
             else:
-                self._plain.write(self._outgoing.read())
+                self._plain_transport.write(self._outgoing.read())
 
     def _on_close_notify(self) -> None:
         self._protocol.eof_received()
         self.close()
-        self._plain.close()
+        self._plain_transport.close()
 
     # --- as a transport ---
 
@@ -218,17 +218,17 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             return self._tls
         if name == "sslcontext":
             return self._tls.context
-        return self._plain.get_extra_info(name, default)
+        return self._plain_transport.get_extra_info(name, default)
 
     def write(self, data: bytes | bytearray | memoryview[Any]) -> None:
-        if self._is_closing or self._plain.is_closing() or not data:
+        if self._is_closing or self._plain_transport.is_closing() or not data:
             return
         self._last_write_bytes = 0
         encrypt, take = self._tls.write, self._outgoing.read
         try:
             if len(data) <= RECORD_BYTES:
                 encrypt(data)
-                self._plain.write(take())
+                self._plain_transport.write(take())
                 return
             view, records = memoryview(data), []
             for start in range(0, len(view), RECORD_BYTES):
@@ -245,33 +245,33 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         If the plain transport's first attempt is short and its second succeeds, it reports an empty
         buffer, but keeps all the data until the end of the loop's turn.
         """
-        if not self._plain.get_write_buffer_size():
+        if not self._plain_transport.get_write_buffer_size():
             with contextlib.suppress(OSError):  # the plain transport meets the error again
                 while records:
-                    sent = os.writev(self._descriptor, records[:_RECORDS_AT_ONCE])
+                    sent = os.writev(self._descriptor, records[:_RECORDS_PER_WRITE_MAX])
                     while records and sent >= len(records[0]):
                         sent -= len(records.pop(0))
                     if sent:
                         records[0] = records[0][sent:]
         if records:
             self._last_write_bytes = sum(map(len, records))
-            self._plain.writelines(records)
+            self._plain_transport.writelines(records)
 
     def get_write_buffer_size(self) -> int:
         """Return how many bytes the write buffer occupies.
 
         The plain transport frees the records of a write only when it has sent them all.
         """
-        unsent_bytes = self._plain.get_write_buffer_size()
+        unsent_bytes = self._plain_transport.get_write_buffer_size()
         return unsent_bytes and max(unsent_bytes, self._last_write_bytes)
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        self._plain.set_write_buffer_limits(high, low)
+        self._plain_transport.set_write_buffer_limits(high, low)
 
     def pause_reading(self) -> None:
         if not self.is_closing():
             self._is_paused = True
-            self._plain.pause_reading()
+            self._plain_transport.pause_reading()
 
     def resume_reading(self) -> None:
         if self._is_paused:
@@ -289,10 +289,10 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             self.abort()
             raise
         if not self._is_paused and not self.is_closing():
-            self._plain.resume_reading()
+            self._plain_transport.resume_reading()
 
     def is_closing(self) -> bool:
-        return self._is_closing or self._plain.is_closing()
+        return self._is_closing or self._plain_transport.is_closing()
 
     def close(self) -> None:
         """Close the connection, and discard incoming data until the peer closes too.
@@ -306,11 +306,11 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         self._incoming.read()
         with contextlib.suppress(ssl.SSLError):
             self._tls.unwrap()
-        self._plain.write(self._outgoing.read())
-        if not self._plain.is_closing():
-            self._plain.resume_reading()
-            self._plain.write_eof()
+        self._plain_transport.write(self._outgoing.read())
+        if not self._plain_transport.is_closing():
+            self._plain_transport.resume_reading()
+            self._plain_transport.write_eof()
 
     def abort(self) -> None:
         self._is_closing = True
-        self._plain.abort()
+        self._plain_transport.abort()

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
-from broker.http.site.messages import THIS_BROKER, Forward
+from broker.http.site.messages import THIS_BROKER_ADDRESS, Forward
 from broker.http.site.problems import Problem
 from broker.web.exchange import Exchange
 from ottla.client.admin import Admin
@@ -80,7 +80,7 @@ class NodeCluster(Cluster):
     """
 
     def __init__(self, options: ClientOptions) -> None:
-        super().__init__(THIS_BROKER, options)
+        super().__init__(THIS_BROKER_ADDRESS, options)
 
     def control(self) -> Connection:
         if self._control is None or self._control.closed:
@@ -90,5 +90,5 @@ class NodeCluster(Cluster):
 
 class NodeAdmin(Admin):
     def __init__(self, cluster: NodeCluster) -> None:
-        super().__init__(THIS_BROKER, options=cluster.options)
+        super().__init__(THIS_BROKER_ADDRESS, options=cluster.options)
         self._cluster = cluster

@@ -14,9 +14,9 @@ from typing import Any, Generic, TypeVar, cast
 
 import msgspec
 
-from broker.http.site.messages import Call, Reply, Request, Respond, frame_of
+from broker.http.site.messages import Call, Reply, Request, Respond, encode_frame
 from broker.http.site.problems import PROBLEM_JSON, Problem
-from broker.ports.fair_share import Budget, owner_of
+from broker.ports.fair_share import FairShareBudget, owner_of
 
 T = TypeVar("T")
 
@@ -58,19 +58,19 @@ class Exchange:
         self._request_id = request_id
         self._send = send
         self._call_ids = itertools.count(1)
-        self._arrived: queue.SimpleQueue[tuple[int, Reply | None]] = queue.SimpleQueue()
+        self._incoming_replies: queue.SimpleQueue[tuple[int, Reply | None]] = queue.SimpleQueue()
         self._replies: dict[int, Reply | None] = {}
         """The replies by the ids of open calls. A value is None until the reply arrives."""
         self._is_cancelled = False
         self._has_begun = False
         self._has_failed = False
-        self._kept: list[Response] | None = None
-        """The list that captures the response during `post_to`. It is None at all other times."""
+        self._captured_responses: list[Response] | None = None
+        """The list that captures the response during `post_internally`. It is None at all other times."""
 
     def close(self) -> None:
         """Free the request's records. A client that is kept for later still refers to `self`."""
         self.request = msgspec.structs.replace(self.request, body=b"")
-        self._arrived = queue.SimpleQueue()
+        self._incoming_replies = queue.SimpleQueue()
         self._replies.clear()
 
     @property
@@ -83,7 +83,7 @@ class Exchange:
         request.
         """
         self._is_cancelled |= reply is None
-        self._arrived.put((call_id, reply))
+        self._incoming_replies.put((call_id, reply))
 
     def call(self, call: Call[T]) -> T:
         """Return the result of a call. The node limits the wait. Raises Problem."""
@@ -97,7 +97,7 @@ class Exchange:
             raise Cancelled
         call_id = next(self._call_ids)
         self._replies[call_id] = None
-        self._send(frame_of(self._request_id, call_id, call))
+        self._send(encode_frame(self._request_id, call_id, call))
         return call_id
 
     def wait(self, call_ids: Collection[int], seconds: float | None) -> list[int]:
@@ -114,7 +114,7 @@ class Exchange:
                 raise Cancelled
             try:
                 left = None if deadline is None else max(0.0, deadline - time.monotonic())
-                call_id, reply = self._arrived.get(timeout=left)
+                call_id, reply = self._incoming_replies.get(timeout=left)
             except queue.Empty:
                 break
             if reply is not None and call_id in self._replies:
@@ -133,28 +133,28 @@ class Exchange:
     def abandon(self, call_id: int) -> None:
         self._replies.pop(call_id, None)
 
-    def post_to(self, serve: Callable[[Exchange], None], url: str, body: bytes) -> Response:
+    def post_internally(self, serve: Callable[[Exchange], None], url: str, body: bytes) -> Response:
         """Let another part of this process serve a POST of the same user. Return its response."""
         outer, (path, _, query) = self.request, url.partition("?")
         self.request = msgspec.structs.replace(
             outer, method="POST", path=path, query=query.encode(), headers={}, body=body
         )
-        self._kept = []
+        self._captured_responses = []
         try:
             serve(self)
-            return self._kept[0]
+            return self._captured_responses[0]
         finally:
-            self.request, self._kept = outer, None
+            self.request, self._captured_responses = outer, None
 
     def respond(self, response: Response) -> None:
         """Send the response. If a stream has already begun and failed, break the connection
         instead.
         """
-        if self._kept is not None:
-            self._kept.append(response)
+        if self._captured_responses is not None:
+            self._captured_responses.append(response)
             return
         if self._has_begun:
-            self._send(frame_of(self._request_id, 0, Respond(0, {}, b"", has_more=False)))
+            self._send(encode_frame(self._request_id, 0, Respond(0, {}, b"", has_more=False)))
             return
         headers = dict(response.headers)
         if (media_type := response.media_type) is not None:
@@ -167,7 +167,9 @@ class Exchange:
                 self.call(Respond(response.status, headers, piece, has_more=True))
                 del piece  # the next one may take long
             body = b""
-        self._send(frame_of(self._request_id, 0, Respond(response.status, headers, body, False)))
+        self._send(
+            encode_frame(self._request_id, 0, Respond(response.status, headers, body, False))
+        )
 
     def body(self, bytes_max: int) -> bytes:
         if len(self.request.body) > bytes_max:
@@ -192,14 +194,14 @@ class Router(Generic[T]):
         return None
 
 
-class Capacity:
-    """Limits concurrent requests: `size` for one user, and 1.5 times `size` for all (`Budget`).
+class ConcurrencyLimit:
+    """Limits concurrent requests: `size` for one user, and 1.5 times `size` for all (`FairShareBudget`).
 
     A request beyond the limit is refused with status 503.
     """
 
     def __init__(self, size: int, what: str) -> None:
-        self._taken = Budget(size)
+        self._in_use = FairShareBudget(size)
         self._what = what
         self._lock = threading.Lock()
 
@@ -207,16 +209,16 @@ class Capacity:
     def acquire(self, request: Request) -> Iterator[None]:
         owner = owner_of(request.principal, request.host)
         with self._lock:
-            if not self._taken.allows(owner):
+            if not self._in_use.allows(owner):
                 raise Problem(
                     503,
-                    f"the broker serves {self._taken.total} {self._what} already, "
-                    f"{self._taken.amount_of(owner)} of them yours; try again, or ask another "
+                    f"the broker serves {self._in_use.total} {self._what} already, "
+                    f"{self._in_use.amount_of(owner)} of them yours; try again, or ask another "
                     "broker",
                 )
-            self._taken.add(owner)
+            self._in_use.add(owner)
         try:
             yield
         finally:
             with self._lock:
-                self._taken.add(owner, -1)
+                self._in_use.add(owner, -1)

@@ -61,7 +61,7 @@ class GroupView:
         """
         count = None if topic is None else len(self._user.topic(topic).partitions)
         to = parse_position(text, now_ms=round(time.time() * 1000), partitions=count)
-        chosen = self._chosen(to, topic, partitions)
+        chosen = self._partitions_to_reset(to, topic, partitions)
         logs = logs_of(self._user.admin, chosen)
         offsets = {row.key: row.offset for row in self.rows if row.offset is not None}
         if to.cursor is not None:
@@ -79,9 +79,11 @@ class GroupView:
         wanted = {} if target.offset is None else dict.fromkeys(chosen, target.offset)
         if target.shift_by is not None:
             wanted = {key: starts.get(key, logs.starts[key]) + target.shift_by for key in chosen}
-        return plan, to.note, _outside_warning(plan, wanted)
+        return plan, to.note, _out_of_range_warning(plan, wanted)
 
-    def _chosen(self, to: Position, topic: str | None, partitions: str) -> list[TopicPartition]:
+    def _partitions_to_reset(
+        self, to: Position, topic: str | None, partitions: str
+    ) -> list[TopicPartition]:
         if topic is not None:
             indexes = parse_partitions(partitions, topic, len(self._user.topic(topic).partitions))
             if to.cursor is not None:
@@ -119,7 +121,7 @@ class GroupView:
         (admin.set_share_offsets if self.is_share else admin.set_offsets)(group.group_id, offsets)
 
 
-def _outside_warning(plan: list[ResetStep], wanted: dict[TopicPartition, int]) -> str | None:
+def _out_of_range_warning(plan: list[ResetStep], wanted: dict[TopicPartition, int]) -> str | None:
     """Return a warning that names the first partition whose log lacks the wanted offset,
     or None.
     """

@@ -17,7 +17,7 @@ import msgspec
 
 from broker.http.routes import CONSOLE, is_registry
 from broker.http.site import messages
-from broker.http.site.messages import LENGTH_BYTES, Cancel, Reply, Request, Settings, frame_of
+from broker.http.site.messages import LENGTH_BYTES, Cancel, Reply, Request, Settings, encode_frame
 from broker.http.site.problems import Problem
 from broker.ports.fair_share import owner_of
 from broker.web.api.app import Api
@@ -25,8 +25,8 @@ from broker.web.console.app import Console
 from broker.web.exchange import Cancelled, Exchange, problem_response
 from broker.web.records.writing import Writer
 from broker.web.registry.app import Registry
-from broker.web.registry.replica import Replica
-from broker.web.threads import Threads
+from broker.web.registry.replica import RegistryReplica
+from broker.web.threads import FairThreadPool
 from ottla import __version__
 from ottla.core.system.operating_system import set_process_name
 from storage.process.memory_use import process_bytes
@@ -41,13 +41,13 @@ WRITERS_MAX: Final = 64
 """The most requests of one user that produce at once. Each thread has a client, whose first request
 makes about eight calls. More threads would prolong a burst, and make their attempts time out.
 """
-_WRITING: Final = ("/records", "/batches")
-SWITCH_SECONDS: Final = 0.001
+_PRODUCE_PATH_SUFFIXES: Final = ("/records", "/batches")
+GIL_SWITCH_SECONDS: Final = 0.001
 """How long a search keeps the interpreter's lock from a request that has received a reply."""
 GARBAGE_BYTES_MAX: Final = 16 * 1024 * 1024
 """If the process has grown by this much, the end of a request starts a garbage collection."""
 _NICENESS: Final = 5
-_DECODER: Final = msgspec.msgpack.Decoder(tuple[int, int, messages.FromNode])
+_DECODER: Final = msgspec.msgpack.Decoder(tuple[int, int, messages.NodeMessage])
 
 
 class Server:
@@ -56,33 +56,33 @@ class Server:
     def __init__(self, node: socket.socket) -> None:
         self._node = node
         self._frames = node.makefile("rb")
-        self._sending = threading.Lock()
+        self._send_lock = threading.Lock()
         self._exchanges: dict[int, Exchange] = {}
-        self._least_bytes = 0
+        self._baseline_memory_bytes = 0
         """The least memory of the process since the last collection."""
         settings = self._receive()[2]
         assert isinstance(settings, Settings)
         writer = Writer()
         self._api = Api(settings, writer)
-        self._registry = Registry(Replica())
+        self._registry = Registry(RegistryReplica())
         self._console = Console(settings, writer, self._registry.serve)
 
     def run(self) -> None:
         """Serve the node's requests. Raises EOFError or OSError when the node has ended."""
-        threads, writers = Threads(THREADS_MAX), Threads(WRITERS_MAX)
+        threads, writers = FairThreadPool(THREADS_MAX), FairThreadPool(WRITERS_MAX)
         while True:
             request_id, call_id, message = self._receive()
             if isinstance(message, Request):
                 self._exchanges[request_id] = Exchange(request_id, message, self._send)
                 owner = owner_of(message.principal, message.host)
-                pool = writers if _writes(message) else threads
+                pool = writers if _is_produce(message) else threads
                 pool.submit(owner, partial(self._serve, request_id))
             elif (exchange := self._exchanges.get(request_id)) is not None:
                 exchange.on_reply(call_id, message if isinstance(message, Reply) else None)
             if isinstance(message, Cancel):
-                self._send(frame_of(request_id, 0, message))
+                self._send(encode_frame(request_id, 0, message))
 
-    def _receive(self) -> tuple[int, int, messages.FromNode]:
+    def _receive(self) -> tuple[int, int, messages.NodeMessage]:
         length = int.from_bytes(self._frames.read(LENGTH_BYTES))
         frame = self._frames.read(length)
         if not length or len(frame) < length:
@@ -90,7 +90,7 @@ class Server:
         return _DECODER.decode(frame)
 
     def _send(self, frame: bytearray) -> None:
-        with self._sending, contextlib.suppress(OSError):  # `run` notices the end of the node
+        with self._send_lock, contextlib.suppress(OSError):  # `run` notices the end of the node
             self._node.sendall(frame)
 
     def _serve(self, request_id: int) -> None:
@@ -111,7 +111,7 @@ class Server:
             finally:
                 del self._exchanges[request_id]
                 exchange.close()
-        if not _writes(request):
+        if not _is_produce(request):
             self._collect_if_grown()
 
     def _collect_if_grown(self) -> None:
@@ -121,15 +121,15 @@ class Server:
         number of objects, regardless of their size.
         """
         used_bytes = process_bytes(os.getpid())
-        if used_bytes > self._least_bytes + GARBAGE_BYTES_MAX:
+        if used_bytes > self._baseline_memory_bytes + GARBAGE_BYTES_MAX:
             gc.collect()
-            self._least_bytes = process_bytes(os.getpid())
+            self._baseline_memory_bytes = process_bytes(os.getpid())
         else:
-            self._least_bytes = min(self._least_bytes, used_bytes)
+            self._baseline_memory_bytes = min(self._baseline_memory_bytes, used_bytes)
 
 
-def _writes(request: Request) -> bool:
-    return request.method == "POST" and request.path.endswith(_WRITING)
+def _is_produce(request: Request) -> bool:
+    return request.method == "POST" and request.path.endswith(_PRODUCE_PATH_SUFFIXES)
 
 
 def main(node_version: str) -> None:
@@ -138,7 +138,7 @@ def main(node_version: str) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the node ends this process when it stops
     set_process_name("ottla-web")
     os.nice(_NICENESS)
-    sys.setswitchinterval(SWITCH_SECONDS)
+    sys.setswitchinterval(GIL_SWITCH_SECONDS)
     logging.basicConfig(format="%(name)s: %(message)s")  # the node logs the standard error
     with contextlib.suppress(EOFError, OSError):
         server = Server(socket.socket(fileno=sys.stdin.fileno()))

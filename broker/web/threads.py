@@ -7,10 +7,10 @@ from collections import deque
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from broker.ports.fair_share import Budget
+from broker.ports.fair_share import FairShareBudget
 
 
-class Threads:
+class FairThreadPool:
     """Runs work in threads, at most `owner_max` at once for one owner.
 
     Further work waits in its owner's queue, and the owners take turns. The node's limit of
@@ -18,7 +18,7 @@ class Threads:
     """
 
     def __init__(self, owner_max: int) -> None:
-        self._running = Budget(owner_max)
+        self._running = FairShareBudget(owner_max)
         self._executor = ThreadPoolExecutor(owner_max * 3 // 2)
         self._waiting: dict[str, deque[Callable[[], None]]] = {}
         self._lock = threading.Lock()

@@ -24,9 +24,9 @@ from ottla.client.options import ClientOptions
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.acls import CLUSTER_NAME, Operation, ResourceType
 
-IDLE_MAX: Final = 256
+IDLE_CLIENTS_MAX: Final = 256
 """The limit on idle clients that are kept for later requests."""
-CACHED_MAX: Final = 2_000
+CACHED_ENTRIES_MAX: Final = 2_000
 """A client that knows more partitions and rights than this is not kept."""
 
 
@@ -58,14 +58,14 @@ class UserRequest:
         """The request's `Exchange`, which makes the calls in broker/http/site/messages.py."""
         return self._network.exchange
 
-    def continue_with(self, exchange: Exchange) -> None:
+    def reuse_for(self, exchange: Exchange) -> None:
         """Serve a later request of the same user, groups and address."""
         self._network.exchange = exchange
 
     @property
     def is_reusable(self) -> bool:
         partitions = sum(len(topic.partitions) for topic in self.cluster.topics.values())
-        return self.node.is_idle and partitions + len(self._rights) <= CACHED_MAX
+        return self.node.is_idle and partitions + len(self._rights) <= CACHED_ENTRIES_MAX
 
     def new_cluster(self) -> NodeCluster:
         return NodeCluster(self.options)
@@ -77,17 +77,17 @@ class UserRequest:
         self, operation: Operation, resource: ResourceType, name: str | None = CLUSTER_NAME
     ) -> bool:
         """Return whether the user has a right. If `name` is None, a right on any name is enough."""
-        self._forget_if_changed()
+        self._clear_cache_if_stale()
         key = (operation, resource, name)
         if key not in self._rights:
-            (self._rights[key],) = self.node.call(messages.May(operation, resource, [name]))
+            (self._rights[key],) = self.node.call(messages.CheckRights(operation, resource, [name]))
         return self._rights[key]
 
     def load_rights(
         self, operation: Operation, resource: ResourceType, names: Sequence[str]
     ) -> None:
         """Ask for the right on all names in one call, so that `may` needs no call for each."""
-        self._forget_if_changed()
+        self._clear_cache_if_stale()
         permitted = {*self.permitted(operation, resource, names)}
         self._rights |= {(operation, resource, name): name in permitted for name in names}
 
@@ -98,7 +98,7 @@ class UserRequest:
         self, operation: Operation, resource: ResourceType, names: Sequence[str]
     ) -> list[str]:
         """Return the names on which the user has the right."""
-        decisions = self.node.call(messages.May(operation, resource, [*names]))
+        decisions = self.node.call(messages.CheckRights(operation, resource, [*names]))
         return [name for name, is_allowed in zip(names, decisions, strict=True) if is_allowed]
 
     def require(
@@ -106,7 +106,7 @@ class UserRequest:
     ) -> None:
         """Raise Problem 403 unless the user has the right."""
         if not self.may(operation, resource, name):
-            self.node.call(messages.Require(operation, resource, name))
+            self.node.call(messages.RequireRight(operation, resource, name))
 
     def topic(self, name: str, *, create: bool = False) -> TopicDescription:
         """Describe a topic. Raises an error if it does not exist, or if the user may not describe
@@ -168,14 +168,14 @@ class UserRequest:
             wanted[name] = range(min(known.start, index), max(known.stop, index + 1))
         return self.logs(wanted)
 
-    def _forget_if_changed(self) -> None:
+    def _clear_cache_if_stale(self) -> None:
         if self._metadata_offset != self.node.metadata_offset:
             self._metadata_offset = self.node.metadata_offset
             self._rights.clear()
             self.cluster.topics.clear()
 
 
-class Users:
+class UserRequestPool:
     """Keeps clients for later requests of their user, until the metadata changes.
 
     A request that produces then needs one call, instead of five.
@@ -193,12 +193,15 @@ class Users:
         request = exchange.request
         key = (request.principal, request.groups, request.host)
         with self._lock:
-            if request.metadata_offset != self._metadata_offset or self._idle_count > IDLE_MAX:
+            if (
+                request.metadata_offset != self._metadata_offset
+                or self._idle_count > IDLE_CLIENTS_MAX
+            ):
                 self._metadata_offset, self._idle, self._idle_count = request.metadata_offset, {}, 0
             kept = self._idle[key].pop() if self._idle.get(key) else None
             self._idle_count -= kept is not None
         user = kept or UserRequest(exchange, self._client_id)
-        user.continue_with(exchange)
+        user.reuse_for(exchange)
         yield user
         with self._lock:
             is_current = (

@@ -29,14 +29,14 @@ from typing import Final
 
 from controller import distance
 from controller.active import confirmations
-from controller.active.fencing import REDIAL_PAUSES_MS, Refuses, Responds
-from controller.active.leases import LONGER_MAX, Leases
+from controller.active.fencing import REDIAL_PAUSES_MS, RefusalProbe, ResponseProbe
+from controller.active.leases import TIMEOUT_LEASES_MAX, Leases
 from controller.active.sessions import BrokerSession, Sessions
-from controller.active.succession import Searches, Succession, Successor
+from controller.active.succession import SearchingBrokers, Successor, SuccessorChooser
 from controller.decisions.bounds import ITEMS_MAX
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage, Signal
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.staging import OBJECTS_PER_STEP
 from controller.metadata.state import BrokerRegistration
 from controller.partitions.demotion import demoted_brokers, is_imbalanced, preferred_leader
@@ -53,16 +53,16 @@ from ottla.core.clock import Clock
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.levels import Level
 from storage.process.slicing import Steps, run_steps
-from storage.process.tasks import repeat, single_error, start_in
+from storage.process.tasks import repeat, start_in_group, unwrap_single_error
 
 logger = logging.getLogger(__name__)
 
 TICK_MS: Final = 50
 STALL_MS: Final = 4 * TICK_MS
 """A longer gap between two ticks means that this process was paused."""
-PROPOSAL_MS: Final = 5_000
+PROPOSAL_TIMEOUT_MS: Final = 5_000
 RETRY_MS: Final = 50
-RESIGN_MS: Final = 1_000
+RESIGN_TIMEOUT_MS: Final = 1_000
 """How long fencing waits for a successor to take over. A long-distance link extends the time."""
 
 
@@ -78,8 +78,8 @@ class ActiveController:
         sessions: Sessions,
         settings: ControllerSettings,
         clock: Clock,
-        refuses: Refuses,
-        responds: Responds,
+        refuses: RefusalProbe,
+        responds: ResponseProbe,
         voter_levels: Callable[[], Mapping[int, int | None]] = dict,
         first_users: Sequence[pb.ScramCredentialRecord] = (),
     ) -> None:
@@ -92,8 +92,8 @@ class ActiveController:
         self.changed = Signal()
         """Fires when this node becomes the active controller, and when it stops being it."""
         self.confirmations = confirmations.Confirmations(settings.lease_ms)
-        self.searches = Searches()
-        self._succession = Succession(patience_ms=settings.lease_ms // 2)
+        self.searches = SearchingBrokers()
+        self._succession = SuccessorChooser(patience_ms=settings.lease_ms // 2)
         self._voter = log if isinstance(log, ResigningVoter) else None
         self._is_resigning = False
         self._log = log
@@ -112,9 +112,9 @@ class ActiveController:
         self._is_stuck = False
         self._ticked_ms = 0
         self._leadership_changed = asyncio.Event()
-        self._must_reach: dict[int, int] = {}
+        self._unfence_offsets: dict[int, int] = {}
         """For each fenced broker, the offset that it must have applied before it is unfenced."""
-        self._busy: set[int] = set()
+        self._brokers_in_proposal: set[int] = set()
         """The brokers for which a command is being proposed."""
         self._group: asyncio.TaskGroup | None = None
         image.add_broker_listener(self._on_broker)
@@ -129,7 +129,7 @@ class ActiveController:
         """The node that leads the quorum, as far as this node knows."""
         return None if self._is_stuck else self._leadership.leader_id
 
-    def not_controller(self) -> ProtocolError:
+    def not_controller_error(self) -> ProtocolError:
         return ProtocolError(
             ErrorCode.NOT_CONTROLLER, f"node {self._settings.node_id} is not the active controller"
         )
@@ -138,7 +138,7 @@ class ActiveController:
         """Return the controller epoch. Raises NOT_CONTROLLER or INCONSISTENT_CLUSTER_ID."""
         own_epoch = self.controller_epoch
         if own_epoch is None or own_epoch < controller_epoch:
-            raise self.not_controller()
+            raise self.not_controller_error()
         if cluster_id != self._settings.cluster_id:
             raise ProtocolError(
                 ErrorCode.INCONSISTENT_CLUSTER_ID,
@@ -149,7 +149,7 @@ class ActiveController:
 
     async def run(self) -> None:
         """Run until cancelled. Raises ConfigError if the metadata belongs to another cluster."""
-        with single_error():
+        with unwrap_single_error():
             await self._run()
 
     async def _run(self) -> None:
@@ -163,7 +163,7 @@ class ActiveController:
                     await self._leadership_changed.wait()
                     self._leadership_changed.clear()
                     if self._leadership.is_self and self.controller_epoch is None:
-                        await self._take_office(self._leadership.term)
+                        await self._activate(self._leadership.term)
             finally:
                 self._group = None
 
@@ -184,21 +184,21 @@ class ActiveController:
 
     def _on_leadership(self, leadership: Leadership) -> None:
         self._leadership = leadership
-        if self.controller_epoch is not None and not self._leads(self.controller_epoch):
+        if self.controller_epoch is not None and not self._leads_in_term(self.controller_epoch):
             logger.info("no longer the active controller (epoch %d)", self.controller_epoch)
             self.controller_epoch = None
             self._leases.clear()
-            self._must_reach.clear()
-            self._sessions.end_all(self.not_controller())
+            self._unfence_offsets.clear()
+            self._sessions.end_all(self.not_controller_error())
             self.changed.fire()
         self._leadership_changed.set()
 
-    async def _take_office(self, term: int) -> None:
+    async def _activate(self, term: int) -> None:
         """Commit the controller epoch, then become active. Ends early if this node loses the
         leadership."""
         predecessor_id = self._image.state.controller_id
         is_reported = False
-        while self._leads(term):
+        while self._leads_in_term(term):
             if self._cannot_store_first_users():
                 if not is_reported:
                     logger.error(
@@ -210,7 +210,7 @@ class ActiveController:
                 continue
             command = self._activation_command(term)
             try:
-                proposal = await self._log.propose(command.SerializeToString(), PROPOSAL_MS)
+                proposal = await self._log.propose(command.SerializeToString(), PROPOSAL_TIMEOUT_MS)
             except (NotLeader, ProposalLost, QuorumBusy) as error:
                 logger.info("becoming active at term %d: %s", term, error)
                 await asyncio.sleep(RETRY_MS / 1000)
@@ -222,8 +222,8 @@ class ActiveController:
                 logger.warning("cannot become active at term %d: %s", term, result.message)
                 return
             await self._image.wait_index(proposal.index)
-            if self._leads(term):
-                self._enter(term, predecessor_id)
+            if self._leads_in_term(term):
+                self._become_active(term, predecessor_id)
             return
 
     def _activation_command(self, term: int) -> pb.Command:
@@ -233,7 +233,7 @@ class ActiveController:
             default_min_insync_replicas=self._settings.min_insync_replicas,
             default_unclean_leader_election=self._settings.unclean_leader_election,
         )
-        if rules_of(self._image.state) >= Level.KEPT_MIN_ISR:
+        if finalized_level(self._image.state) >= Level.KEPT_MIN_ISR:
             command.keeps_min_insync_replicas = self._settings.keeps_min_insync_replicas
         if not self._image.state.cluster_id:
             level = self._level_of_new_cluster()
@@ -254,14 +254,14 @@ class ActiveController:
             and self._level_of_new_cluster() <= Level.FIRST
         )
 
-    def _leads(self, term: int) -> bool:
+    def _leads_in_term(self, term: int) -> bool:
         return self._leadership.is_self and self._leadership.term == term and not self._is_stuck
 
-    def _enter(self, term: int, predecessor_id: int | None) -> None:
+    def _become_active(self, term: int, predecessor_id: int | None) -> None:
         logger.info("active controller, epoch %d", term)
         self.controller_epoch = term
         now_ms = self._clock.now_ms()
-        if rules_of(self._image.state) >= Level.CONFIRMATIONS:
+        if finalized_level(self._image.state) >= Level.CONFIRMATIONS:
             self.confirmations.on_active(self._image.state.brokers, now_ms)
         handovers = self.confirmations.waiting_handovers(now_ms)
         self._succession.restart()
@@ -270,7 +270,7 @@ class ActiveController:
             # After a handover, a firewall may be what refuses the port of a confirmed broker.
             may_be_confirmed = was_asked and not broker.in_controlled_shutdown
             if broker.fenced:
-                self._must_reach[broker.broker_id] = self._image.offset
+                self._unfence_offsets[broker.broker_id] = self._image.offset
                 is_alive = may_be_confirmed and broker.broker_id == predecessor_id
                 if broker.broker_id in handovers and not is_alive:
                     self._spawn(self._is_dead(broker))
@@ -291,7 +291,7 @@ class ActiveController:
         session = self._sessions.get(broker_id)
         if session is not None and session.connection is not None:
             self._leases.ping(broker_id, now_ms)
-            session.connection.ping(partial(self._pong, broker_id, session.broker_epoch))
+            session.connection.ping(partial(self._on_pong, broker_id, session.broker_epoch))
 
     async def _ping_by_dialing(self, broker: BrokerRegistration) -> None:
         """Ping the broker in the process of the previous active controller.
@@ -300,16 +300,16 @@ class ActiveController:
         will not begin a session.
         """
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(LONGER_MAX * self._settings.lease_ms / 1000):
+            async with asyncio.timeout(TIMEOUT_LEASES_MAX * self._settings.lease_ms / 1000):
                 if await self._responds(broker.internal_host, broker.internal_port):
-                    self._pong(broker.broker_id, broker.broker_epoch)
+                    self._on_pong(broker.broker_id, broker.broker_epoch)
 
-    def _pong(self, broker_id: int, broker_epoch: int) -> None:
+    def _on_pong(self, broker_id: int, broker_epoch: int) -> None:
         self._leases.pong(broker_id, broker_epoch, self._clock.now_ms())
 
     # ---- events of sessions
 
-    def session_heard(self, session: BrokerSession) -> None:
+    def on_session_message(self, session: BrokerSession) -> None:
         """Handle a message of a broker: renew its lease, or unfence the broker if it is ready."""
         broker = self._image.state.brokers.get(session.broker_id)
         if broker is None or broker.broker_epoch != session.broker_epoch:
@@ -319,7 +319,7 @@ class ActiveController:
         if not broker.fenced:
             self._leases.renew(session.broker_id, session.broker_epoch, self._clock.now_ms())
             return
-        reached = session.applied_offset >= self._must_reach.get(
+        reached = session.applied_offset >= self._unfence_offsets.get(
             broker.broker_id, self._image.offset
         )
         if session.ready and reached and not broker.in_controlled_shutdown:
@@ -328,9 +328,9 @@ class ActiveController:
                     broker_id=broker.broker_id, broker_epoch=broker.broker_epoch
                 )
             )
-            self._spawn(self._propose_about(broker.broker_id, command, "is ready: unfence it"))
+            self._spawn(self._propose_for_broker(broker.broker_id, command, "is ready: unfence it"))
 
-    def session_lost(self, session: BrokerSession) -> None:
+    def on_session_lost(self, session: BrokerSession) -> None:
         """Handle the reset of a broker's newest stream: dial the broker, and fence it if it
         refuses.
         """
@@ -353,9 +353,9 @@ class ActiveController:
             return
         if broker.fenced:
             self._leases.end(broker.broker_id)
-            self._must_reach[broker.broker_id] = self._image.offset
+            self._unfence_offsets[broker.broker_id] = self._image.offset
         else:
-            self._must_reach.pop(broker.broker_id, None)
+            self._unfence_offsets.pop(broker.broker_id, None)
             self._leases.renew(broker.broker_id, broker.broker_epoch, self._clock.now_ms())
 
     def _on_removal(self, broker_id: int) -> None:
@@ -364,7 +364,7 @@ class ActiveController:
         If it is still running, end its session so that it stops.
         """
         self._leases.forget(broker_id)
-        self._must_reach.pop(broker_id, None)
+        self._unfence_offsets.pop(broker_id, None)
         session = self._sessions.get(broker_id)
         if session is not None:
             session.end(
@@ -376,10 +376,10 @@ class ActiveController:
     async def _fence_if_refused(self, broker: BrokerRegistration, pauses: tuple[int, ...]) -> None:
         for pause_ms in pauses:
             await asyncio.sleep(pause_ms / 1000)
-            if self._settled(broker):
+            if self._needs_no_dial(broker):
                 return
             if await self._is_dead(broker):
-                if not self._settled(broker):
+                if not self._needs_no_dial(broker):
                     await self._fence(broker.broker_id, broker.broker_epoch, "is dead")
                 return
 
@@ -393,7 +393,7 @@ class ActiveController:
             self.confirmations.on_dead(broker.broker_id)
         return is_dead
 
-    def _settled(self, broker: BrokerRegistration) -> bool:
+    def _needs_no_dial(self, broker: BrokerRegistration) -> bool:
         """Return whether there is no need to dial the broker: it is fenced, replaced or connected
         again, or this node is not the active controller.
         """
@@ -410,25 +410,25 @@ class ActiveController:
         command = pb.Command(
             fence_broker=pb.FenceBroker(broker_id=broker_id, broker_epoch=broker_epoch)
         )
-        await self._propose_about(broker_id, command, f"{reason}: fence it")
+        await self._propose_for_broker(broker_id, command, f"{reason}: fence it")
 
-    async def _propose_about(self, broker_id: int, command: pb.Command, why: str) -> None:
+    async def _propose_for_broker(self, broker_id: int, command: pb.Command, why: str) -> None:
         """Propose a command once. If that fails, the next event that requires the command retries
         it.
         """
-        if self.controller_epoch is None or broker_id in self._busy:
+        if self.controller_epoch is None or broker_id in self._brokers_in_proposal:
             return
-        self._busy.add(broker_id)
+        self._brokers_in_proposal.add(broker_id)
         try:
             logger.info("broker %d %s", broker_id, why)
             command.controller_epoch = self.controller_epoch
             await self._propose(command)
         finally:
-            self._busy.discard(broker_id)
+            self._brokers_in_proposal.discard(broker_id)
 
     async def _propose(self, command: pb.Command) -> None:
         try:
-            proposal = await self._log.propose(command.SerializeToString(), PROPOSAL_MS)
+            proposal = await self._log.propose(command.SerializeToString(), PROPOSAL_TIMEOUT_MS)
         except (NotLeader, ProposalLost, QuorumBusy) as error:
             logger.info("%s: %s", command.WhichOneof("kind"), error)
             return
@@ -438,7 +438,7 @@ class ActiveController:
         await self._image.wait_index(proposal.index)
 
     def _spawn(self, work: Coroutine[object, object, object]) -> None:
-        start_in(self._group, work)
+        start_in_group(self._group, work)
 
     def _tick(self) -> None:
         """Ping the quiet brokers, and fence those whose leases have expired."""
@@ -447,7 +447,7 @@ class ActiveController:
         self._leases.note_own_delay(gap_ms - TICK_MS, now_ms)
         searching = self.searches.broker_ids(now_ms)
         if self._voter is not None:
-            self._voter.report_searching(searching)
+            self._voter.report_searching_brokers(searching)
         if self.controller_epoch is None:
             return
         if gap_ms > STALL_MS:
@@ -456,9 +456,11 @@ class ActiveController:
         for broker_id in self._leases.due_for_ping(now_ms):
             self._ping(broker_id, now_ms)
         expired = self._leases.expired(now_ms, distance.silence_ms_min())
-        self._maybe_resign(searching, now_ms, is_fencing_due=bool(expired) or self._leases.is_deaf)
+        self._maybe_resign(
+            searching, now_ms, is_fencing_due=bool(expired) or self._leases.are_all_silent
+        )
         for broker_id, broker_epoch, why in expired:
-            if broker_id not in self._busy and not self._is_resigning:
+            if broker_id not in self._brokers_in_proposal and not self._is_resigning:
                 self._spawn(self._fence(broker_id, broker_epoch, why.value))
 
     def _maybe_resign(
@@ -467,7 +469,7 @@ class ActiveController:
         """Hand over if most brokers reach only another voter (succession.py)."""
         if self._voter is None or self._is_resigning:
             return
-        if not (reports := self._voter.searching_elsewhere()):
+        if not (reports := self._voter.brokers_searching_at_followers()):
             self._succession.restart()
             return
         leased = self._leases.broker_ids()
@@ -493,7 +495,7 @@ class ActiveController:
             successor.voter_id,
         )
         try:
-            timeout_ms = max(RESIGN_MS, distance.silence_ms_min())
+            timeout_ms = max(RESIGN_TIMEOUT_MS, distance.silence_ms_min())
             if not await voter.resign(timeout_ms, successor.voter_id):
                 logger.warning("controller %d did not take over", successor.voter_id)
                 self._succession.on_failed(successor.voter_id)
@@ -511,7 +513,7 @@ class ActiveController:
             offset = self._image.offset
             if self.controller_epoch is None or offset == balanced_offset:
                 continue
-            due, is_any_blocked = await run_steps(self._imbalanced())
+            due, is_any_blocked = await run_steps(self._find_imbalanced_partitions())
             if not due and not is_any_blocked:
                 balanced_offset = offset
             elif due and self.controller_epoch is not None:
@@ -522,7 +524,7 @@ class ActiveController:
                     command.elect_preferred_leaders.SetInParent()
                 await self._propose(command)
 
-    def _imbalanced(self) -> Steps[tuple[list[pb.PartitionName], bool]]:
+    def _find_imbalanced_partitions(self) -> Steps[tuple[list[pb.PartitionName], bool]]:
         """Return partitions that can return to their preferred leader, and whether any cannot.
 
         A partition stays with a leader that cannot follow the preferred one. Otherwise the

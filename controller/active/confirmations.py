@@ -24,7 +24,7 @@ DURATION_MS_MAX: Final = 900
 """The longest duration of a confirmation. It is less than the second after which a broker that
 ignores pings is fenced (leases.py).
 """
-RECENT_MS: Final = 10_000
+HANDOVER_RECENT_MS: Final = 10_000
 """A new active controller assumes that its predecessor has delivered handovers older than this."""
 
 
@@ -50,7 +50,7 @@ class Confirmations:
         self._handovers = {
             broker_id: (offset, applied_ms)
             for broker_id, (offset, applied_ms) in self._handovers.items()
-            if now_ms - applied_ms < RECENT_MS
+            if now_ms - applied_ms < HANDOVER_RECENT_MS
         }
 
     def on_handover(self, old_leader_id: int, offset: int, now_ms: int) -> None:

@@ -11,7 +11,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from controller.active.active_controller import PROPOSAL_MS, ActiveController
+from controller.active.active_controller import PROPOSAL_TIMEOUT_MS, ActiveController
 from controller.decisions.deletion_commands import expired_topics
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
@@ -47,7 +47,7 @@ async def purge_expired_topics(
             purge_expired_topics=pb.PurgeExpiredTopics(timestamp_ms=timestamp_ms),
         )
         try:
-            await propose(command, PROPOSAL_MS)
+            await propose(command, PROPOSAL_TIMEOUT_MS)
         except (ProtocolError, ProposalLost) as error:
             logger.info("deleted topics are purged later: %s", error)
             continue
@@ -79,7 +79,7 @@ async def remove_expired_tokens(
             remove_expired_tokens=pb.RemoveExpiredTokens(timestamp_ms=now_ms),
         )
         try:
-            await propose(command, PROPOSAL_MS)
+            await propose(command, PROPOSAL_TIMEOUT_MS)
             logger.info("removed %d expired delegation tokens", expired)
         except (ProtocolError, ProposalLost) as error:
             logger.info("expired delegation tokens are removed later: %s", error)

@@ -13,9 +13,9 @@ from asyncio import open_connection
 from collections.abc import Callable, Coroutine
 from typing import Final, TypeAlias
 
-Refuses: TypeAlias = Callable[[str, int], Coroutine[object, object, bool]]
+RefusalProbe: TypeAlias = Callable[[str, int], Coroutine[object, object, bool]]
 """A function that returns whether (host, port) refuses connections."""
-Responds: TypeAlias = Callable[[str, int], Coroutine[object, object, bool]]
+ResponseProbe: TypeAlias = Callable[[str, int], Coroutine[object, object, bool]]
 """A function that returns whether a running process serves (host, port)."""
 
 REDIAL_PAUSES_MS: Final = (0, 20, 80, 200, 400)
@@ -23,7 +23,7 @@ REDIAL_PAUSES_MS: Final = (0, 20, 80, 200, 400)
 stream has ended."""
 
 
-def refuses(timeout_ms: int) -> Refuses:
+def make_refusal_probe(timeout_ms: int) -> RefusalProbe:
     """Return a function that dials for at most `timeout_ms`."""
 
     async def dial(host: str, port: int) -> bool:

@@ -24,17 +24,17 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
-from controller.timeouts import MARGIN, UsualDelay
+from controller.timeouts import DELAY_MARGIN_FACTOR, UsualDelay
 
 PING_AFTER_MS: Final = 250
 """A broker is pinged after this time without a sign of life."""
-LONGER_MAX: Final = 3
+TIMEOUT_LEASES_MAX: Final = 3
 """A time-out grows to at most this many times the duration of a lease. Three default leases equal
 Kafka's session time-out of 9 s.
 """
 
 
-class Expiry(Enum):
+class ExpiryReason(Enum):
     """Why a lease expired. The value is the text that is logged."""
 
     NO_HEARTBEAT = "sent no heartbeat"
@@ -71,7 +71,7 @@ class Leases:
         self._own_delay = UsualDelay()
         self._safe_until_ms = 0
         """No lease expires before this time."""
-        self._deaf_until_ms: int | None = None
+        self._all_silent_until_ms: int | None = None
         """When leases may expire although all brokers are silent. It is set from the moment at
         which all brokers are silent until a broker is heard.
         """
@@ -81,7 +81,7 @@ class Leases:
         lease = self._leases.get(broker_id)
         if lease is not None and lease.broker_epoch > broker_epoch:
             return
-        self._end_deafness(now_ms)
+        self._end_all_silent(now_ms)
         if lease is not None and lease.broker_epoch == broker_epoch:
             late_ms = now_ms - lease.renewed_at_ms - self._heartbeat_ms
             self._delays[broker_id].of_heartbeats.note(late_ms, now_ms)
@@ -100,13 +100,13 @@ class Leases:
 
     def clear(self) -> None:
         self._leases.clear()
-        self._deaf_until_ms = None
+        self._all_silent_until_ms = None
 
-    def _end_deafness(self, now_ms: int) -> None:
+    def _end_all_silent(self, now_ms: int) -> None:
         """Restart all leases. Brokers reconnect at different times, so none is pinged at first."""
-        if self._deaf_until_ms is None:
+        if self._all_silent_until_ms is None:
             return
-        self._deaf_until_ms = None
+        self._all_silent_until_ms = None
         for lease in self._leases.values():
             lease.renewed_at_ms, lease.pinged_at_ms = now_ms, None
             lease.alive_at_ms = now_ms + self._lease_ms
@@ -114,8 +114,8 @@ class Leases:
     # ---- which brokers respond
 
     @property
-    def is_deaf(self) -> bool:
-        return self._deaf_until_ms is not None
+    def are_all_silent(self) -> bool:
+        return self._all_silent_until_ms is not None
 
     def broker_ids(self) -> set[int]:
         return set(self._leases)
@@ -150,9 +150,9 @@ class Leases:
         lease = self._leases.get(broker_id)
         if lease is None or lease.broker_epoch != broker_epoch or lease.pinged_at_ms is None:
             return
-        if not self.is_deaf:
+        if not self.are_all_silent:
             self._delays[broker_id].of_pongs.note(now_ms - lease.pinged_at_ms, now_ms)
-        self._end_deafness(now_ms)
+        self._end_all_silent(now_ms)
         lease.pinged_at_ms = None
         lease.alive_at_ms = now_ms
 
@@ -171,7 +171,7 @@ class Leases:
         Brokers often share its machine or its load, so they may be late too. A short delay extends
         no time-out.
         """
-        if min(self._ping_ms, self._lease_ms) / MARGIN < delay_ms < self._lease_ms:
+        if min(self._ping_ms, self._lease_ms) / DELAY_MARGIN_FACTOR < delay_ms < self._lease_ms:
             self._own_delay.note(delay_ms, now_ms)
 
     def extend(self, by_ms: int, now_ms: int) -> None:
@@ -181,7 +181,7 @@ class Leases:
             if lease.pinged_at_ms is not None:
                 lease.pinged_at_ms = min(lease.pinged_at_ms + by_ms, now_ms)
 
-    def expired(self, now_ms: int, silence_ms_min: int = 0) -> list[tuple[int, int, Expiry]]:
+    def expired(self, now_ms: int, silence_ms_min: int = 0) -> list[tuple[int, int, ExpiryReason]]:
         """Return (broker id, broker epoch, reason) for each expired lease. Only `end` removes a
         lease.
 
@@ -195,22 +195,24 @@ class Leases:
             if now_ms - lease.renewed_at_ms < silence_ms_min:
                 continue
             delays = self._delays[broker_id]
-            if self._is_over(lease.renewed_at_ms, self._lease_ms, delays.of_heartbeats, now_ms):
-                found.append((broker_id, lease.broker_epoch, Expiry.NO_HEARTBEAT))
-            elif self._is_over(lease.pinged_at_ms, self._ping_ms, delays.of_pongs, now_ms):
-                found.append((broker_id, lease.broker_epoch, Expiry.NO_PONG))
-        return [] if found and self._doubts_itself(now_ms) else found
+            if self._has_timed_out(
+                lease.renewed_at_ms, self._lease_ms, delays.of_heartbeats, now_ms
+            ):
+                found.append((broker_id, lease.broker_epoch, ExpiryReason.NO_HEARTBEAT))
+            elif self._has_timed_out(lease.pinged_at_ms, self._ping_ms, delays.of_pongs, now_ms):
+                found.append((broker_id, lease.broker_epoch, ExpiryReason.NO_PONG))
+        return [] if found and self._suspects_own_isolation(now_ms) else found
 
-    def _doubts_itself(self, now_ms: int) -> bool:
+    def _suspects_own_isolation(self, now_ms: int) -> bool:
         """Return whether to postpone fencing, because all of two or more brokers are silent and
         this controller may be the one that is cut off.
         """
-        if self._deaf_until_ms is None:
+        if self._all_silent_until_ms is None:
             if len(self._leases) < 2 or any(self.is_heard(key, now_ms) for key in self._leases):
                 return False
             renewed_ms = max(lease.renewed_at_ms for lease in self._leases.values())
-            self._deaf_until_ms = renewed_ms + LONGER_MAX * self._lease_ms
-        return now_ms < self._deaf_until_ms
+            self._all_silent_until_ms = renewed_ms + TIMEOUT_LEASES_MAX * self._lease_ms
+        return now_ms < self._all_silent_until_ms
 
     def _earliest_end_ms(self, lease: _Lease) -> int:
         end_ms = lease.renewed_at_ms + self._lease_ms
@@ -218,10 +220,13 @@ class Leases:
             return end_ms
         return min(end_ms, lease.pinged_at_ms + self._ping_ms)
 
-    def _is_over(self, since_ms: int | None, least_ms: int, delay: UsualDelay, now_ms: int) -> bool:
+    def _has_timed_out(
+        self, since_ms: int | None, least_ms: int, delay: UsualDelay, now_ms: int
+    ) -> bool:
         if since_ms is None or now_ms - since_ms < least_ms:
             return False
         return all(
-            now_ms - since_ms >= usual.timeout_ms(now_ms, least_ms, LONGER_MAX * self._lease_ms)
+            now_ms - since_ms
+            >= usual.timeout_ms(now_ms, least_ms, TIMEOUT_LEASES_MAX * self._lease_ms)
             for usual in (delay, self._own_delay)
         )

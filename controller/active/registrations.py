@@ -13,7 +13,7 @@ from controller.decisions.upgrades import Software
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState
 from controller.quorum.remedies import recovery_steps
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -27,7 +27,7 @@ REPORTED_AFTER_MS: Final = 3_000
 for a moment, until its previous process is fenced.
 """
 REPORTED_FOR_MS: Final = 60_000
-UNHEARD: Final = ", unless the first has ended and its lease has not"
+NO_SESSION_SUFFIX: Final = ", unless the first has ended and its lease has not"
 """Ends the refusal's message if the registered broker has no session, and so may be dead."""
 UNKNOWN_QUORUM_STEPS: Final = (
     manual_step(Action.MOUNT_DISK, "start the controllers with their old metadata folders"),
@@ -43,7 +43,7 @@ def check_level(state: ClusterState, software: Software) -> None:
 
     A broker of any release then stops and reports this message as its own.
     """
-    fault = software.fault_at(rules_of(state))
+    fault = software.level_support_fault(finalized_level(state))
     if fault is not None:
         raise ProtocolError(ErrorCode.INVALID_REGISTRATION, fault)
 
@@ -76,7 +76,7 @@ def check_id_is_free(
             ErrorCode.DUPLICATE_BROKER_REGISTRATION,
             f"broker {command.broker_id} runs at {before.internal_host}:{before.internal_port}, "
             f"and a second process at {command.internal_host}:{command.internal_port} has the same "
-            f"node.id{'' if has_session else UNHEARD}",
+            f"node.id{'' if has_session else NO_SESSION_SUFFIX}",
         )
 
 
@@ -111,11 +111,11 @@ def check_data_is_known(
         )
 
 
-def check_nothing_is_forgotten(
+def check_no_metadata_lost(
     image: MetadataImage, broker_id: int, seen: control_pb2.MetadataPosition
 ) -> None:
     """Raise LOG_DIR_NOT_FOUND if the broker has seen changes that this metadata lacks (rule 24)."""
-    if not image.has_passed(seen.controller_epoch, seen.offset):
+    if not image.has_reached(seen.controller_epoch, seen.offset):
         raise ProtocolError(
             ErrorCode.LOG_DIR_NOT_FOUND,
             f"broker {broker_id} has seen the metadata up to offset {seen.offset} of controller "

@@ -11,7 +11,7 @@ import grpc.aio
 from controller.active.active_controller import ActiveController
 from controller.active.registrations import (
     check_level,
-    check_nothing_is_forgotten,
+    check_no_metadata_lost,
 )
 from controller.active.sessions import BrokerSession, Connection, Sessions
 from controller.active.time_service import TimeService
@@ -26,7 +26,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 SessionContext: TypeAlias = grpc.aio.ServicerContext[pb.SessionRequest, pb.SessionResponse]
 
-AHEAD_MS_MAX: Final = 10_000
+CATCH_UP_WAIT_MS_MAX: Final = 10_000
 """How long a broker that is ahead of this controller waits until the controller has caught up."""
 RECHECK_MS: Final = 20
 """How often a wait checks whether a confirmation has expired, or can be granted."""
@@ -54,7 +54,7 @@ class SessionStreams:
         self._sessions = sessions
         self._time = time
         self._clock = clock
-        self._turn = asyncio.Lock()
+        self._send_lock = asyncio.Lock()
         """Limits large sends to one session per iteration of the event loop."""
 
     async def run(self) -> None:
@@ -106,7 +106,7 @@ class SessionStreams:
             return  # the stream ended before it began
         try:
             check_session(hello.broker_id, cast(Caller, context))
-            session = await self._begin(hello)
+            session = await self._begin_session(hello)
         except ProtocolError as error:
             await context.write(self._refusal(error))
             return
@@ -118,23 +118,23 @@ class SessionStreams:
                 reader.cancel()
         finally:
             if self._sessions.remove(session):
-                self._active.session_lost(session)
+                self._active.on_session_lost(session)
 
-    async def _begin(self, hello: pb.SessionRequest) -> BrokerSession:
+    async def _begin_session(self, hello: pb.SessionRequest) -> BrokerSession:
         """Check a broker's first message, and begin its session.
 
         Raises NOT_CONTROLLER, INCONSISTENT_CLUSTER_ID, LOG_DIR_NOT_FOUND, STALE_BROKER_EPOCH or
         INVALID_REGISTRATION.
         """
         controller_epoch = self._active.check_caller(hello.cluster_id, hello.controller_epoch)
-        check_nothing_is_forgotten(self._image, hello.broker_id, hello.seen)
+        check_no_metadata_lost(self._image, hello.broker_id, hello.seen)
         try:
-            async with asyncio.timeout(AHEAD_MS_MAX / 1000):
+            async with asyncio.timeout(CATCH_UP_WAIT_MS_MAX / 1000):
                 await self._image.wait_offset(hello.applied_offset)
         except TimeoutError:
-            raise self._active.not_controller() from None
+            raise self._active.not_controller_error() from None
         if self._active.controller_epoch != controller_epoch:
-            raise self._active.not_controller()
+            raise self._active.not_controller_error()
         broker = self._image.state.brokers.get(hello.broker_id)
         if broker is None or broker.broker_epoch != hello.broker_epoch:
             raise ProtocolError(
@@ -147,7 +147,7 @@ class SessionStreams:
         replaced = ProtocolError(ErrorCode.NETWORK_EXCEPTION, "the broker has begun a new session")
         self._sessions.begin(session, replaced)
         session.heard(hello, self._clock.now_ms())
-        self._active.session_heard(session)
+        self._active.on_session_message(session)
         return session
 
     async def _read(self, session: BrokerSession, context: SessionContext) -> None:
@@ -155,7 +155,7 @@ class SessionStreams:
             session.heard(request, self._clock.now_ms())
             if request.HasField("disks"):
                 session.disks, session.disks_ms = request.disks, session.heard_ms
-            self._active.session_heard(session)
+            self._active.on_session_message(session)
             self._sessions.changed.fire()
         session.end(ProtocolError(ErrorCode.NETWORK_EXCEPTION, "the broker ended the session"))
 
@@ -183,7 +183,7 @@ class SessionStreams:
                     message.wants_disks, session.wants_disks = session.wants_disks, False
                 await context.write(message)
                 if message.more or not number % EVENTS_PER_TURN:
-                    async with self._turn:
+                    async with self._send_lock:
                         await asyncio.sleep(0)
             is_delayed = bool(handovers or session.unconfirmed)
         await context.write(self._refusal(session.ended))

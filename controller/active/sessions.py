@@ -21,7 +21,7 @@ from controller.image import MetadataImage, Signal, chunks_of
 from ottla.core.errors import ProtocolError
 
 UNANNOUNCED_BYTES_MAX: Final = 4 * 1024
-UNCONFIRMED_MAX: Final = 64
+UNCONFIRMED_HEARTBEATS_MAX: Final = 64
 
 
 class Connection(Protocol):
@@ -45,7 +45,7 @@ class BrokerSession:
         self.known_offset = applied_offset
         """The metadata offset up to which the broker knows of the leaderships that it has lost.
         """
-        self.unconfirmed: deque[Heartbeat] = deque(maxlen=UNCONFIRMED_MAX)
+        self.unconfirmed: deque[Heartbeat] = deque(maxlen=UNCONFIRMED_HEARTBEATS_MAX)
         self.ready = False
         self.is_full = False
         """Whether the broker has reported that no log directory can store records."""
@@ -82,7 +82,7 @@ class BrokerSession:
         self._owes_response = True
         self.wake.set()
 
-    def ask_for_disks(self) -> None:
+    def request_disk_report(self) -> None:
         self.wants_disks = self._owes_response = True
         self.wake.set()
 
@@ -121,9 +121,11 @@ class BrokerSession:
             changes = []  # there is no metadata yet
         if changes is None:
             chunks = chunks_of(image.state.copy().to_records())
-            yield from _messages(chunks, offset, controller_epoch, snapshot=True)
+            yield from _chunked_responses(chunks, offset, controller_epoch, snapshot=True)
         for change in changes or ():
-            yield from _messages(change.chunks, change.offset, controller_epoch, snapshot=False)
+            yield from _chunked_responses(
+                change.chunks, change.offset, controller_epoch, snapshot=False
+            )
         self._sent_offset = max(self._sent_offset, offset)
         if confirmation is not None or (changes == [] and self._owes_response):
             yield pb.SessionResponse(
@@ -134,7 +136,7 @@ class BrokerSession:
         self._owes_response = False
 
 
-def _messages(
+def _chunked_responses(
     chunks: Iterable[bytes], offset: int, controller_epoch: int, *, snapshot: bool
 ) -> Iterator[pb.SessionResponse]:
     message = pb.SessionResponse(
@@ -143,13 +145,13 @@ def _messages(
     for chunk in chunks:
         if message.records:
             message.more = True
-            yield from _announced(message)
+            yield from _with_empty_lead_in(message)
             message = pb.SessionResponse(controller_epoch=controller_epoch, offset=offset)
         message.MergeFromString(chunk)
-    yield from _announced(message)
+    yield from _with_empty_lead_in(message)
 
 
-def _announced(message: pb.SessionResponse) -> Iterator[pb.SessionResponse]:
+def _with_empty_lead_in(message: pb.SessionResponse) -> Iterator[pb.SessionResponse]:
     """Yield the message, preceded by an empty part if the message is long.
 
     gRPC does not show a broker the bytes of an incomplete message. Without the empty part, the

@@ -27,11 +27,11 @@ PAUSE_MS_MAX: Final = 64_000
 """The pause after a handover doubles up to this time, in case a changing fault causes one handover
 after another.
 """
-QUIET_MS: Final = 20_000
+PAUSE_RESET_MS: Final = 20_000
 """If no handover is needed for this long after a pause, the next pause is short again."""
 
 
-class Searches:
+class SearchingBrokers:
     """The brokers that ask this controller for the active one."""
 
     def __init__(self) -> None:
@@ -57,7 +57,7 @@ class Successor(NamedTuple):
     lost_broker_ids: frozenset[int]
 
 
-class Succession:
+class SuccessorChooser:
     """Chooses the successor and the time of the handover. The back-off outlives a controller epoch.
 
     If no fencing is due, the lost brokers are fenced already or not yet registered. They then have
@@ -103,7 +103,7 @@ class Succession:
         is_patient = not is_fencing_due and now_ms - self._outnumbered_since_ms < self._patience_ms
         if is_patient or now_ms - self._tried_ms < self._pause_ms:
             return None
-        if now_ms - self._tried_ms >= self._pause_ms + QUIET_MS:
+        if now_ms - self._tried_ms >= self._pause_ms + PAUSE_RESET_MS:
             self._pause_ms = 0
         self._pause_ms = min(max(2 * self._pause_ms, PAUSE_MS_MIN), PAUSE_MS_MAX)
         self._tried_ms = now_ms

@@ -21,8 +21,8 @@ INTERVAL_MS: Final = 1_000
 
 
 class TimeService:
-    """Decides the cluster's time at regular intervals. `other_clocks` is
-    `QuorumAdmin.other_clocks`.
+    """Decides the cluster's time at regular intervals. `other_voter_clocks` is
+    `QuorumAdmin.other_voter_clocks`.
     """
 
     def __init__(
@@ -38,7 +38,7 @@ class TimeService:
         self._clock = cluster_clock_of(clock) or ClusterClock(clock)
         self._active = active
         self._other_clocks = other_clocks
-        self._heard: dict[int, int] = {}
+        self._voter_timestamps_ms: dict[int, int] = {}
 
     async def run(self) -> None:
         """Decide the time every INTERVAL_MS while the quorum has a leader, until cancelled."""
@@ -55,15 +55,15 @@ class TimeService:
         # of the majority.
         if (known := clock.time()) is not None and known.has_majority:
             self.keeper.on_confirmed(clock.now_ms(), known)
-        self._heard = {
+        self._voter_timestamps_ms = {
             voter_id: timestamp_ms
             for voter_id, timestamp_ms in others.items()
             if timestamp_ms is not None
         }
-        self._heard[self._node_id] = clock.machine.timestamp_ms()
+        self._voter_timestamps_ms[self._node_id] = clock.machine.timestamp_ms()
         time = self.keeper.on_clocks(
             clock.now_ms(),
-            [*self._heard.values()],
+            [*self._voter_timestamps_ms.values()],
             voter_count=len(others) + 1,
             is_active=is_active,
         )
@@ -75,7 +75,7 @@ class TimeService:
         time = self.decide()
         offsets_ms = {
             node_id: timestamp_ms - time.timestamp_ms
-            for node_id, timestamp_ms in self._heard.items()
+            for node_id, timestamp_ms in self._voter_timestamps_ms.items()
             if abs(timestamp_ms - time.timestamp_ms) > TOLERANCE_MS
         }
         return pb.ClusterTime(**time._asdict(), voter_offsets_ms=offsets_ms)

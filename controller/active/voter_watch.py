@@ -11,9 +11,9 @@ from typing import Final
 
 from controller.active.active_controller import ActiveController
 from controller.quorum import remedies
-from controller.quorum.members import NO_VOTER, OTHER_DIRECTORY
+from controller.quorum.members import NOT_A_VOTER_TEXT, OTHER_DIRECTORY_TEXT
 from controller.quorum.metadata_log import WatchedVoter
-from controller.timeouts import Stall
+from controller.timeouts import StallDetector
 from ottla.core.clock import Clock
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
@@ -37,8 +37,8 @@ class VoterWatch:
         self._voter = voter
         self._active = active
         self._clock = clock
-        self._thread = Stall()
-        self._disk = Stall()
+        self._thread_stall = StallDetector()
+        self._disk_stall = StallDetector()
         self._without_leader_ms = 0
 
     async def run(self) -> None:
@@ -48,10 +48,10 @@ class VoterWatch:
     def check(self) -> None:
         """Check whether the voter is stuck or knows no leader. Call this every WATCH_MS."""
         progress, now_ms = self._voter.progress(), self._clock.now_ms()
-        self._thread.observe(progress.turn, now_ms)
-        self._disk.observe(progress.disk_write, now_ms)
+        self._thread_stall.observe(progress.turn, now_ms)
+        self._disk_stall.observe(progress.disk_write, now_ms)
         # A successor's leases are already running, so there is no time to wait for the limit.
-        is_replaced = progress.has_successor and self._thread.duration_ms > 0
+        is_replaced = progress.has_successor and self._thread_stall.duration_ms > 0
         self._active.set_stuck(is_replaced or self._is_stuck)
         if self._active.leader_id is None and not self._is_stuck:
             self._without_leader_ms += WATCH_MS
@@ -60,16 +60,16 @@ class VoterWatch:
 
     @property
     def _is_stuck(self) -> bool:
-        return self._thread.is_stuck or self._disk.is_stuck
+        return self._thread_stall.is_stuck or self._disk_stall.is_stuck
 
     def problems(self) -> Iterator[Problem]:
         if self._is_stuck:
-            yield self._stuck()
+            yield self._stuck_problem()
         elif self._without_leader_ms >= NO_LEADER_MS and self._voter.is_voter:
-            yield self._no_quorum()
+            yield self._no_quorum_problem()
 
-    def _stuck(self) -> Problem:
-        if self._disk.duration_ms:
+    def _stuck_problem(self) -> Problem:
+        if self._disk_stall.duration_ms:
             cause = f"the disk of metadata.log.dir of controller {self._node_id} does not respond"
         else:
             cause = f"the quorum thread of controller {self._node_id} makes no progress"
@@ -85,7 +85,7 @@ class VoterWatch:
             restart.only_if("if the disk works"),
         )
 
-    def _no_quorum(self) -> Problem:
+    def _no_quorum_problem(self) -> Problem:
         silent = self._voter.silent_voters()
         if not silent:
             text = "check the load, the disks and the network of the controllers"
@@ -95,7 +95,7 @@ class VoterWatch:
                 manual_step(Action.INVESTIGATE, text),
             )
         for why in silent.values():
-            if NO_VOTER in why or OTHER_DIRECTORY in why:
+            if NOT_A_VOTER_TEXT in why or OTHER_DIRECTORY_TEXT in why:
                 # non_voter.py replaces this problem if the refusal has named the voters.
                 text = "compare metadata.log.dir with the directories in the quorum's description"
                 step = manual_step(Action.INVESTIGATE, text, node_ids=[self._node_id])
@@ -106,6 +106,6 @@ class VoterWatch:
         return Problem.with_steps(
             ProblemKind.NO_QUORUM,
             f"the quorum has no leader, and these voters do not respond: {named}",
-            remedies.start_controllers(silent),
-            *remedies.recovery_steps(self._node_id, remedies.LOST_FOR_GOOD),
+            remedies.start_controllers_step(silent),
+            *remedies.recovery_steps(self._node_id, remedies.DISKS_LOST_CONDITION),
         )

@@ -64,11 +64,11 @@ class VoterCalls:
             admin = self._check_caller(request.cluster_id)
             description = await admin.describe(bounded_timeout(request.timeout_ms))
             if description.leader_id is None or self._active.controller_epoch is None:
-                raise self._active.not_controller()
+                raise self._active.not_controller_error()
         except (ProtocolError, TimeoutError) as error:
-            code, message, _ = self._failure(error)
+            code, message, _ = self._classify_error(error)
             return pb.DescribeQuorumResponse(error_code=code, message=message)
-        return self._respond(description, description.leader_id, admin.voter_software())
+        return self._describe_response(description, description.leader_id, admin.voter_software())
 
     async def add(self, request: pb.AddVoterRequest) -> pb.ChangeVotersResponse:
         try:
@@ -79,7 +79,7 @@ class VoterCalls:
             _check_voter(request.node.node_id, node)
             await admin.add_voter(request.node.node_id, node, bounded_timeout(request.timeout_ms))
         except (ProtocolError, NotLeader, ProposalLost) as error:
-            return self._refused(error)
+            return self._error_response(error)
         return pb.ChangeVotersResponse()
 
     async def remove(self, request: pb.RemoveVoterRequest) -> pb.ChangeVotersResponse:
@@ -89,7 +89,7 @@ class VoterCalls:
                 request.node_id, request.directory_id or None, bounded_timeout(request.timeout_ms)
             )
         except (ProtocolError, NotLeader, ProposalLost) as error:
-            return self._refused(error)
+            return self._error_response(error)
         if request.node_id not in self._removed:
             self._removed.append(request.node_id)
         return pb.ChangeVotersResponse()
@@ -112,13 +112,13 @@ class VoterCalls:
                     f"the cluster has no record of a controller {node_id}",
                 )
         except (ProtocolError, TimeoutError) as error:
-            return self._refused(error)
+            return self._error_response(error)
         self._removed.remove(node_id)
         return pb.ChangeVotersResponse()
 
     def _check_caller(self, cluster_id: str) -> QuorumAdmin:
         if self._admin is None or self._active.controller_epoch is None:
-            raise self._active.not_controller()
+            raise self._active.not_controller_error()
         if cluster_id != self._cluster_id:
             raise ProtocolError(
                 ErrorCode.INCONSISTENT_CLUSTER_ID,
@@ -126,11 +126,11 @@ class VoterCalls:
             )
         return self._admin
 
-    def _refused(self, error: Exception) -> pb.ChangeVotersResponse:
-        code, message, unknown = self._failure(error)
+    def _error_response(self, error: Exception) -> pb.ChangeVotersResponse:
+        code, message, unknown = self._classify_error(error)
         return pb.ChangeVotersResponse(error_code=code, message=message, outcome_unknown=unknown)
 
-    def _failure(self, error: Exception) -> tuple[ErrorCode, str, bool]:
+    def _classify_error(self, error: Exception) -> tuple[ErrorCode, str, bool]:
         match error:
             case ProtocolError():
                 return error.code, error.message or "", False
@@ -139,7 +139,7 @@ class VoterCalls:
             case _:
                 return ErrorCode.REQUEST_TIMED_OUT, f"the outcome is unknown: {error}", True
 
-    def _respond(
+    def _describe_response(
         self,
         description: QuorumDescription,
         leader_id: int,
@@ -150,10 +150,12 @@ class VoterCalls:
             leader_id=leader_id,
             leader_epoch=description.term,
             high_watermark=description.high_watermark,
-            voters=[_replica(voter, software.get(voter.node_id)) for voter in description.voters],
+            voters=[
+                _replica_message(voter, software.get(voter.node_id)) for voter in description.voters
+            ],
             observers=[
-                *(_replica(observer) for observer in description.observers),
-                *self._brokers(description),
+                *(_replica_message(observer) for observer in description.observers),
+                *self._broker_observers(description),
             ],
             nodes=[
                 pb.QuorumNode(
@@ -165,7 +167,7 @@ class VoterCalls:
             ],
         )
 
-    def _brokers(self, description: QuorumDescription) -> list[pb.QuorumReplica]:
+    def _broker_observers(self, description: QuorumDescription) -> list[pb.QuorumReplica]:
         """Return the brokers that are not voters, each with the offset that it has applied.
 
         Brokers do not receive entries that change nothing, so a broker with all changes is shown at
@@ -211,7 +213,7 @@ def bounded_timeout(timeout_ms: int) -> int:
     return min(timeout_ms or TIMEOUT_MS_MAX, TIMEOUT_MS_MAX)
 
 
-def _replica(replica: QuorumReplica, software: Software | None = None) -> pb.QuorumReplica:
+def _replica_message(replica: QuorumReplica, software: Software | None = None) -> pb.QuorumReplica:
     return pb.QuorumReplica(
         node_id=replica.node_id,
         directory_id=replica.directory_id or NIL_UUID,

@@ -27,7 +27,7 @@ PRINCIPAL_CHARACTERS_MAX: Final = 2_048
 """The longest name of a principal. The subject of a certificate can be much longer than a user
 name.
 """
-_OWN_CUT_OFF: Final = (
+_SELF_CUT_OFF_MESSAGE: Final = (
     "you cannot cut yourself off, since you could not undo it: use another administrator"
 )
 
@@ -55,7 +55,7 @@ def alter_account(state: ClusterState, command: pb.AlterAccount) -> Decision:
     if command.is_blocked:
         key = state.cut_off_key(command.principal)
         if command.requester != command.principal and state.cut_off_key(command.requester) == key:
-            raise ProtocolError(ErrorCode.INVALID_REQUEST, _OWN_CUT_OFF)
+            raise ProtocolError(ErrorCode.INVALID_REQUEST, _SELF_CUT_OFF_MESSAGE)
         timestamp_ms = max(timestamp_ms, state.cut_off_timestamp_ms(command.principal))
         timestamp_ms = max(command.timestamp_ms, timestamp_ms + 1)
         account = replace(account, is_blocked=True, cut_off_timestamp_ms=timestamp_ms)
@@ -75,11 +75,13 @@ def alter_account(state: ClusterState, command: pb.AlterAccount) -> Decision:
     if account == before:
         return Decision(pb.Result(), records)
     if command.principal not in state.accounts:
-        records += _room(state, ACCOUNTS_MAX if command.is_blocked else ACCOUNTS_MAX // 2)
+        records += _make_room_records(
+            state, ACCOUNTS_MAX if command.is_blocked else ACCOUNTS_MAX // 2
+        )
     return Decision(pb.Result(), [*records, account])
 
 
-def _room(state: ClusterState, accounts_max: int) -> list[Record]:
+def _make_room_records(state: ClusterState, accounts_max: int) -> list[Record]:
     """Return the records that make space for one more account.
 
     At the limit, they remove the oldest lifted cut-off. Raises POLICY_VIOLATION if there is none.
@@ -99,11 +101,11 @@ def _room(state: ClusterState, accounts_max: int) -> list[Record]:
 
 def check_change(command: pb.AlterAccount) -> None:
     """Raise INVALID_REQUEST for a change that is wrong in every cluster."""
-    if (fault := _fault(command)) is not None:
+    if (fault := _change_fault(command)) is not None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, fault)
 
 
-def _fault(command: pb.AlterAccount) -> str | None:
+def _change_fault(command: pb.AlterAccount) -> str | None:
     kind, _, name = command.principal.partition(":")
     if kind != "User" or not 1 <= len(name) <= PRINCIPAL_CHARACTERS_MAX:
         return f"a user is User:NAME, with 1 to {PRINCIPAL_CHARACTERS_MAX} characters in the name"
@@ -112,7 +114,7 @@ def _fault(command: pb.AlterAccount) -> str | None:
     if command.is_blocked and name == "ANONYMOUS":
         return "ANONYMOUS is every client that does not log in: require a login on its listener"
     if command.is_blocked and command.principal == command.requester:
-        return _OWN_CUT_OFF
+        return _SELF_CUT_OFF_MESSAGE
     if max(len(command.join_groups), len(command.leave_groups)) > GROUPS_MAX:
         return f"a change names at most {GROUPS_MAX} groups"
     for group in (*command.join_groups, *command.leave_groups):

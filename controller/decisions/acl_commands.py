@@ -42,7 +42,7 @@ def create_acls(state: ClusterState, command: pb.CreateAcls) -> Decision:
     for message in command.acls:
         response = result.items.add()
         try:
-            acl = _checked(message)
+            acl = _validated_acl(message)
             if acl.resource is ResourceType.SUBJECT and (
                 fault := level_fault(state, Level.SCHEMAS, "entries for subjects need")
             ):
@@ -79,10 +79,10 @@ def delete_acls(state: ClusterState, command: pb.DeleteAcls) -> Decision:
             response.error_code = ErrorCode.INVALID_REQUEST
             response.message = "the filter has an unknown type, operation or permission"
             continue
-        found = _selected(state, wanted)
+        found = _matching_acls(state, wanted)
         count += len(found)
         if count > REMOVED_MAX:
-            raise _refusal(
+            raise _invalid_request(
                 f"the filters select more than {REMOVED_MAX} access control entries: remove them "
                 "in several requests"
             )
@@ -92,7 +92,7 @@ def delete_acls(state: ClusterState, command: pb.DeleteAcls) -> Decision:
     return Decision(result, records)
 
 
-def _selected(state: ClusterState, wanted: AclFilter) -> list[Acl]:
+def _matching_acls(state: ClusterState, wanted: AclFilter) -> list[Acl]:
     """Return the entries that the filter selects.
 
     A filter that names one exact entry is looked up without a scan. Only a filter for subjects
@@ -106,35 +106,35 @@ def _selected(state: ClusterState, wanted: AclFilter) -> list[Acl]:
     return [acl for acl in state.acls if acl.resource is not hidden and wanted.matches(acl)]
 
 
-def _checked(message: pb.Acl) -> Acl:
+def _validated_acl(message: pb.Acl) -> Acl:
     """Return the entry in the message. Raises INVALID_REQUEST if the entry is invalid."""
     try:
         acl = acl_from_message(message)
     except ValueError:
-        raise _refusal("the entry has an unknown type, operation or permission") from None
+        raise _invalid_request("the entry has an unknown type, operation or permission") from None
     if acl.pattern not in (PatternType.LITERAL, PatternType.PREFIXED):
-        raise _refusal(f"an entry cannot have the pattern type {acl.pattern.name}")
+        raise _invalid_request(f"an entry cannot have the pattern type {acl.pattern.name}")
     if ResourceType.ANY is acl.resource:
-        raise _refusal("an entry cannot have the resource type ANY")
+        raise _invalid_request("an entry cannot have the resource type ANY")
     if Operation.ANY is acl.operation:
-        raise _refusal("an entry cannot have the operation ANY")
+        raise _invalid_request("an entry cannot have the operation ANY")
     if AclPermission.ANY is acl.permission:
-        raise _refusal("an entry cannot have the permission ANY")
+        raise _invalid_request("an entry cannot have the permission ANY")
     if not acl.name:
-        raise _refusal("an entry needs the name of a resource")
+        raise _invalid_request("an entry needs the name of a resource")
     if acl.resource is ResourceType.CLUSTER and acl.name != CLUSTER_NAME:
-        raise _refusal(f"the only resource of type CLUSTER is '{CLUSTER_NAME}'")
+        raise _invalid_request(f"the only resource of type CLUSTER is '{CLUSTER_NAME}'")
     if (length := len(acl.name) + len(acl.principal) + len(acl.host)) > TEXT_CHARACTERS_MAX:
-        raise _refusal(
+        raise _invalid_request(
             f"the name, the principal and the host have {length} characters together; at most "
             f"{TEXT_CHARACTERS_MAX} are allowed"
         )
     if (fault := host_fault(acl.host)) is not None:
-        raise _refusal(fault)
+        raise _invalid_request(fault)
     if not all(acl.principal.partition(":")):
-        raise _refusal(f"'{acl.principal[:80]}' is no principal; write it as User:name")
+        raise _invalid_request(f"'{acl.principal[:80]}' is no principal; write it as User:name")
     return acl
 
 
-def _refusal(why: str) -> ProtocolError:
+def _invalid_request(why: str) -> ProtocolError:
     return ProtocolError(ErrorCode.INVALID_REQUEST, why)

@@ -102,7 +102,7 @@ def restore_topics(state: ClusterState, command: pb.RestoreTopics) -> Decision:
     wanted.CopyFrom(command.creation)
     wanted.validate_only = False  # so that validating a repeated command also succeeds
     creation = create_topics(state, wanted)
-    _check_all(creation.result)
+    _raise_topic_errors(creation.result)
     if command.creation.validate_only:
         return Decision(creation.result)
     if command.next_producer_id > state.next_producer_id:
@@ -142,11 +142,11 @@ def _replaced_internal_topics(state: ClusterState, command: pb.RestoreTopics) ->
     if not deletion.topics:
         return []
     decision = delete_topics(state, deletion)
-    _check_all(decision.result)
+    _raise_topic_errors(decision.result)
     return decision.records
 
 
-def _check_all(result: pb.Result) -> None:
+def _raise_topic_errors(result: pb.Result) -> None:
     for topic in result.topics:
         if topic.error_code:
             raise ProtocolError(
@@ -168,7 +168,7 @@ def _new_restores(state: ClusterState, command: pb.RestoreTopics) -> Iterator[Re
                 f"cannot restore '{topic.name}': the deleted topic '{known.name}' has its id; "
                 "restore it alone, or into a new cluster",
             )
-        elif state.restores.get(topic.topic_id) not in (restore, _finished(restore)):
+        elif state.restores.get(topic.topic_id) not in (restore, _as_finished(restore)):
             raise ProtocolError(
                 ErrorCode.TOPIC_ALREADY_EXISTS,
                 f"cannot restore '{topic.name}': topic '{known.name}' already exists",
@@ -180,9 +180,9 @@ def finish_restores(state: ClusterState, command: pb.RestoredTopics) -> Decision
     released.
     """
     check_level(state)
-    restores = _restores(state, command)
+    restores = _named_restores(state, command)
     return Decision(
-        pb.Result(), [_finished(restore) for restore in restores if not restore.is_finished]
+        pb.Result(), [_as_finished(restore) for restore in restores if not restore.is_finished]
     )
 
 
@@ -193,15 +193,15 @@ def release_restores(state: ClusterState, command: pb.RestoredTopics) -> Decisio
     records.
     """
     check_level(state)
-    restores = _restores(state, command)
+    restores = _named_restores(state, command)
     for restore in restores:
         if not restore.is_finished:
             topic = state.topics.get(restore.topic_id) or state.deleted_topics[restore.topic_id]
-            raise not_finished(topic.name)
+            raise unfinished_restore_error(topic.name)
     return Decision(pb.Result(), [RestoreReleased(restore.topic_id) for restore in restores])
 
 
-def not_finished(name: str) -> ProtocolError:
+def unfinished_restore_error(name: str) -> ProtocolError:
     return ProtocolError(
         ErrorCode.INVALID_REQUEST,
         f"the restore of '{name}' is not finished: wait until 'ottla backup status' shows that it "
@@ -209,12 +209,12 @@ def not_finished(name: str) -> ProtocolError:
     )
 
 
-def _restores(state: ClusterState, command: pb.RestoredTopics) -> list[Restore]:
+def _named_restores(state: ClusterState, command: pb.RestoredTopics) -> list[Restore]:
     topic_ids = dict.fromkeys(command.topic_ids)
     return [state.restores[topic_id] for topic_id in topic_ids if topic_id in state.restores]
 
 
-def _finished(restore: Restore) -> Restore:
+def _as_finished(restore: Restore) -> Restore:
     return replace(restore, is_finished=True)
 
 

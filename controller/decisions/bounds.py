@@ -37,7 +37,7 @@ TOKEN_BYTES_MAX: Final = 4096
 REGISTRATION_BYTES_MAX: Final = 1 << 20
 
 
-def at_most(items: str, called: str = "") -> Callable[[Any], None]:
+def count_check(items: str, called: str = "") -> Callable[[Any], None]:
     """Return a function that checks the length of a command's repeated field `items`."""
     return lambda command: check_count(getattr(command, items), called or items)
 

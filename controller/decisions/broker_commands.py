@@ -7,14 +7,19 @@ from dataclasses import replace
 from typing import Final
 
 from controller.callers import NODE_NAMES_FEATURE
-from controller.decisions.config_commands import elections_by
-from controller.decisions.decision import Decision, Position, partition_changes, registered
-from controller.decisions.deletion_commands import note_lost_data
+from controller.decisions.config_commands import elections_after_config_change
+from controller.decisions.decision import (
+    CommandPosition,
+    Decision,
+    current_registration,
+    partition_changes,
+)
+from controller.decisions.deletion_commands import lost_data_records
 from controller.decisions.removal_commands import may_have_only_copy
 from controller.decisions.set_aside_commands import folder_obstacle
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import endpoints_from_messages, scram_credential_from_message
-from controller.metadata.rules import RULES_FEATURE, rules_of
+from controller.metadata.rules import METADATA_VERSION_FEATURE, finalized_level
 from controller.metadata.state import (
     ALL_BROKERS,
     BROKER,
@@ -25,7 +30,7 @@ from controller.metadata.state import (
     ClusterCreated,
     ClusterState,
     ConfigsChanged,
-    ControllerInOffice,
+    ControllerActivated,
     FeatureChanged,
     PartitionMetadata,
     ProducerIdsAllocated,
@@ -34,19 +39,19 @@ from controller.metadata.state import (
 )
 from controller.partitions.demotion import with_drained
 from controller.partitions.elections import (
-    NOBODY,
+    NO_BROKERS,
+    ElectionBrokers,
     ElectionRules,
-    Electorate,
-    Unable,
+    UnavailableReplicas,
+    bump_epochs,
     elect,
-    one_step_on,
 )
 from controller.partitions.missing_directories import (
     LOSSLESS_STOPS,
+    has_returned_intact,
     marked_epoch,
     mounts_of,
     offline_mounts_of,
-    returns_whole,
     with_directories,
 )
 from controller.partitions.remedies import start_or_remove
@@ -60,7 +65,7 @@ from ottla.core.security.scram import ScramMechanism
 PRODUCER_ID_BLOCK: Final = 1000
 
 
-def take_office(state: ClusterState, position: Position, command: pb.TakeOffice) -> Decision:
+def take_office(state: ClusterState, position: CommandPosition, command: pb.TakeOffice) -> Decision:
     """Make a controller the active one. Its epoch is the term in which it was elected. The first
     active controller also creates the cluster, with the level and the users of its command.
 
@@ -85,7 +90,7 @@ def take_office(state: ClusterState, position: Position, command: pb.TakeOffice)
     if not state.cluster_id:
         records.append(ClusterCreated(command.cluster_id))
         if command.level_of_new_cluster > Level.FIRST:
-            records.append(FeatureChanged(RULES_FEATURE, command.level_of_new_cluster))
+            records.append(FeatureChanged(METADATA_VERSION_FEATURE, command.level_of_new_cluster))
             if command.level_of_new_cluster >= Level.NODE_NAMES:
                 records.append(FeatureChanged(NODE_NAMES_FEATURE, 1))
             records += [
@@ -96,14 +101,14 @@ def take_office(state: ClusterState, position: Position, command: pb.TakeOffice)
                 )
                 for credential in command.first_credentials
             ]
-    active = ControllerInOffice(
+    active = ControllerActivated(
         command.controller_id,
         controller_epoch,
         max(1, command.default_min_insync_replicas),
         command.default_unclean_leader_election,
     )
     topic_configs = {name: state.configs.get((TOPIC, name), {}) for name in state.topic_ids}
-    if command.keeps_min_insync_replicas and rules_of(state) >= Level.KEPT_MIN_ISR:
+    if command.keeps_min_insync_replicas and finalized_level(state) >= Level.KEPT_MIN_ISR:
         for name in _topics_that_keep_their_minimum(state, active.default_min_insync_replicas):
             topic_configs[name] = {
                 **topic_configs[name],
@@ -113,7 +118,9 @@ def take_office(state: ClusterState, position: Position, command: pb.TakeOffice)
     records.append(active)
     # Replicas that are eligible because the high watermark could not advance lose this eligibility
     # if the new defaults let it advance again.
-    records += elections_by(state, topic_configs=topic_configs, defaults=active.election_defaults())
+    records += elections_after_config_change(
+        state, topic_configs=topic_configs, defaults=active.election_defaults()
+    )
     return Decision(pb.Result(), records)
 
 
@@ -137,7 +144,7 @@ def _topics_that_keep_their_minimum(state: ClusterState, new_default: int) -> li
 
 
 def register_broker(
-    state: ClusterState, position: Position, command: pb.RegisterBroker
+    state: ClusterState, position: CommandPosition, command: pb.RegisterBroker
 ) -> Decision:
     """Register a new incarnation of a broker (SAFETY.md, rules 1, 2 and 21).
 
@@ -151,7 +158,7 @@ def register_broker(
     before = state.brokers.get(command.broker_id)
     if before is not None and before.incarnation_id == command.incarnation_id:
         return Decision(pb.Result(broker_epoch=before.broker_epoch))
-    notes_directories = rules_of(state) >= Level.DIRECTORY_MARKS
+    notes_directories = finalized_level(state) >= Level.DIRECTORY_MARKS
     broker = BrokerRegistration(
         command.broker_id,
         position.index,
@@ -166,21 +173,23 @@ def register_broker(
         marked_epoch=marked_epoch(command.directories) if notes_directories else 0,
         awaits_fill=before.awaits_fill
         if before
-        else rules_of(state) >= Level.HEALING and bool(state.topics),
+        else finalized_level(state) >= Level.HEALING and bool(state.topics),
         set_aside=before.set_aside if before else (),
         mounts=mounts_of(before, command.directories)
-        if rules_of(state) >= Level.DIRECTORIES
+        if finalized_level(state) >= Level.DIRECTORIES
         else (),
         offline_mounts=offline_mounts_of(before, command.offline_paths)
-        if rules_of(state) >= Level.OFFLINE_MOUNTS
+        if finalized_level(state) >= Level.OFFLINE_MOUNTS
         else (),
     )
-    lost_data = frozenset({broker.broker_id}) if _may_have_lost(before, command) else NOBODY
-    electorate = Electorate.of(state, broker)
+    lost_data = (
+        frozenset({broker.broker_id}) if _may_have_lost_data(before, command) else NO_BROKERS
+    )
+    electorate = ElectionBrokers.of(state, broker)
 
     def change(partition: PartitionMetadata, rules: ElectionRules) -> PartitionMetadata:
         # What the previous incarnation reported about its replicas may be wrong for this one.
-        unable = Unable.of(partition).without(broker.broker_id)
+        unable = UnavailableReplicas.of(partition).without(broker.broker_id)
         noted = partition
         if notes_directories:
             stored = state.directory_of(partition, broker.broker_id)
@@ -188,9 +197,9 @@ def register_broker(
                 partition, broker.broker_id, before, command.directories, stored
             )
         after = elect(noted, electorate, rules, lost_data=lost_data, unable=unable)
-        if returns_whole(partition, broker.broker_id, command.directories):
-            after = _eligible_again(after, broker.broker_id)
-        return partition if after is partition else one_step_on(partition, after)
+        if has_returned_intact(partition, broker.broker_id, command.directories):
+            after = _restore_to_elr(after, broker.broker_id)
+        return partition if after is partition else bump_epochs(partition, after)
 
     def place_of(partition: PartitionMetadata) -> tuple[bytes, bool] | None:
         stored = state.directory_of(partition, broker.broker_id)
@@ -200,11 +209,11 @@ def register_broker(
     records += partition_changes(
         state, lambda p: broker.broker_id in p.replicas, change, group_of=place_of
     )
-    records += note_lost_data(state, lost_data)
+    records += lost_data_records(state, lost_data)
     return Decision(pb.Result(broker_epoch=position.index), records)
 
 
-def _eligible_again(partition: PartitionMetadata, broker_id: int) -> PartitionMetadata:
+def _restore_to_elr(partition: PartitionMetadata, broker_id: int) -> PartitionMetadata:
     if broker_id not in partition.last_known_elr:
         return partition  # the same command has elected a leader without this replica
     return replace(
@@ -215,7 +224,7 @@ def _eligible_again(partition: PartitionMetadata, broker_id: int) -> PartitionMe
     )
 
 
-def _may_have_lost(before: BrokerRegistration | None, command: pb.RegisterBroker) -> bool:
+def _may_have_lost_data(before: BrokerRegistration | None, command: pb.RegisterBroker) -> bool:
     """Return whether the broker may have lost data in one of its log directories.
 
     It may if the last stop of a directory was neither clean nor a mere process crash, or if a
@@ -264,18 +273,18 @@ def _check_registration(state: ClusterState, command: pb.RegisterBroker) -> None
 
 def fence_broker(state: ClusterState, command: pb.FenceBroker) -> Decision:
     """Fence a broker that is dead or cut off: it leaves every ISR and leads nothing."""
-    broker = registered(state, command.broker_id, command.broker_epoch)
+    broker = current_registration(state, command.broker_id, command.broker_epoch)
     if broker.fenced:
         return Decision(pb.Result())
-    return _out(state, replace(broker, fenced=True))
+    return _deactivate_broker(state, replace(broker, fenced=True))
 
 
 def shut_down_broker(state: ClusterState, command: pb.ShutDownBroker) -> Decision:
     """Let other brokers take over from a broker that is about to stop."""
-    broker = registered(state, command.broker_id, command.broker_epoch)
+    broker = current_registration(state, command.broker_id, command.broker_epoch)
     if broker.in_controlled_shutdown:
         return Decision(pb.Result())
-    return _out(state, replace(broker, in_controlled_shutdown=True))
+    return _deactivate_broker(state, replace(broker, in_controlled_shutdown=True))
 
 
 def unregister_broker(state: ClusterState, command: pb.UnregisterBroker) -> Decision:
@@ -289,18 +298,18 @@ def unregister_broker(state: ClusterState, command: pb.UnregisterBroker) -> Deci
     """
     check_unregistration(state, command.broker_id)
     broker = state.brokers[command.broker_id]
-    electorate = Electorate.of(state)
+    electorate = ElectionBrokers.of(state)
 
     def change(partition: PartitionMetadata, rules: ElectionRules) -> PartitionMetadata:
         noted = partition
         # A later broker with this id may have an empty disk.
-        if rules_of(state) >= Level.DIRECTORY_MARKS:
+        if finalized_level(state) >= Level.DIRECTORY_MARKS:
             noted = with_directories(partition, command.broker_id, broker, ())
         after = elect(noted, electorate, rules, lost_data=frozenset({command.broker_id}))
-        return partition if after is partition else one_step_on(partition, after)
+        return partition if after is partition else bump_epochs(partition, after)
 
     records = partition_changes(state, lambda p: command.broker_id in p.replicas, change)
-    records += note_lost_data(state, frozenset({command.broker_id}))
+    records += lost_data_records(state, frozenset({command.broker_id}))
     if DRAINED.name in state.configs.get((BROKER, str(command.broker_id)), {}):
         records.append(with_drained(state, command.broker_id, is_drained=False))  # the id is free
     return Decision(pb.Result(), [*records, BrokerUnregistered(command.broker_id)])
@@ -323,18 +332,18 @@ def check_unregistration(state: ClusterState, broker_id: int) -> None:
         for partition in state.partitions()
         if may_have_only_copy(state, partition, broker_id)
     ]
-    if needed and rules_of(state) >= Level.PROOFS:
+    if needed and finalized_level(state) >= Level.PROOFS:
         names = named("partition", sorted(map(state.partition_name, needed)))
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,
             f"broker {broker_id} may have the only copy of records of {names}: keep its disks, "
-            f"and {remedy_text(_ways_out(state, broker_id))}",
+            f"and {remedy_text(_only_copy_remedy(state, broker_id))}",
         )
     if (obstacle := folder_obstacle(state, broker_id)) is not None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, str(obstacle))
 
 
-def _ways_out(state: ClusterState, broker_id: int) -> list[Step]:
+def _only_copy_remedy(state: ClusterState, broker_id: int) -> list[Step]:
     """Return the remedy for a stopped broker that may have the only copy of some records."""
     return [
         *start_or_remove(state, [broker_id]),
@@ -353,11 +362,11 @@ def replacement_step(state: ClusterState, broker_id: int) -> Step:
     return manual_step(Action.REPLACE_NODE, text, node_ids=[broker_id], loses_records=is_needed)
 
 
-def _out(state: ClusterState, broker: BrokerRegistration) -> Decision:
+def _deactivate_broker(state: ClusterState, broker: BrokerRegistration) -> Decision:
     """Return the decision that removes an inactive broker from every ISR and from its
     leaderships.
     """
-    electorate = Electorate.of(state, broker)
+    electorate = ElectionBrokers.of(state, broker)
     broker_id = broker.broker_id
     records: list[Record] = [broker]
     records += partition_changes(
@@ -374,7 +383,7 @@ def unfence_broker(state: ClusterState, command: pb.UnfenceBroker) -> Decision:
 
     Raises INVALID_REQUEST if the broker is shutting down.
     """
-    broker = registered(state, command.broker_id, command.broker_epoch)
+    broker = current_registration(state, command.broker_id, command.broker_epoch)
     if not broker.fenced:
         return Decision(pb.Result())
     if broker.in_controlled_shutdown:
@@ -383,9 +392,9 @@ def unfence_broker(state: ClusterState, command: pb.UnfenceBroker) -> Decision:
         )
     live = replace(broker, fenced=False)
     # A broker marks its directories before it is ready.
-    if rules_of(state) >= Level.DIRECTORY_MARKS:
+    if finalized_level(state) >= Level.DIRECTORY_MARKS:
         live = replace(live, marked_epoch=broker.broker_epoch)
-    electorate = Electorate.of(state, live)
+    electorate = ElectionBrokers.of(state, live)
     records: list[Record] = [live]
     records += partition_changes(
         state,
@@ -397,7 +406,7 @@ def unfence_broker(state: ClusterState, command: pb.UnfenceBroker) -> Decision:
 
 def allocate_producer_ids(state: ClusterState, command: pb.AllocateProducerIds) -> Decision:
     """Allocate the next block of producer ids. An unused block is lost, which does no harm."""
-    registered(state, command.broker_id, command.broker_epoch)
+    current_registration(state, command.broker_id, command.broker_epoch)
     first = state.next_producer_id
     return Decision(
         pb.Result(first_producer_id=first, producer_id_count=PRODUCER_ID_BLOCK),

@@ -48,15 +48,15 @@ from controller.decisions.additions import (
     add_token_times,
 )
 from controller.decisions.bounds import (
-    at_most,
     check_configs,
     check_new_topics,
     check_quotas,
     check_registration,
     check_restored_topics,
     check_token,
+    count_check,
 )
-from controller.decisions.decision import Decision, Position, refused
+from controller.decisions.decision import CommandPosition, Decision, error_result
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import ClusterState
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -109,19 +109,21 @@ COMMANDS: Final[Mapping[str, CommandKind[Any]]] = {
     "report_log_ends": CommandKind(BROKER, partition_commands.report_log_ends),
     "report_replicas": CommandKind(BROKER, partition_commands.report_replicas),
     "report_directories": CommandKind(
-        BROKER, directory_commands.report_directories, at_most("partitions")
+        BROKER, directory_commands.report_directories, count_check("partitions")
     ),
     "elect_preferred_leaders": CommandKind(BROKER, election_commands.elect_preferred_leaders),
-    "elect_leaders": CommandKind(BROKER, election_commands.elect_leaders, at_most("partitions")),
+    "elect_leaders": CommandKind(
+        BROKER, election_commands.elect_leaders, count_check("partitions")
+    ),
     "reassign_partitions": CommandKind(
-        BROKER, reassignment_commands.reassign_partitions, at_most("partitions")
+        BROKER, reassignment_commands.reassign_partitions, count_check("partitions")
     ),
     "pursue_goals": CommandKind(CONTROLLER, goal_commands.pursue_goals),
     "release_replicas": CommandKind(
-        BROKER, removal_commands.release_replicas, at_most("partitions")
+        BROKER, removal_commands.release_replicas, count_check("partitions")
     ),
     "give_up_replicas": CommandKind(
-        CONTROLLER, removal_commands.give_up_replicas, at_most("partitions")
+        CONTROLLER, removal_commands.give_up_replicas, count_check("partitions")
     ),
     "give_up_folders": CommandKind(CONTROLLER, set_aside_commands.give_up_folders),
     # what users create and configure
@@ -129,15 +131,15 @@ COMMANDS: Final[Mapping[str, CommandKind[Any]]] = {
         BROKER, topic_commands.create_topics, check_new_topics, add_to_new_topics
     ),
     "delete_topics": CommandKind(
-        BROKER, deletion_commands.delete_topics, at_most("topics"), add_to_deletions
+        BROKER, deletion_commands.delete_topics, count_check("topics"), add_to_deletions
     ),
     "note_missed_markers": CommandKind(
-        BROKER, deletion_commands.note_missed_markers, at_most("markers")
+        BROKER, deletion_commands.note_missed_markers, count_check("markers")
     ),
     "undelete_topic": CommandKind(BROKER, deletion_commands.undelete_topic),
     "purge_expired_topics": CommandKind(CONTROLLER, deletion_commands.purge_expired_topics),
     "create_partitions": CommandKind(
-        BROKER, topic_commands.create_partitions, at_most("topics"), add_to_new_partitions
+        BROKER, topic_commands.create_partitions, count_check("topics"), add_to_new_partitions
     ),
     "alter_configs": CommandKind(BROKER, config_commands.alter_configs, check_configs),
     "alter_quotas": CommandKind(BROKER, quota_commands.alter_quotas, check_quotas),
@@ -150,9 +152,9 @@ COMMANDS: Final[Mapping[str, CommandKind[Any]]] = {
         BROKER, account_commands.alter_account, account_commands.check_change, add_to_account
     ),
     "create_acls": CommandKind(
-        BROKER, acl_commands.create_acls, at_most("acls", "access control entries")
+        BROKER, acl_commands.create_acls, count_check("acls", "access control entries")
     ),
-    "delete_acls": CommandKind(BROKER, acl_commands.delete_acls, at_most("filters")),
+    "delete_acls": CommandKind(BROKER, acl_commands.delete_acls, count_check("filters")),
     "create_delegation_token": CommandKind(
         BROKER, token_commands.create_delegation_token, check_token, add_token_times
     ),
@@ -164,19 +166,21 @@ COMMANDS: Final[Mapping[str, CommandKind[Any]]] = {
     ),
     "remove_expired_tokens": CommandKind(CONTROLLER, token_commands.remove_expired_tokens),
     "update_features": CommandKind(
-        BROKER, features.update_features, at_most("updates", "features"), add_to_features
+        BROKER, features.update_features, count_check("updates", "features"), add_to_features
     ),
     # the archive
     "commit_manifest": CommandKind(BROKER, archive_commands.commit_manifest),
-    "raise_archive_floors": CommandKind(BROKER, archive_commands.raise_floors, at_most("floors")),
+    "raise_archive_floors": CommandKind(
+        BROKER, archive_commands.raise_floors, count_check("floors")
+    ),
     "restore_topics": CommandKind(
         BROKER, archive_commands.restore_topics, check_restored_topics, add_to_restored_topics
     ),
     "finish_restores": CommandKind(
-        BROKER, archive_commands.finish_restores, at_most("topic_ids", "topics")
+        BROKER, archive_commands.finish_restores, count_check("topic_ids", "topics")
     ),
     "release_restores": CommandKind(
-        BROKER, archive_commands.release_restores, at_most("topic_ids", "topics")
+        BROKER, archive_commands.release_restores, count_check("topic_ids", "topics")
     ),
     # mirrors
     "change_mirror": CommandKind(
@@ -195,7 +199,10 @@ COMMANDS: Final[Mapping[str, CommandKind[Any]]] = {
         by_position=True,
     ),
     "follow_topics": CommandKind(
-        BROKER, mirror_commands.follow_topics, mirror_commands.check_followed, add_to_new_partitions
+        BROKER,
+        mirror_commands.follow_topics,
+        mirror_commands.check_follow_topics,
+        add_to_new_partitions,
     ),
 }
 
@@ -226,7 +233,7 @@ def decide(state: ClusterState, index: int, command: pb.Command) -> Decision:
     try:
         return _decide(state, index, command)
     except ProtocolError as error:
-        return Decision(refused(error))
+        return Decision(error_result(error))
 
 
 def apply(state: ClusterState, index: int, command: pb.Command) -> Decision:
@@ -250,5 +257,5 @@ def _decide(state: ClusterState, index: int, command: pb.Command) -> Decision:
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, "this version does not know the command")
     entry, message = COMMANDS[kind], getattr(command, kind)
     if entry.by_position:
-        return entry.decide(state, Position(index, command.controller_epoch), message)
+        return entry.decide(state, CommandPosition(index, command.controller_epoch), message)
     return entry.decide(state, message)

@@ -18,7 +18,7 @@ from controller.decisions.decision import Decision, partition_changes, topic_cha
 from controller.decisions.expressions import ClientMatch
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.mirror_state import is_followed
-from controller.metadata.rules import newer_settings_fault, rules_of
+from controller.metadata.rules import finalized_level, newer_settings_fault
 from controller.metadata.state import (
     ALL_BROKERS,
     BROKER,
@@ -33,7 +33,7 @@ from controller.metadata.state import (
 )
 from controller.partitions import cordons
 from controller.partitions.demotion import is_demoted, preferred_leader
-from controller.partitions.elections import ElectionRules, Electorate, elect
+from controller.partitions.elections import ElectionBrokers, ElectionRules, elect
 from ottla.core.configs.broker_configs import (
     CORDONED_LOG_DIRS,
     DEMOTED,
@@ -69,16 +69,16 @@ its settings.
 SUBSCRIPTIONS_MAX: Final = 1_000
 """Limit for subscriptions to client metrics. Each is compared with every client that asks."""
 
-Values = Mapping[str, str]
+ConfigValues = Mapping[str, str]
 
 
 @dataclass(frozen=True, slots=True)
-class _Resource:
+class _ResourceRules:
     """The settings of a kind of resource, the function that validates them, and the code of a
     fault."""
 
     specs: Mapping[str, ConfigSpec]
-    find_fault: Callable[[Values], str | None]
+    find_fault: Callable[[ConfigValues], str | None]
     fault_code: ErrorCode
 
 
@@ -92,9 +92,9 @@ def alter_configs(state: ClusterState, command: pb.AlterConfigs) -> Decision:
     other types. Too many groups or subscriptions raise POLICY_VIOLATION.
     """
     key = (command.resource_type, command.resource_name)
-    resource = _resource(state, *key)
+    resource = _resource_rules(state, *key)
     before = state.configs.get(key, {})
-    after = _changed(state, command, before, resource)
+    after = _apply_changes(state, command, before, resource)
     fault = resource.find_fault(after) or newer_settings_fault(state, command.resource_type, after)
     if fault is not None:
         raise ProtocolError(resource.fault_code, fault)
@@ -118,9 +118,11 @@ def alter_configs(state: ClusterState, command: pb.AlterConfigs) -> Decision:
         return Decision(pb.Result())
     records: list[Record] = [ConfigsChanged(*key, after)]
     if command.resource_type == TOPIC:
-        records += elections_by(state, topic_configs={command.resource_name: after})
+        records += elections_after_config_change(
+            state, topic_configs={command.resource_name: after}
+        )
     elif key == (BROKER, ALL_BROKERS):
-        records += elections_by(state, cluster_configs=after)
+        records += elections_after_config_change(state, cluster_configs=after)
     elif command.resource_type == BROKER and is_demoted(after) != is_demoted(before):
         records += _elections_after_demotion(state, int(command.resource_name))
     return Decision(pb.Result(), records)
@@ -132,7 +134,7 @@ def check_change(kind: str, key: str, value: str, operation: ConfigOperation) ->
     A broker calls this before it sends the command. The metadata log also stores refused commands,
     and a refused value may be a password.
     """
-    resource = _RESOURCES.get(kind)
+    resource = _RESOURCE_RULES.get(kind)
     if resource is None or operation is ConfigOperation.DELETE:
         return
     spec = resource.specs.get(key)
@@ -146,7 +148,7 @@ def check_change(kind: str, key: str, value: str, operation: ConfigOperation) ->
 
 def _elections_after_demotion(state: ClusterState, broker_id: int) -> list[Record]:
     """Return the records that move leaderships when a broker is demoted, or promoted again."""
-    before = Electorate.of(state)
+    before = ElectionBrokers.of(state)
     electorate = replace(before, demoted=before.demoted ^ {broker_id})
     demoted = electorate.demoted
     return partition_changes(
@@ -159,12 +161,12 @@ def _elections_after_demotion(state: ClusterState, broker_id: int) -> list[Recor
     )
 
 
-def elections_by(
+def elections_after_config_change(
     state: ClusterState,
     *,
-    topic_configs: Mapping[str, Values] | None = None,
-    cluster_configs: Values | None = None,
-    defaults: Values | None = None,
+    topic_configs: Mapping[str, ConfigValues] | None = None,
+    cluster_configs: ConfigValues | None = None,
+    defaults: ConfigValues | None = None,
 ) -> list[Record]:
     """Return the records that elect leaders again where settings change who may lead a partition.
 
@@ -175,13 +177,13 @@ def elections_by(
         state.configs.get((BROKER, ALL_BROKERS), {}) if cluster_configs is None else cluster_configs
     )
     defaults = state.election_defaults() if defaults is None else defaults
-    electorate = Electorate.of(state)
+    electorate = ElectionBrokers.of(state)
     records: list[Record] = []
     for topic in state.topics.values():
         if topic_configs is not None and topic.name not in topic_configs:
             continue
         values = (topic_configs or {}).get(topic.name, state.configs.get((TOPIC, topic.name), {}))
-        rules = _rules(state, {**defaults, **cluster_configs, **values})
+        rules = _election_rules(state, {**defaults, **cluster_configs, **values})
         if rules != ElectionRules.of(state, topic.name):
             records += topic_changes(
                 state,
@@ -193,18 +195,18 @@ def elections_by(
     return records
 
 
-def _rules(state: ClusterState, values: Values) -> ElectionRules:
+def _election_rules(state: ClusterState, values: ConfigValues) -> ElectionRules:
     return ElectionRules(
         int(values[MIN_INSYNC_REPLICAS]),
         values[UNCLEAN_LEADER_ELECTION].strip().lower() == "true",
-        notes_unmatched=rules_of(state) >= Level.UNMATCHED_REPLICAS,
-        notes_last_leader=rules_of(state) >= Level.LAST_LEADER,
-        needs_proof=rules_of(state) >= Level.PROOFS,
-        moves_in_steps=rules_of(state) >= Level.MOVES_IN_STEPS,
+        tracks_unmatched=finalized_level(state) >= Level.UNMATCHED_REPLICAS,
+        tracks_last_leader=finalized_level(state) >= Level.LAST_LEADER,
+        needs_proof=finalized_level(state) >= Level.PROOFS,
+        moves_in_steps=finalized_level(state) >= Level.MOVES_IN_STEPS,
     )
 
 
-def _resource(state: ClusterState, kind: str, name: str) -> _Resource:
+def _resource_rules(state: ClusterState, kind: str, name: str) -> _ResourceRules:
     """Return the rules for a resource that exists or may be created."""
     match kind:
         case "topic":
@@ -213,12 +215,12 @@ def _resource(state: ClusterState, kind: str, name: str) -> _Resource:
                     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"no topic '{shown(name)}'"
                 )
             before = state.configs.get((kind, name), {})
-            return replace(_RESOURCES[kind], find_fault=partial(topic_change_fault, before))
+            return replace(_RESOURCE_RULES[kind], find_fault=partial(topic_change_fault, before))
         case "broker":
             if name != ALL_BROKERS:
                 _check_broker(state, name)
             find_fault = partial(broker_configs_fault, of_one_broker=name != ALL_BROKERS)
-            return replace(_RESOURCES[kind], find_fault=find_fault)
+            return replace(_RESOURCE_RULES[kind], find_fault=find_fault)
         case "group":
             if not name:
                 raise ProtocolError(
@@ -231,7 +233,7 @@ def _resource(state: ClusterState, kind: str, name: str) -> _Resource:
                 GROUPS_MAX,
                 "groups have settings of their own; remove those of deleted groups",
             )
-            return _RESOURCES[kind]
+            return _RESOURCE_RULES[kind]
         case "client-metrics":
             if not name:
                 raise ProtocolError(
@@ -244,7 +246,7 @@ def _resource(state: ClusterState, kind: str, name: str) -> _Resource:
                 SUBSCRIPTIONS_MAX,
                 "subscriptions to client metrics exist; remove those that nobody needs",
             )
-            return _RESOURCES[kind]
+            return _RESOURCE_RULES[kind]
         case _:
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST,
@@ -257,7 +259,7 @@ def _check_count(state: ClusterState, kind: str, name: str, count_max: int, mess
         raise ProtocolError(ErrorCode.POLICY_VIOLATION, f"{count_max} {message}")
 
 
-def _subscription_fault(values: Values) -> str | None:
+def _subscription_fault(values: ConfigValues) -> str | None:
     """Return what is wrong with a subscription, or None if it is valid. Raises INVALID_CONFIG for
     an invalid `match` and for an interval that is no number, as Kafka does.
     """
@@ -278,15 +280,15 @@ def _subscription_fault(values: Values) -> str | None:
     return client_metrics_configs_fault(values)
 
 
-_RESOURCES: Final = {
-    TOPIC: _Resource(TOPIC_CONFIGS, topic_configs_fault, ErrorCode.INVALID_CONFIG),
-    BROKER: _Resource(
+_RESOURCE_RULES: Final = {
+    TOPIC: _ResourceRules(TOPIC_CONFIGS, topic_configs_fault, ErrorCode.INVALID_CONFIG),
+    BROKER: _ResourceRules(
         RUN_TIME_BROKER_CONFIGS,
         partial(broker_configs_fault, of_one_broker=False),
         ErrorCode.INVALID_REQUEST,
     ),
-    GROUP: _Resource(GROUP_CONFIGS, group_configs_fault, ErrorCode.INVALID_CONFIG),
-    CLIENT_METRICS: _Resource(
+    GROUP: _ResourceRules(GROUP_CONFIGS, group_configs_fault, ErrorCode.INVALID_CONFIG),
+    CLIENT_METRICS: _ResourceRules(
         CLIENT_METRICS_CONFIGS, _subscription_fault, ErrorCode.INVALID_REQUEST
     ),
 }
@@ -304,8 +306,8 @@ def _check_broker(state: ClusterState, name: str) -> None:
         )
 
 
-def _changed(
-    state: ClusterState, command: pb.AlterConfigs, before: Values, resource: _Resource
+def _apply_changes(
+    state: ClusterState, command: pb.AlterConfigs, before: ConfigValues, resource: _ResourceRules
 ) -> dict[str, str]:
     after = {} if command.replace_all else dict(before)
     for change in command.changes:
@@ -314,7 +316,7 @@ def _changed(
         elif change.operation == pb.CONFIG_OPERATION_SET:
             after[change.key] = change.value
         else:
-            after[change.key] = _changed_list(state, change, after, resource)
+            after[change.key] = _apply_list_change(state, change, after, resource)
     return after
 
 
@@ -326,8 +328,8 @@ def _check_list(spec: ConfigSpec) -> None:
         )
 
 
-def _changed_list(
-    state: ClusterState, change: pb.ConfigChange, values: Values, resource: _Resource
+def _apply_list_change(
+    state: ClusterState, change: pb.ConfigChange, values: ConfigValues, resource: _ResourceRules
 ) -> str:
     """Return the current list with the missing entries appended, or without the entries to
     subtract.
@@ -345,7 +347,7 @@ def _changed_list(
         known = set(entries)
         entries += [entry for entry in dict.fromkeys(named) if entry not in known]
         fault = length_fault(change.key, ",".join(entries))
-        if fault is not None and rules_of(state) >= Level.BOUNDED_LISTS:
+        if fault is not None and finalized_level(state) >= Level.BOUNDED_LISTS:
             raise ProtocolError(ErrorCode.INVALID_CONFIG, fault)
     else:
         unwanted = set(named)

@@ -34,18 +34,20 @@ class Decision:
 
 
 @dataclass(frozen=True, slots=True)
-class Position:
+class CommandPosition:
     """Where a command is in the metadata log, and the term of the controller that proposed it."""
 
     index: int
     controller_epoch: int
 
 
-def refused(error: ProtocolError) -> pb.Result:
+def error_result(error: ProtocolError) -> pb.Result:
     return pb.Result(error_code=error.code, message=error.message or "")
 
 
-def registered(state: ClusterState, broker_id: int, broker_epoch: int) -> BrokerRegistration:
+def current_registration(
+    state: ClusterState, broker_id: int, broker_epoch: int
+) -> BrokerRegistration:
     """Return the registration of a broker, if it still has this broker epoch (SAFETY.md, rule 12).
 
     Raises BROKER_ID_NOT_REGISTERED, or STALE_BROKER_EPOCH if another incarnation is registered.
@@ -64,13 +66,13 @@ def registered(state: ClusterState, broker_id: int, broker_epoch: int) -> Broker
     return broker
 
 
-_OWN_FIELDS: Final = ("topic_id", "index", "leader_epoch", "partition_epoch")
-_kind_of: Final = attrgetter(
-    *(f.name for f in fields(PartitionMetadata) if f.name not in _OWN_FIELDS)
+_IDENTITY_FIELDS: Final = ("topic_id", "index", "leader_epoch", "partition_epoch")
+_shared_fields_of: Final = attrgetter(
+    *(f.name for f in fields(PartitionMetadata) if f.name not in _IDENTITY_FIELDS)
 )
 
 
-class _OncePerKind:
+class _MemoizedChange:
     """Decides a change once for all partitions that differ only in identity and epochs.
 
     A broker has thousands of partitions, but most are alike. Speed matters, because the quorum's
@@ -84,7 +86,7 @@ class _OncePerKind:
         self._examples: dict[object, tuple[PartitionMetadata, PartitionMetadata]] = {}
 
     def __call__(self, partition: PartitionMetadata, rules: ElectionRules) -> PartitionMetadata:
-        kind = (_kind_of(partition), rules)
+        kind = (_shared_fields_of(partition), rules)
         example = self._examples.get(kind)
         if example is None:
             after = self._change(partition, rules)
@@ -118,18 +120,18 @@ def partition_changes(
     are alike share one result. If `change` looks up more about a partition, `group_of` must return
     that information.
     """
-    change = _OncePerKind(change) if group_of is None else _once_per_group(change, group_of)
+    change = _MemoizedChange(change) if group_of is None else _memoize_per_group(change, group_of)
     records: list[Record] = []
     for topic in state.topics.values():
         records += topic_changes(state, topic, concerns, change)
     return records
 
 
-def _once_per_group(
+def _memoize_per_group(
     change: Callable[[PartitionMetadata, ElectionRules], PartitionMetadata],
     group_of: Callable[[PartitionMetadata], Hashable],
 ) -> Callable[[PartitionMetadata, ElectionRules], PartitionMetadata]:
-    groups: defaultdict[Hashable, _OncePerKind] = defaultdict(lambda: _OncePerKind(change))
+    groups: defaultdict[Hashable, _MemoizedChange] = defaultdict(lambda: _MemoizedChange(change))
     return lambda partition, rules: groups[group_of(partition)](partition, rules)
 
 
@@ -165,7 +167,7 @@ def records_of(changed: Mapping[Uuid, Mapping[int, PartitionMetadata]]) -> list[
     ]
 
 
-def shown_ids(broker_ids: Sequence[int]) -> str:
+def format_ids(broker_ids: Sequence[int]) -> str:
     """Return a list of broker ids for a message, shortened if it is long."""
     if len(broker_ids) <= IDS_SHOWN_MAX:
         return str(list(broker_ids))

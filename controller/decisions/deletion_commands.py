@@ -10,8 +10,8 @@ that it may remove the topic's folders (SAFETY.md, rule 24).
 An undeletable topic keeps its settings and its partitions, and brokers keep its folders. Its
 partitions do not change, so their ISR and ELR name the replicas that have all committed records.
 
-The cluster remembers the latest `REMEMBERED` deleted topics. It remembers an older one while it is
-undeletable, or while a broker that had a replica is fenced. `REMEMBERED_MAX` bounds them all. A
+The cluster remembers the latest `DELETED_TOPICS_KEPT` deleted topics. It remembers an older one while it is
+undeletable, or while a broker that had a replica is fenced. `DELETED_TOPICS_MAX` bounds them all. A
 broker reports the folders of a forgotten topic as unknown, and leaves them alone.
 """
 
@@ -28,7 +28,7 @@ from controller.metadata.codec import missed_marker_from_message
 from controller.metadata.mirror_state import (
     MirroredTopicRemoved,
 )
-from controller.metadata.rules import is_internal_topic, level_fault, rules_of
+from controller.metadata.rules import finalized_level, is_internal_topic, level_fault
 from controller.metadata.state import (
     INTERNAL_TOPICS,
     MIN_INSYNC_REPLICAS,
@@ -46,7 +46,12 @@ from controller.metadata.state import (
     Undeletion,
     partition_records,
 )
-from controller.partitions.elections import ElectionRules, Electorate, Unable, elect
+from controller.partitions.elections import (
+    ElectionBrokers,
+    ElectionRules,
+    UnavailableReplicas,
+    elect,
+)
 from ottla.core.configs.config_spec import shown
 from ottla.core.configs.topic_configs import DELETION_PROTECTION
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -54,8 +59,8 @@ from ottla.core.identifiers import Uuid, uuid_text
 from ottla.core.levels import Level
 from ottla.protocol.extensions.deleted_topics import parse_deleted_name
 
-REMEMBERED: Final = 10_000
-REMEMBERED_MAX: Final = 100_000
+DELETED_TOPICS_KEPT: Final = 10_000
+DELETED_TOPICS_MAX: Final = 100_000
 MISSED_MARKERS_MAX: Final = 1_000
 """The most missed transaction markers that are stored for one partition."""
 _TIMESTAMP_MAX: Final = 253_402_300_799_000
@@ -83,10 +88,10 @@ def delete_topics(state: ClusterState, command: pb.DeleteTopics) -> Decision:
             response.error_code = error.code
             response.message = error.message or ""
         else:
-            changes[topic.topic_id] = [*_deletion(state, topic, command)]
+            changes[topic.topic_id] = [*_deletion_records(state, topic, command)]
     records = [record for topic_records in changes.values() for record in topic_records]
     added = len(changes.keys() - state.deleted_topics.keys())
-    return Decision(result, [*records, *_forgotten(state, added)])
+    return Decision(result, [*records, *_forget_oldest_records(state, added)])
 
 
 def check_unprotected(state: ClusterState, name: str) -> None:
@@ -126,17 +131,17 @@ def _existing_topic(state: ClusterState, wanted: pb.TopicName) -> TopicMetadata:
     return topic
 
 
-def _deletion(
+def _deletion_records(
     state: ClusterState, topic: TopicMetadata, command: pb.DeleteTopics
 ) -> Iterator[Record]:
     yield TopicRemoved(topic.topic_id)
-    if rules_of(state) < Level.DELETED_TOPICS:
+    if finalized_level(state) < Level.DELETED_TOPICS:
         return
     broker_ids = sorted(
         {replica for partition in topic.partitions for replica in partition.replicas}
     )
     deleted = DeletedTopic(topic.topic_id, topic.name, tuple(broker_ids))
-    if rules_of(state) >= Level.CONTINUED_EPOCHS:
+    if finalized_level(state) >= Level.CONTINUED_EPOCHS:
         deleted = replace(
             deleted, leader_epoch=max(partition.leader_epoch for partition in topic.partitions)
         )
@@ -150,17 +155,17 @@ def _deletion(
         yield DeletedPartitions(topic.topic_id, part.partitions)
 
 
-def _forgotten(state: ClusterState, added: int) -> list[Record]:
+def _forget_oldest_records(state: ClusterState, added: int) -> list[Record]:
     """Return the records that forget the oldest deleted topics, if `added` more exceed a bound."""
     count = len(state.deleted_topics) + added
     fenced = {broker.broker_id for broker in state.brokers.values() if broker.fenced}
     records: list[Record] = []
     kept = count
     for age, topic in enumerate(state.deleted_topics.values()):
-        if count - age <= REMEMBERED:
+        if count - age <= DELETED_TOPICS_KEPT:
             break
         is_needed = topic.undeletion is not None or not fenced.isdisjoint(topic.broker_ids)
-        if not is_needed or kept > REMEMBERED_MAX:
+        if not is_needed or kept > DELETED_TOPICS_MAX:
             kept -= 1
             if topic.undeletion is not None:
                 records.append(replace(topic, undeletion=None))
@@ -182,7 +187,7 @@ def expired_topics(state: ClusterState, timestamp_ms: int) -> list[DeletedTopic]
     ]
 
 
-def note_lost_data(state: ClusterState, broker_ids: frozenset[int]) -> Iterator[Record]:
+def lost_data_records(state: ClusterState, broker_ids: frozenset[int]) -> Iterator[Record]:
     """Yield the records that prevent brokers that may have lost data from leading after an
     undeletion.
     """
@@ -220,15 +225,15 @@ def undelete_topic(state: ClusterState, command: pb.UndeleteTopic) -> Decision:
     name, topic_id = command.name, command.topic_id
     known = state.topics.get(topic_id)
     if known is not None and known.name == name and known.undeleted_partition_count:
-        return Decision(_undeleted(command, known.partitions))
+        return Decision(_undeletion_result(command, known.partitions))
     deleted = state.deleted_topics.get(topic_id)
     if deleted is None or deleted.undeletion is None or deleted.name != command.deleted_name:
-        raise not_undeletable(topic_id)
+        raise not_undeletable_error(topic_id)
     _check_name(state, deleted, name)
     first_epoch = first_leader_epochs(state, undeleted=deleted).get(name, 0)
     partitions = [
         replace(partition, leader_epoch=max(partition.leader_epoch, first_epoch))
-        for partition in _elected(
+        for partition in _with_elected_leaders(
             state, name, state.deleted_partitions[topic_id], deleted.undeletion
         )
     ]
@@ -241,10 +246,12 @@ def undelete_topic(state: ClusterState, command: pb.UndeleteTopic) -> Decision:
     if name != deleted.name and topic_id in state.mirrored_topics:
         # A link finds the source by the name, and would append another topic's records.
         records.append(MirroredTopicRemoved(topic_id))
-    return Decision(_undeleted(command, partitions), [] if command.validate_only else records)
+    return Decision(
+        _undeletion_result(command, partitions), [] if command.validate_only else records
+    )
 
 
-def not_undeletable(topic_id: Uuid) -> ProtocolError:
+def not_undeletable_error(topic_id: Uuid) -> ProtocolError:
     return ProtocolError(
         ErrorCode.INVALID_CONFIG,  # clients would retry UNKNOWN_TOPIC_ID
         f"no topic with the id {uuid_text(topic_id)} can be undeleted: 'ottla topic list "
@@ -267,7 +274,7 @@ def _check_name(state: ClusterState, deleted: DeletedTopic, name: str) -> None:
     TopicNames(state.topic_ids).check_new(name)
 
 
-def _elected(
+def _with_elected_leaders(
     state: ClusterState,
     name: str,
     partitions: Sequence[PartitionMetadata],
@@ -282,17 +289,21 @@ def _elected(
         min_insync_replicas=int(undeletion.configs.get(MIN_INSYNC_REPLICAS, default)),
         unclean_allowed=False,
     )
-    electorate = Electorate.of(state)
+    electorate = ElectionBrokers.of(state)
     for before in partitions:
         unregistered = {replica for replica in before.replicas if replica not in state.brokers}
         lost_data = frozenset(unregistered.union(undeletion.lost_data))
-        after = elect(before, electorate, rules, lost_data=lost_data, unable=Unable((), ()))
+        after = elect(
+            before, electorate, rules, lost_data=lost_data, unable=UnavailableReplicas((), ())
+        )
         yield replace(
             after, leader_epoch=before.leader_epoch + 1, partition_epoch=before.partition_epoch + 1
         )
 
 
-def _undeleted(command: pb.UndeleteTopic, partitions: Sequence[PartitionMetadata]) -> pb.Result:
+def _undeletion_result(
+    command: pb.UndeleteTopic, partitions: Sequence[PartitionMetadata]
+) -> pb.Result:
     topic = pb.TopicResult(
         name=command.name,
         topic_id=command.topic_id,

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from controller.decisions.decision import Decision, registered
+from controller.decisions.decision import Decision, current_registration
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.rules import level_fault, rules_of
+from controller.metadata.rules import finalized_level, level_fault
 from controller.metadata.state import ClusterState, PartitionMetadata, Record, ReplicaDirectory
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID
@@ -24,7 +24,7 @@ def report_directories(state: ClusterState, command: pb.ReportDirectories) -> De
     """
     if fault := level_fault(state, Level.DIRECTORIES, "a report of directories needs"):
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
-    broker = registered(state, command.broker_id, command.broker_epoch)
+    broker = current_registration(state, command.broker_id, command.broker_epoch)
     records: list[Record] = []
     for change in command.partitions:
         partition = state.partition(change.topic_id, change.index)
@@ -49,7 +49,7 @@ def planned_directories(
 
     They follow the partition's record.
     """
-    if rules_of(state) < Level.DIRECTORIES:
+    if finalized_level(state) < Level.DIRECTORIES:
         return []
     added = state.brokers.keys() & {*after.replicas} - {*before.replicas}
     return [

@@ -8,13 +8,13 @@ from dataclasses import replace
 from controller.decisions.decision import Decision, partition_changes
 from controller.decisions.reassignment_commands import named_partition
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, PartitionMetadata, PartitionsChanged
 from controller.partitions.demotion import is_imbalanced, preferred_leader
 from controller.partitions.elections import (
+    ElectionBrokers,
     ElectionRules,
-    Electorate,
-    Unable,
+    UnavailableReplicas,
     awaits_log_ends,
     elect,
 )
@@ -25,7 +25,7 @@ from ottla.core.levels import Level
 
 def elect_preferred_leaders(state: ClusterState, command: pb.ElectPreferredLeaders) -> Decision:
     """Elect the preferred leader of every partition in which it is live and in sync."""
-    electorate = Electorate.of(state)
+    electorate = ElectionBrokers.of(state)
     records = partition_changes(
         state,
         lambda p: is_imbalanced(p, electorate.demoted),
@@ -42,7 +42,7 @@ def elect_leaders(state: ClusterState, command: pb.ElectLeaders) -> Decision:
     PREFERRED_LEADER_NOT_AVAILABLE or ELIGIBLE_LEADERS_NOT_AVAILABLE.
     """
     result = pb.Result()
-    electorate = Electorate.of(state)
+    electorate = ElectionBrokers.of(state)
     changed: dict[Uuid, dict[int, PartitionMetadata]] = {}
     for name in _all_names(state) if command.all else command.partitions:
         try:
@@ -50,7 +50,9 @@ def elect_leaders(state: ClusterState, command: pb.ElectLeaders) -> Decision:
             # If the request names a partition twice, the second election starts from the first's
             # result.
             before = changed.get(before.topic_id, {}).get(before.index, before)
-            after = _led(state, name.topic, before, electorate, unclean=command.unclean)
+            after = _elect_on_request(
+                state, name.topic, before, electorate, unclean=command.unclean
+            )
         except ProtocolError as error:
             if command.all and error.code is ErrorCode.ELECTION_NOT_NEEDED:
                 continue
@@ -78,11 +80,11 @@ def _all_names(state: ClusterState) -> Iterator[pb.PartitionName]:
             yield pb.PartitionName(topic=topic.name, index=partition.index)
 
 
-def _led(
+def _elect_on_request(
     state: ClusterState,
     topic: str,
     before: PartitionMetadata,
-    electorate: Electorate,
+    electorate: ElectionBrokers,
     *,
     unclean: bool,
 ) -> PartitionMetadata:
@@ -93,14 +95,14 @@ def _led(
             raise ProtocolError(
                 ErrorCode.ELECTION_NOT_NEEDED, f"broker {before.leader_id} leads {partition_name}"
             )
-        if rules_of(state) >= Level.UNMATCHED_REPLICAS:
+        if finalized_level(state) >= Level.UNMATCHED_REPLICAS:
             rules = replace(rules, unclean_allowed=False, loss_accepted=True)
         else:
             rules = replace(rules, unclean_allowed=True)
         after = elect(before, electorate, rules)
         if after.leader_id is None and rules.loss_accepted and _all_are_damaged(before, electorate):
             # The broker of the new leader sets its log aside and begins an empty one.
-            unable = Unable.of(before).without(before.last_known_elr[0])
+            unable = UnavailableReplicas.of(before).without(before.last_known_elr[0])
             after = elect(before, electorate, rules, unable=unable)
         if after.leader_id is None:
             raise ProtocolError(
@@ -124,7 +126,7 @@ def _led(
     return after
 
 
-def _all_are_damaged(partition: PartitionMetadata, electorate: Electorate) -> bool:
+def _all_are_damaged(partition: PartitionMetadata, electorate: ElectionBrokers) -> bool:
     """Return whether every last-known eligible replica is offline on a live broker."""
     return awaits_log_ends(partition) and all(
         electorate.is_active(r) and r in partition.offline_replicas

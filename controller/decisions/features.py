@@ -12,9 +12,14 @@ from typing import Final
 
 from controller.decisions.decision import Decision, partition_changes
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.rules import LEVEL_MIN, RULES_FEATURE
+from controller.metadata.rules import LEVEL_MIN, METADATA_VERSION_FEATURE
 from controller.metadata.state import ClusterState, FeatureChanged, PartitionMetadata, Record
-from controller.partitions.elections import ElectionRules, Electorate, completed, one_step_on
+from controller.partitions.elections import (
+    ElectionBrokers,
+    ElectionRules,
+    bump_epochs,
+    maybe_complete_reassignment,
+)
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 
@@ -34,7 +39,7 @@ class Feature:
 FEATURES: Final[Mapping[str, Feature]] = {
     # From 3.3-IV3, the first of clusters without ZooKeeper, to 4.4-IV0. It tells clients that
     # KIP-896 and later protocol rules apply.
-    RULES_FEATURE: Feature(LEVEL_MIN, Level.LATEST, Level.FIRST),
+    METADATA_VERSION_FEATURE: Feature(LEVEL_MIN, Level.LATEST, Level.FIRST),
     # 1: groups of the consumer protocol (KIP-848).
     "group.version": Feature(0, 1, 1, fixed=True),
     # 1: flexible records; 2: an epoch for each transaction, and batches that add their partition
@@ -42,14 +47,14 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "transaction.version": Feature(0, 2, 2),
 }
 
-IMPLIED: Final[Mapping[str, int]] = {
+IMPLIED_LEVELS: Final[Mapping[str, int]] = {
     "kraft.version": 1,  # voters are added and removed by command (KIP-853)
     "eligible.leader.replicas.version": 1,  # KIP-966
 }
 """Levels that every release has. `kafka-features upgrade --release-version` also sends them.
 Commands leave them out, because the first release would reject a command that names them."""
 
-FOLLOWING: Final[Mapping[str, int]] = {
+DEPENDENT_FEATURES: Final[Mapping[str, int]] = {
     "share.version": 2,  # 1: share groups (KIP-932); 2: dead letter topics (KIP-1191)
     "streams.version": 1,  # streams groups (KIP-1071)
 }
@@ -57,13 +62,13 @@ FOLLOWING: Final[Mapping[str, int]] = {
 record names them, so the first release never has to decide about them."""
 
 
-def following_levels(changed: Mapping[str, int]) -> dict[str, int]:
+def dependent_levels(changed: Mapping[str, int]) -> dict[str, int]:
     """Return the level of each feature in DEPENDENT_FEATURES.
 
     `changed` contains the levels that were set.
     """
-    enabled = changed.get(RULES_FEATURE, Level.FIRST) >= Level.FEATURE_LEVELS
-    return {name: level if enabled else 0 for name, level in FOLLOWING.items()}
+    enabled = changed.get(METADATA_VERSION_FEATURE, Level.FIRST) >= Level.FEATURE_LEVELS
+    return {name: level if enabled else 0 for name, level in DEPENDENT_FEATURES.items()}
 
 
 def finalized_levels(changed: Mapping[str, int]) -> dict[str, int]:
@@ -81,7 +86,7 @@ def update_features(state: ClusterState, command: pb.UpdateFeatures) -> Decision
     for wanted in command.updates:
         if (
             command.nodes_support_level
-            and wanted.name == RULES_FEATURE
+            and wanted.name == METADATA_VERSION_FEATURE
             and wanted.level > Level.LATEST
             and not command.validate_only
         ):
@@ -93,56 +98,64 @@ def update_features(state: ClusterState, command: pb.UpdateFeatures) -> Decision
     levels = finalized_levels(state.features)
     records: list[Record] = []
     for wanted in command.updates:
-        _check(wanted, levels, nodes_support_level=command.nodes_support_level)
+        _check_update(wanted, levels, nodes_support_level=command.nodes_support_level)
         if wanted.level != levels[wanted.name] and not command.validate_only:
             records.append(FeatureChanged(wanted.name, wanted.level))
             if (
-                wanted.name == RULES_FEATURE
+                wanted.name == METADATA_VERSION_FEATURE
                 and levels[wanted.name] < Level.MOVES_IN_STEPS <= wanted.level
             ):
-                records += _ended_moves(state)
+                records += _complete_waiting_moves(state)
     return Decision(pb.Result(), records)
 
 
-def _ended_moves(state: ClusterState) -> list[Record]:
+def _complete_waiting_moves(state: ClusterState) -> list[Record]:
     """End the moves that wait only for a replica that stays. From level 30 on, moves do not wait
     for such replicas.
     """
-    electorate = Electorate.of(state)
+    electorate = ElectionBrokers.of(state)
 
     def change(before: PartitionMetadata, rules: ElectionRules) -> PartitionMetadata:
-        after = completed(before, electorate, replace(rules, moves_in_steps=True))
-        return before if after is before else one_step_on(before, after)
+        after = maybe_complete_reassignment(before, electorate, replace(rules, moves_in_steps=True))
+        return before if after is before else bump_epochs(before, after)
 
     return partition_changes(state, lambda p: p.is_reassigning and not p.removing_replicas, change)
 
 
-def _check(wanted: pb.FeatureUpdate, levels: dict[str, int], *, nodes_support_level: bool) -> None:
+def _check_update(
+    wanted: pb.FeatureUpdate, levels: dict[str, int], *, nodes_support_level: bool
+) -> None:
     name, level = wanted.name, wanted.level
     feature = FEATURES.get(name)
     if feature is None:
-        raise _refusal(f"there is no feature '{name[:40]}'; there are {', '.join(FEATURES)}")
+        raise _invalid_update(f"there is no feature '{name[:40]}'; there are {', '.join(FEATURES)}")
     if not feature.level_min <= level <= feature.level_max:
-        raise _refusal(
+        raise _invalid_update(
             f"{name} has levels from {feature.level_min} to {feature.level_max}, not {level}"
         )
     before = levels[name]
     if level == before:
         return
     if feature.fixed:
-        raise _refusal(f"{name} is {before} in this version of the cluster and cannot be changed")
-    if name == RULES_FEATURE and level < before:
-        raise _refusal(
+        raise _invalid_update(
+            f"{name} is {before} in this version of the cluster and cannot be changed"
+        )
+    if name == METADATA_VERSION_FEATURE and level < before:
+        raise _invalid_update(
             f"{name} is {before} and cannot be lowered to {level}: the metadata may contain "
             "commands that older releases cannot decide"
         )
-    if name == RULES_FEATURE and not nodes_support_level:
-        raise _refusal(f"{name} is {before}: it is not known whether every node supports {level}")
+    if name == METADATA_VERSION_FEATURE and not nodes_support_level:
+        raise _invalid_update(
+            f"{name} is {before}: it is not known whether every node supports {level}"
+        )
     if level < before and not wanted.downgrade:
-        raise _refusal(f"{name} is {before}: {level} is a downgrade, which the request must allow")
+        raise _invalid_update(
+            f"{name} is {before}: {level} is a downgrade, which the request must allow"
+        )
     if level > before and wanted.downgrade:
-        raise _refusal(f"{name} is {before}: {level} is not a downgrade")
+        raise _invalid_update(f"{name} is {before}: {level} is not a downgrade")
 
 
-def _refusal(why: str) -> ProtocolError:
+def _invalid_update(why: str) -> ProtocolError:
     return ProtocolError(ErrorCode.INVALID_UPDATE_VERSION, why)

@@ -9,7 +9,7 @@ from dataclasses import replace
 from controller.decisions.broker_commands import unregister_broker
 from controller.decisions.decision import Decision, records_of
 from controller.decisions.directory_commands import planned_directories
-from controller.decisions.reassignment_commands import reassigned
+from controller.decisions.reassignment_commands import with_reassignment
 from controller.decisions.set_aside_commands import needed_folders
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import goal_from_message
@@ -17,7 +17,7 @@ from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.metadata.state import ClusterState, MoveReason, PartitionMetadata, Record
 from controller.partitions.cordons import is_cordoned
 from controller.partitions.demotion import drained_brokers, with_drained
-from controller.partitions.elections import ElectionRules, Electorate
+from controller.partitions.elections import ElectionBrokers, ElectionRules
 from controller.partitions.healing_policy import is_paused
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
@@ -80,7 +80,7 @@ def _goal_records(state: ClusterState, goal: Goal) -> Iterable[Record]:
     if goal.state is GoalState.REACHED and goal.drains and needed_folders(state, goal.broker_id):
         return ()
     broker = None if goal.broker_id is None else state.brokers.get(goal.broker_id)
-    if broker is None or goal.is_of_healing or goal.state is GoalState.WITHDRAWN:
+    if broker is None or goal.is_from_healing or goal.state is GoalState.WITHDRAWN:
         return (goal,)
     if goal.state is GoalState.ACTIVE:
         return goal, with_drained(state, broker.broker_id, is_drained=goal.drains)
@@ -96,7 +96,11 @@ def _goal_records(state: ClusterState, goal: Goal) -> Iterable[Record]:
 
 def _begin_moves(state: ClusterState, command: pb.PursueGoals) -> Decision:
     result = pb.Result()
-    electorate, drained, paused = Electorate.of(state), drained_brokers(state), is_paused(state)
+    electorate, drained, paused = (
+        ElectionBrokers.of(state),
+        drained_brokers(state),
+        is_paused(state),
+    )
     changed: dict[Uuid, dict[int, PartitionMetadata]] = {}
     directories: list[Record] = []
     awaits_fill = {} if paused else dict.fromkeys(command.filled_broker_ids, False)
@@ -105,7 +109,7 @@ def _begin_moves(state: ClusterState, command: pb.PursueGoals) -> Decision:
         reason = MoveReason(move.reason)
         if before is None or before.partition_epoch != move.partition_epoch:
             continue
-        if paused and reason.is_of_healing:
+        if paused and reason.is_from_healing:
             continue
         added = {*target} - {*before.replicas}
         if any(b in drained or is_cordoned(state, b) or not state.is_active(b) for b in added):
@@ -113,7 +117,7 @@ def _begin_moves(state: ClusterState, command: pb.PursueGoals) -> Decision:
         name = state.topics[move.topic_id].name
         rules = ElectionRules.of(state, name)
         with contextlib.suppress(ProtocolError):
-            after = reassigned(before, target, electorate, rules, reason, move.rate or None)
+            after = with_reassignment(before, target, electorate, rules, reason, move.rate or None)
             changed.setdefault(move.topic_id, {})[move.index] = after
             directories += planned_directories(state, before, after, move.directories)
             result.partitions.add(topic=name, index=move.index)

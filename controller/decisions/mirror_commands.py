@@ -15,11 +15,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from controller.decisions.archive_commands import LEADER_EPOCH_MAX, not_finished
+from controller.decisions.archive_commands import LEADER_EPOCH_MAX, unfinished_restore_error
 from controller.decisions.bounds import check_count, check_new_topics, check_values
-from controller.decisions.decision import Decision, Position
+from controller.decisions.decision import CommandPosition, Decision
 from controller.decisions.deletion_commands import delete_topics, undelete_topic
-from controller.decisions.topic_commands import PARTITIONS_MAX, added_partitions, create_topics
+from controller.decisions.topic_commands import (
+    PARTITIONS_MAX,
+    added_partition_records,
+    create_topics,
+)
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import mirror_link_from_message, mirrored_topic_from_message
 from controller.metadata.mirror_state import (
@@ -51,7 +55,7 @@ LINKS_MAX: Final = 32
 RECORD_BYTES_MAX: Final = 512 << 10
 """The largest size of a link or a mirrored topic, including its notes."""
 COMMAND_BYTES_MAX: Final = 8 << 20
-_KEEP_ALL: Final = {
+_RETAIN_ALL_CONFIGS: Final = {
     **dict.fromkeys(("retention.ms", "retention.bytes"), "-1"),
     # The cleanup.policy stays, because only a compacted log may have gaps.
     **dict.fromkeys(("min.compaction.lag.ms", "max.compaction.lag.ms"), str(2**63 - 1)),
@@ -76,7 +80,9 @@ def link_named(state: ClusterState, name: str) -> MirrorLink:
 # ---- links and states
 
 
-def change_mirror(state: ClusterState, position: Position, command: pb.ChangeMirror) -> Decision:
+def change_mirror(
+    state: ClusterState, position: CommandPosition, command: pb.ChangeMirror
+) -> Decision:
     """Store a link and the states of topics, either all of them or none.
 
     Raises INVALID_UPDATE_VERSION if the link or a topic is stored with another revision.
@@ -94,10 +100,12 @@ def change_mirror(state: ClusterState, position: Position, command: pb.ChangeMir
     retained = set(command.retained_topic_ids)
     for message in command.topics:
         if message.state not in tuple(MirrorState):
-            raise _invalid(f"a mirrored topic has no state '{shown(message.state)}'")
+            raise _invalid_request(f"a mirrored topic has no state '{shown(message.state)}'")
         if not command.HasField("link") or message.link != command.link.name:
             link_named(state, message.link)
-        changes = [*_changed_topic(state, position, command, mirrored_topic_from_message(message))]
+        changes = [
+            *_topic_change_records(state, position, command, mirrored_topic_from_message(message))
+        ]
         if changes and message.topic_id in retained:
             name = state.topics[message.topic_id].name
             configs = {**state.configs.get((TOPIC, name), {}), "retention.ms": "-1"}
@@ -113,18 +121,18 @@ def check_link(state: ClusterState, link: MirrorLink) -> None:
     commands, with their secrets.
     """
     if (fault := topic_name_fault(link.name)) is not None:
-        raise _invalid(f"'{shown(link.name)}' cannot name a mirror: {fault}")
+        raise _invalid_request(f"'{shown(link.name)}' cannot name a mirror: {fault}")
     if link.source_cluster_id == state.cluster_id:
-        raise _invalid(
+        raise _invalid_request(
             f"the source has this cluster's own id, {state.cluster_id}: check its address; if it "
             "is another cluster, create this one anew with another cluster.id"
         )
     if link.revision:
         stored = link_named(state, link.name)
         if stored.revision != link.revision:
-            raise _changed_meanwhile(f"the mirror '{link.name}'")
+            raise _concurrent_change_error(f"the mirror '{link.name}'")
         if stored.source_cluster_id != link.source_cluster_id:
-            raise _invalid(
+            raise _invalid_request(
                 f"the mirror '{link.name}' follows cluster {stored.source_cluster_id}, not "
                 f"{shown(link.source_cluster_id)}: correct the address, or create another mirror"
             )
@@ -140,12 +148,12 @@ def check_link(state: ClusterState, link: MirrorLink) -> None:
         )
 
 
-def _changed_topic(
-    state: ClusterState, position: Position, command: pb.ChangeMirror, wanted: MirroredTopic
+def _topic_change_records(
+    state: ClusterState, position: CommandPosition, command: pb.ChangeMirror, wanted: MirroredTopic
 ) -> Iterator[Record]:
     topic = state.topics.get(wanted.topic_id)
     if topic is None:
-        raise _changed_meanwhile("the list of topics")
+        raise _concurrent_change_error("the list of topics")
     stored = state.mirrored_topics.get(topic.topic_id)
     if stored is not None:
         wanted = replace(
@@ -154,7 +162,7 @@ def _changed_topic(
         if stored == replace(wanted, revision=stored.revision):
             return
     if wanted.revision != (0 if stored is None else stored.revision):
-        raise _changed_meanwhile(f"the state of topic '{topic.name}'")
+        raise _concurrent_change_error(f"the state of topic '{topic.name}'")
     was_mirrored = state.is_mirrored(topic.topic_id)
     is_mirrored = wanted.state is not MirrorState.PROMOTED
     if stored is not None and was_mirrored and stored.link != wanted.link:
@@ -162,7 +170,7 @@ def _changed_topic(
     if is_mirrored and not was_mirrored:
         _check_not_internal(topic.name)
         if (restore := state.restores.get(topic.topic_id)) and not restore.is_finished:
-            raise not_finished(topic.name)
+            raise unfinished_restore_error(topic.name)
         wanted = replace(wanted, since_timestamp_ms=command.timestamp_ms, is_adopted=True)
     yield replace(wanted, revision=position.index)
     if is_mirrored != was_mirrored:
@@ -200,7 +208,7 @@ def delete_link(state: ClusterState, command: pb.DeleteMirrorLink) -> Decision:
 
 
 def create_mirrored_topics(
-    state: ClusterState, position: Position, command: pb.CreateMirroredTopics
+    state: ClusterState, position: CommandPosition, command: pb.CreateMirroredTopics
 ) -> Decision:
     """Create topics that are read-only from the start. Each has a result, as in `create_topics`.
 
@@ -208,10 +216,14 @@ def create_mirrored_topics(
     """
     check_level(state)
     if link_named(state, command.link).is_promoted:
-        raise _invalid(f"the mirror '{command.link}' is promoted, and copies no more topics")
+        raise _invalid_request(
+            f"the mirror '{command.link}' is promoted, and copies no more topics"
+        )
     topics = command.creation.topics
     if len(command.sources) != len(topics) or (command.replaced_topic_id and len(topics) != 1):
-        raise _invalid("each mirrored topic needs one source, and replaces at most one topic")
+        raise _invalid_request(
+            "each mirrored topic needs one source, and replaces at most one topic"
+        )
     _check_distinct([topic.topic_id for topic in topics])
     sources = dict(zip((topic.topic_id for topic in topics), command.sources, strict=True))
     for topic in topics:
@@ -220,7 +232,7 @@ def create_mirrored_topics(
     records: list[Record] = []
     if command.replaced_topic_id and topics[0].topic_id not in state.topics:
         state = state.copy()
-        for record in _removal(state, command):
+        for record in _replaced_topic_records(state, command):
             state.replay(record)
             records.append(record)
     creation = create_topics(state, command.creation)
@@ -239,18 +251,24 @@ def create_mirrored_topics(
                 )
             )
     leader_epochs = {topic_id: source.leader_epoch for topic_id, source in sources.items()}
-    return Decision(creation.result, [*records, *_beginning_at(leader_epochs, creation.records)])
+    return Decision(
+        creation.result, [*records, *_with_leader_epochs(leader_epochs, creation.records)]
+    )
 
 
-def _removal(state: ClusterState, command: pb.CreateMirroredTopics) -> Iterator[Record]:
+def _replaced_topic_records(
+    state: ClusterState, command: pb.CreateMirroredTopics
+) -> Iterator[Record]:
     """Free the name of the replaced topic. The caller replays each record before the next."""
     name, topic_id = command.creation.topics[0].name, command.replaced_topic_id
     if state.topic_ids.get(name) != topic_id:
-        raise _changed_meanwhile(f"topic '{shown(name)}'")
+        raise _concurrent_change_error(f"topic '{shown(name)}'")
     if state.is_mirrored(topic_id):
         mirrored = state.mirrored_topics[topic_id]
         if (mirrored.link, mirrored.state) != (command.link, MirrorState.STOPPED):
-            raise _invalid(f"topic '{name}' is no stopped topic of the mirror '{command.link}'")
+            raise _invalid_request(
+                f"topic '{name}' is no stopped topic of the mirror '{command.link}'"
+            )
     configs = state.configs.get((TOPIC, name), {})
     deletion = pb.DeleteTopics(
         topics=[pb.TopicName(topic_id=topic_id)],
@@ -266,7 +284,7 @@ def _removal(state: ClusterState, command: pb.CreateMirroredTopics) -> Iterator[
     if command.aside_name:
         rename = pb.UndeleteTopic(topic_id=topic_id, deleted_name=name, name=command.aside_name)
         yield from undelete_topic(state, rename).records
-        yield ConfigsChanged(TOPIC, command.aside_name, {**configs, **_KEEP_ALL})
+        yield ConfigsChanged(TOPIC, command.aside_name, {**configs, **_RETAIN_ALL_CONFIGS})
 
 
 def follow_topics(state: ClusterState, command: pb.FollowTopics) -> Decision:
@@ -286,11 +304,13 @@ def follow_topics(state: ClusterState, command: pb.FollowTopics) -> Decision:
             topic = _mirroring_topic(state, wanted.topic_id)
             if (count := wanted.partition_count - len(topic.partitions)) > 0:
                 _check_leader_epoch(wanted.leader_epoch)
-                added = added_partitions(state, topic, count, seed, budget, command.full_broker_ids)
-                records += _beginning_at({topic.topic_id: wanted.leader_epoch}, added)
+                added = added_partition_records(
+                    state, topic, count, seed, budget, command.full_broker_ids
+                )
+                records += _with_leader_epochs({topic.topic_id: wanted.leader_epoch}, added)
                 budget -= count
             if wanted.has_configs:
-                records += _followed_settings(state, topic.name, wanted)
+                records += _copied_settings_records(state, topic.name, wanted)
         except ProtocolError as error:
             response.error_code, response.message = error.code, error.message or ""
     return Decision(result, records)
@@ -299,11 +319,13 @@ def follow_topics(state: ClusterState, command: pb.FollowTopics) -> Decision:
 def _mirroring_topic(state: ClusterState, topic_id: Uuid) -> TopicMetadata:
     topic, mirrored = state.topics.get(topic_id), state.mirrored_topics.get(topic_id)
     if topic is None or mirrored is None or mirrored.state is not MirrorState.MIRRORING:
-        raise _changed_meanwhile("the topic's state")
+        raise _concurrent_change_error("the topic's state")
     return topic
 
 
-def _followed_settings(state: ClusterState, name: str, wanted: pb.FollowedTopic) -> list[Record]:
+def _copied_settings_records(
+    state: ClusterState, name: str, wanted: pb.FollowedTopic
+) -> list[Record]:
     """Return the records that copy the source's settings to a topic.
 
     No copied setting affects elections, so no partition changes.
@@ -316,7 +338,9 @@ def _followed_settings(state: ClusterState, name: str, wanted: pb.FollowedTopic)
     return [] if after == before else [ConfigsChanged(TOPIC, name, after)]
 
 
-def _beginning_at(leader_epochs: dict[Uuid, int], records: Iterable[Record]) -> Iterator[Record]:
+def _with_leader_epochs(
+    leader_epochs: dict[Uuid, int], records: Iterable[Record]
+) -> Iterator[Record]:
     for record in records:
         if isinstance(record, PartitionsChanged):
             first = leader_epochs[record.topic_id]
@@ -329,24 +353,28 @@ def _beginning_at(leader_epochs: dict[Uuid, int], records: Iterable[Record]) -> 
 
 def _check_not_internal(name: str) -> None:
     if name in INTERNAL_TOPICS:
-        raise _invalid(f"topic '{name}' belongs to this cluster's coordinators, and is no mirror")
+        raise _invalid_request(
+            f"topic '{name}' belongs to this cluster's coordinators, and is no mirror"
+        )
 
 
 def _check_distinct(topic_ids: Sequence[Uuid]) -> None:
     if len(set(topic_ids)) != len(topic_ids):
-        raise _invalid("the request names a topic twice")
+        raise _invalid_request("the request names a topic twice")
 
 
 def _check_leader_epoch(leader_epoch: int) -> None:
     if not 0 <= leader_epoch < LEADER_EPOCH_MAX:
-        raise _invalid(f"a leader epoch is from 0 to {LEADER_EPOCH_MAX - 1}, not {leader_epoch}")
+        raise _invalid_request(
+            f"a leader epoch is from 0 to {LEADER_EPOCH_MAX - 1}, not {leader_epoch}"
+        )
 
 
-def _invalid(message: str) -> ProtocolError:
+def _invalid_request(message: str) -> ProtocolError:
     return ProtocolError(ErrorCode.INVALID_REQUEST, message)
 
 
-def _changed_meanwhile(what: str) -> ProtocolError:
+def _concurrent_change_error(what: str) -> ProtocolError:
     return ProtocolError(ErrorCode.INVALID_UPDATE_VERSION, f"{what} has just changed: try again")
 
 
@@ -363,7 +391,7 @@ def check_creation(command: pb.CreateMirroredTopics) -> None:
     _check_sizes([source.ByteSize() for source in command.sources])
 
 
-def check_followed(command: pb.FollowTopics) -> None:
+def check_follow_topics(command: pb.FollowTopics) -> None:
     check_count(command.topics, "topics")
     for topic in command.topics:
         check_values(topic.configs)

@@ -5,24 +5,24 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import cache, partial
 
-from controller.decisions.decision import Decision, records_of, registered, shown_ids
+from controller.decisions.decision import Decision, current_registration, format_ids, records_of
 from controller.decisions.set_aside_commands import with_reported_folders
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import partition_message
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, LogEnd, PartitionMetadata
 from controller.partitions.elections import (
+    ElectionBrokers,
     ElectionRules,
-    Electorate,
-    Unable,
+    UnavailableReplicas,
     awaits_log_ends,
-    completed,
+    bump_epochs,
     elect,
-    one_step_on,
+    maybe_complete_reassignment,
     with_isr,
     with_log_end,
 )
-from controller.partitions.missing_directories import with_log_in
+from controller.partitions.missing_directories import with_log_found_in
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
@@ -38,9 +38,9 @@ def alter_partitions(state: ClusterState, command: pb.AlterPartitions) -> Decisi
     A partition can fail with UNKNOWN_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION, FENCED_LEADER_EPOCH,
     INVALID_UPDATE_VERSION (the partition has changed since), INELIGIBLE_REPLICA or INVALID_REQUEST.
     """
-    registered(state, command.broker_id, command.broker_epoch)
+    current_registration(state, command.broker_id, command.broker_epoch)
     result = pb.Result()
-    electorate = Electorate.of(state)
+    electorate = ElectionBrokers.of(state)
     rules_for = cache(partial(ElectionRules.of, state))
     changed: dict[Uuid, dict[int, PartitionMetadata]] = {}
     for wanted in command.partitions:
@@ -51,7 +51,7 @@ def alter_partitions(state: ClusterState, command: pb.AlterPartitions) -> Decisi
                 raise ProtocolError(
                     ErrorCode.INVALID_REQUEST, "the request names the partition twice"
                 )
-            after = _alter(state, command.broker_id, wanted, electorate, rules_for)
+            after = _alter_partition(state, command.broker_id, wanted, electorate, rules_for)
         except ProtocolError as error:
             response.error_code = error.code
             response.message = error.message or ""
@@ -61,11 +61,11 @@ def alter_partitions(state: ClusterState, command: pb.AlterPartitions) -> Decisi
     return Decision(result, records_of(changed))
 
 
-def _alter(
+def _alter_partition(
     state: ClusterState,
     broker_id: int,
     wanted: pb.AlterPartition,
-    electorate: Electorate,
+    electorate: ElectionBrokers,
     rules_for: Callable[[str], ElectionRules],
 ) -> PartitionMetadata:
     topic = state.topics.get(wanted.topic_id)
@@ -96,7 +96,7 @@ def _alter(
     members = [member.broker_id for member in proposed]
     if len(set(members)) != len(members) or not set(members).issubset(partition.replicas):
         raise ProtocolError(
-            ErrorCode.INVALID_REQUEST, f"{shown_ids(members)} must be different replicas"
+            ErrorCode.INVALID_REQUEST, f"{format_ids(members)} must be different replicas"
         )
     if broker_id not in members and not _is_resignation(state, partition, members):
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "the leader leaves itself out of the ISR")
@@ -104,29 +104,36 @@ def _alter(
         _check_eligible(state, partition, member)
     rules = rules_for(topic.name)
     if broker_id not in members:
-        return _resigned(partition, members, electorate, rules)
-    after = completed(with_isr(partition, members, rules), electorate, rules)
+        return _apply_resignation(partition, members, electorate, rules)
+    after = maybe_complete_reassignment(with_isr(partition, members, rules), electorate, rules)
     if after.leader_id in after.full_replicas or after.leader_id in electorate.demoted:
         # The leader is full or demoted. If a better member has just joined the ISR, it leads.
         after = elect(after, electorate, rules)
-    return one_step_on(partition, after)
+    return bump_epochs(partition, after)
 
 
 def _is_resignation(state: ClusterState, partition: PartitionMetadata, members: list[int]) -> bool:
     """Return whether an ISR without the leader names its successors: other members of the ISR, or a
     single eligible leader replica. Each of them has all committed records.
     """
-    if rules_of(state) >= Level.SUCCESSORS and len(members) == 1 and members[0] in partition.elr:
+    if (
+        finalized_level(state) >= Level.SUCCESSORS
+        and len(members) == 1
+        and members[0] in partition.elr
+    ):
         return True
     return (
-        rules_of(state) >= Level.RESIGNATIONS
+        finalized_level(state) >= Level.RESIGNATIONS
         and bool(members)
         and set(members).issubset(partition.isr)
     )
 
 
-def _resigned(
-    partition: PartitionMetadata, members: list[int], electorate: Electorate, rules: ElectionRules
+def _apply_resignation(
+    partition: PartitionMetadata,
+    members: list[int],
+    electorate: ElectionBrokers,
+    rules: ElectionRules,
 ) -> PartitionMetadata:
     """Return the partition with `members` as its ISR, and one of them as its leader.
 
@@ -136,7 +143,7 @@ def _resigned(
     """
     if len(members) == 1 and partition.required_in_sync(rules.min_insync_replicas) <= 1:
         raise ProtocolError(ErrorCode.INELIGIBLE_REPLICA, "the leader needs no follower to commit")
-    return one_step_on(partition, elect(with_isr(partition, members, rules), electorate, rules))
+    return bump_epochs(partition, elect(with_isr(partition, members, rules), electorate, rules))
 
 
 def _check_eligible(
@@ -168,8 +175,8 @@ def _check_eligible(
 def report_log_ends(state: ClusterState, command: pb.ReportLogEnds) -> Decision:
     """Store where the logs of a broker end, for partitions that nobody may lead. The last missing
     report of a partition decides its election (SAFETY.md, rule 2)."""
-    broker = registered(state, command.broker_id, command.broker_epoch)
-    electorate = Electorate.of(state)
+    broker = current_registration(state, command.broker_id, command.broker_epoch)
+    electorate = ElectionBrokers.of(state)
     changed: dict[Uuid, dict[int, PartitionMetadata]] = {}
     for report in command.partitions:
         partition = state.partition(report.topic_id, report.index)
@@ -187,10 +194,10 @@ def report_log_ends(state: ClusterState, command: pb.ReportLogEnds) -> Decision:
         )
         found = partition
         if report.log_end_offset > 0:
-            found = with_log_in(partition, broker.broker_id, report.directory_id)
+            found = with_log_found_in(partition, broker.broker_id, report.directory_id)
         after = with_log_end(found, end, electorate, rules)
         if after is found is not partition:
-            after = one_step_on(partition, found)
+            after = bump_epochs(partition, found)
         if after is not partition:
             changed.setdefault(report.topic_id, {})[report.index] = after
     return Decision(pb.Result(), records_of(changed))
@@ -203,8 +210,8 @@ def report_replicas(state: ClusterState, command: pb.ReportReplicas) -> Decision
     OFFLINE and DAMAGED remove the replica from ISR and ELR, because nobody knows what is left of
     data that cannot be read. If the report names a partition twice, the first state counts.
     """
-    broker = registered(state, command.broker_id, command.broker_epoch)
-    electorate = Electorate.of(state)
+    broker = current_registration(state, command.broker_id, command.broker_epoch)
+    electorate = ElectionBrokers.of(state)
     changed: dict[Uuid, dict[int, PartitionMetadata]] = {}
     seen: set[tuple[Uuid, int]] = set()
     for report in command.partitions:
@@ -219,7 +226,7 @@ def report_replicas(state: ClusterState, command: pb.ReportReplicas) -> Decision
         if after is not partition:
             changed.setdefault(report.topic_id, {})[report.index] = after
     records = records_of(changed)
-    if rules_of(state) >= Level.SET_ASIDE_FOLDERS and command.HasField("set_aside"):
+    if finalized_level(state) >= Level.SET_ASIDE_FOLDERS and command.HasField("set_aside"):
         reported = with_reported_folders(broker, command.set_aside)
         if reported is not broker:
             records.append(reported)
@@ -230,28 +237,30 @@ def _with_replica_state(
     partition: PartitionMetadata,
     broker_id: int,
     state: pb.ReplicaState.ValueType,
-    electorate: Electorate,
+    electorate: ElectionBrokers,
     rules: ElectionRules,
 ) -> PartitionMetadata:
-    others = Unable.of(partition).without(broker_id)
+    others = UnavailableReplicas.of(partition).without(broker_id)
     match state:
         case pb.REPLICA_STATE_ABLE:
             return elect(partition, electorate, rules, unable=others)
         case pb.REPLICA_STATE_FULL:
-            full = _in_order(partition, (*others.full, broker_id))
-            return elect(partition, electorate, rules, unable=Unable(others.offline, full))
+            full = _in_replica_order(partition, (*others.full, broker_id))
+            return elect(
+                partition, electorate, rules, unable=UnavailableReplicas(others.offline, full)
+            )
         case pb.REPLICA_STATE_OFFLINE | pb.REPLICA_STATE_DAMAGED:
-            offline = _in_order(partition, (*others.offline, broker_id))
+            offline = _in_replica_order(partition, (*others.offline, broker_id))
             return elect(
                 partition,
                 electorate,
                 rules,
                 lost_data=frozenset({broker_id}),
-                unable=Unable(offline, others.full),
+                unable=UnavailableReplicas(offline, others.full),
             )
         case _:
             return partition  # a state that this version does not know
 
 
-def _in_order(partition: PartitionMetadata, members: tuple[int, ...]) -> tuple[int, ...]:
+def _in_replica_order(partition: PartitionMetadata, members: tuple[int, ...]) -> tuple[int, ...]:
     return tuple(r for r in partition.replicas if r in members)

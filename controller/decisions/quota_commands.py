@@ -21,7 +21,7 @@ from typing import Final
 from controller.decisions.decision import Decision
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import quota_entity_from_message
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, QuotaEntity, QuotasChanged, Record
 from ottla.core.configs.config_spec import INT_MAX
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -36,7 +36,7 @@ USER_CHARACTERS_MAX: Final = 2_000
 shortens it.
 """
 CONNECTION_RATE: Final = "connection_creation_rate"
-_WHOLE: Final = frozenset({"producer_byte_rate", "consumer_byte_rate", CONNECTION_RATE})
+_INTEGER_QUOTAS: Final = frozenset({"producer_byte_rate", "consumer_byte_rate", CONNECTION_RATE})
 QUOTAS: Final = frozenset(
     {
         "producer_byte_rate",
@@ -61,13 +61,13 @@ def alter_quotas(state: ClusterState, command: pb.AlterQuotas) -> Decision:
     for wanted in command.entities:
         response = result.quotas.add()
         try:
-            entity = _entity(state, wanted)
+            entity = _validated_entity(state, wanted)
             if entity in seen:
-                raise _refusal("the request names the entity more than once")
+                raise _invalid_request("the request names the entity more than once")
             seen.add(entity)
             before = state.quotas.get(entity, {})
             quotas = QUOTAS_OF_ADDRESSES if entity[0][0] == IP else QUOTAS
-            after = _changed(dict(before), wanted, quotas)
+            after = _apply_changes(dict(before), wanted, quotas)
             count += bool(after) - bool(before)
             if count > ENTITIES_MAX and not before:
                 count -= 1
@@ -84,16 +84,16 @@ def alter_quotas(state: ClusterState, command: pb.AlterQuotas) -> Decision:
     return Decision(result, records)
 
 
-def _entity(state: ClusterState, wanted: pb.QuotaAlteration) -> QuotaEntity:
+def _validated_entity(state: ClusterState, wanted: pb.QuotaAlteration) -> QuotaEntity:
     """Return the entity, with its parts in the order of `QUOTA_TYPES`."""
     parts = quota_entity_from_message(wanted.entity)
     if not parts:
-        raise _refusal("an entity has a user, a client id, or both; or an address")
-    level = rules_of(state)
+        raise _invalid_request("an entity has a user, a client id, or both; or an address")
+    level = finalized_level(state)
     types = QUOTA_TYPES if level >= Level.ADDRESS_QUOTAS else (USER, CLIENT_ID)
     for kind, name in parts:
         if kind not in types:
-            raise _refusal(
+            raise _invalid_request(
                 f"there are no quotas of the type '{kind[:40]}'; there are: {', '.join(types)}"
             )
         longest = (
@@ -102,9 +102,9 @@ def _entity(state: ClusterState, wanted: pb.QuotaAlteration) -> QuotaEntity:
             else NAME_CHARACTERS_MAX
         )
         if name is not None and not 1 <= len(name) <= longest:
-            raise _refusal(f"a {kind} has 1 to {longest} characters")
+            raise _invalid_request(f"a {kind} has 1 to {longest} characters")
     if len({kind for kind, _ in parts}) != len(parts):
-        raise _refusal("the entity names a type more than once")
+        raise _invalid_request("the entity names a type more than once")
     if IP in dict(parts):
         _check_address(parts)
     return tuple(sorted(parts, key=lambda part: QUOTA_TYPES.index(part[0])))
@@ -112,7 +112,7 @@ def _entity(state: ClusterState, wanted: pb.QuotaAlteration) -> QuotaEntity:
 
 def _check_address(parts: QuotaEntity) -> None:
     if len(parts) > 1:
-        raise _refusal(
+        raise _invalid_request(
             "Invalid quota entity combination: a quota of an address cannot name a user or a "
             "client id as well"
         )
@@ -121,30 +121,32 @@ def _check_address(parts: QuotaEntity) -> None:
         if address is not None:
             ipaddress.ip_address(address)
     except ValueError:
-        raise _refusal(
+        raise _invalid_request(
             f"{address} is not a valid IP address; name the address, not the host"
         ) from None
 
 
-def _changed(
+def _apply_changes(
     values: dict[str, float], wanted: pb.QuotaAlteration, quotas: Set[str]
 ) -> dict[str, float]:
     for change in wanted.changes:
         if change.key not in quotas:
             known = ", ".join(sorted(quotas))
-            raise _refusal(f"there is no quota '{change.key[:40]}' here; there are: {known}")
+            raise _invalid_request(
+                f"there is no quota '{change.key[:40]}' here; there are: {known}"
+            )
         if not change.HasField("value"):
             values.pop(change.key, None)
             continue
         if not (math.isfinite(change.value) and change.value > 0):
-            raise _refusal(f"{change.key} must be greater than 0")
-        if change.key in _WHOLE and not change.value.is_integer():
-            raise _refusal(f"{change.key} must be a whole number")
+            raise _invalid_request(f"{change.key} must be greater than 0")
+        if change.key in _INTEGER_QUOTAS and not change.value.is_integer():
+            raise _invalid_request(f"{change.key} must be a whole number")
         if change.key == CONNECTION_RATE and change.value > INT_MAX:
-            raise _refusal(f"{change.key} must be at most {INT_MAX}")
+            raise _invalid_request(f"{change.key} must be at most {INT_MAX}")
         values[change.key] = change.value
     return values
 
 
-def _refusal(why: str) -> ProtocolError:
+def _invalid_request(why: str) -> ProtocolError:
     return ProtocolError(ErrorCode.INVALID_REQUEST, why)

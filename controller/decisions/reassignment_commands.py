@@ -21,7 +21,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import assert_never
 
-from controller.decisions.decision import Decision, records_of, shown_ids
+from controller.decisions.decision import Decision, format_ids, records_of
 from controller.decisions.directory_commands import planned_directories
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.goals import Goal, GoalKind, GoalState
@@ -34,10 +34,10 @@ from controller.metadata.state import (
 )
 from controller.partitions.cordons import assignment_fault
 from controller.partitions.elections import (
+    ElectionBrokers,
     ElectionRules,
-    Electorate,
-    completed,
-    one_step_on,
+    bump_epochs,
+    maybe_complete_reassignment,
     with_replicas,
 )
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -52,7 +52,7 @@ def reassign_partitions(state: ClusterState, command: pb.ReassignPartitions) -> 
     INVALID_REPLICATION_FACTOR, NO_REASSIGNMENT_IN_PROGRESS or INVALID_REQUEST.
     """
     result = pb.Result()
-    electorate = Electorate.of(state)
+    electorate = ElectionBrokers.of(state)
     changed: dict[Uuid, dict[int, PartitionMetadata]] = {}
     directories: list[ReplicaDirectory] = []
     seen: set[tuple[str, int]] = set()
@@ -73,7 +73,7 @@ def reassign_partitions(state: ClusterState, command: pb.ReassignPartitions) -> 
                 if fault := assignment_fault(state, sorted({*target} - {*before.replicas})):
                     raise ProtocolError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, fault)
                 if not command.replication_factor_may_change:
-                    _check_factor(before, target)
+                    _check_replication_factor(before, target)
             elif before.is_reassigning:
                 target = before.original_replicas
             else:
@@ -82,7 +82,7 @@ def reassign_partitions(state: ClusterState, command: pb.ReassignPartitions) -> 
                     f"{name.topic}-{name.index} is not being reassigned",
                 )
             rate = command.rate or before.move_rate
-            after = reassigned(before, target, electorate, rules, MoveReason.NONE, rate)
+            after = with_reassignment(before, target, electorate, rules, MoveReason.NONE, rate)
         except ProtocolError as error:
             if command.is_atomic:
                 message = f"{name.topic[:249]}-{name.index}: {error.message}"
@@ -175,7 +175,7 @@ def _check_target(state: ClusterState, target: tuple[int, ...]) -> None:
     if not target:
         fault = "a partition needs at least one replica"
     elif len(set(target)) != len(target):
-        fault = f"{shown_ids(target)} names a broker twice"
+        fault = f"{format_ids(target)} names a broker twice"
     elif unknown:
         fault = f"broker {unknown[0]} is not registered"
     else:
@@ -183,7 +183,7 @@ def _check_target(state: ClusterState, target: tuple[int, ...]) -> None:
     raise ProtocolError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, fault)
 
 
-def _check_factor(partition: PartitionMetadata, target: tuple[int, ...]) -> None:
+def _check_replication_factor(partition: PartitionMetadata, target: tuple[int, ...]) -> None:
     factor = len(partition.target_replicas)
     if len(target) != factor:
         raise ProtocolError(
@@ -192,7 +192,7 @@ def _check_factor(partition: PartitionMetadata, target: tuple[int, ...]) -> None
         )
 
 
-def _check_data_stays(before: PartitionMetadata, replicas: tuple[int, ...]) -> None:
+def _check_committed_records_kept(before: PartitionMetadata, replicas: tuple[int, ...]) -> None:
     holders = before.isr or before.elr
     kept = [r for r in holders if r in replicas]
     if not holders:
@@ -202,16 +202,16 @@ def _check_data_stays(before: PartitionMetadata, replicas: tuple[int, ...]) -> N
     if holders and not kept:
         raise ProtocolError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-            f"committed records may be on {shown_ids(holders)} alone, which the current "
-            f"reassignment added and {shown_ids(replicas)} leaves out: wait until it has ended, or "
+            f"committed records may be on {format_ids(holders)} alone, which the current "
+            f"reassignment added and {format_ids(replicas)} leaves out: wait until it has ended, or "
             "keep these replicas",
         )
 
 
-def reassigned(
+def with_reassignment(
     before: PartitionMetadata,
     target: tuple[int, ...],
-    electorate: Electorate,
+    electorate: ElectionBrokers,
     rules: ElectionRules,
     reason: MoveReason,
     rate: int | None,
@@ -223,7 +223,7 @@ def reassigned(
     adding = tuple(r for r in target if r not in original)
     removing = tuple(r for r in original if r not in target)
     if target != before.target_replicas:
-        _check_data_stays(before, (*target, *removing))
+        _check_committed_records_kept(before, (*target, *removing))
     labelled = replace(before, move_reason=reason, move_rate=rate if adding else None)
     if rules.needs_proof:
         abandoned = tuple(r for r in before.adding_replicas if r not in target)
@@ -237,8 +237,8 @@ def reassigned(
     ):
         if not before.is_reassigning or labelled == before:
             return before
-        return one_step_on(before, labelled)
+        return bump_epochs(before, labelled)
     if rules.moves_in_steps:
         labelled = replace(labelled, original_order=original)
     begun = with_replicas(labelled, replicas, adding, removing, electorate, rules)
-    return one_step_on(before, completed(begun, electorate, rules))
+    return bump_epochs(before, maybe_complete_reassignment(begun, electorate, rules))

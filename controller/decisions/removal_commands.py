@@ -25,15 +25,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
-from controller.decisions.decision import Decision, records_of, registered
+from controller.decisions.decision import Decision, current_registration, records_of
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, PartitionMetadata
 from controller.partitions.elections import (
+    ElectionBrokers,
     ElectionRules,
-    Electorate,
-    completed,
-    one_step_on,
+    bump_epochs,
+    maybe_complete_reassignment,
     with_replicas,
 )
 from ottla.core.identifiers import Uuid
@@ -44,15 +44,15 @@ def leaving_replicas(state: ClusterState, partition: PartitionMetadata) -> tuple
     """Return the replicas that only wait for the proof, in the order in which they leave."""
     if not partition.removing_replicas:
         return ()
-    if rules_of(state) < Level.MOVES_IN_STEPS:
+    if finalized_level(state) < Level.MOVES_IN_STEPS:
         is_ready = partition.is_target_in_sync
         return partition.removing_replicas if is_ready else partition.abandoned_replicas
     min_insync_replicas = state.min_insync_replicas(state.topics[partition.topic_id].name)
     if partition.joining_replicas:
         old = _replaced_by_added(state, partition)
     else:
-        old = _surplus(partition, min_insync_replicas)
-    return (*old, *_cancelled(partition, old, min_insync_replicas))
+        old = _surplus_replicas(partition, min_insync_replicas)
+    return (*old, *_removable_abandoned_replicas(partition, old, min_insync_replicas))
 
 
 def _replaced_by_added(state: ClusterState, partition: PartitionMetadata) -> tuple[int, ...]:
@@ -78,7 +78,7 @@ def _replaced_by_added(state: ClusterState, partition: PartitionMetadata) -> tup
     return tuple(sorted(partition.replaced_replicas, key=usefulness)[: len(added)])
 
 
-def _surplus(partition: PartitionMetadata, min_insync_replicas: int) -> tuple[int, ...]:
+def _surplus_replicas(partition: PartitionMetadata, min_insync_replicas: int) -> tuple[int, ...]:
     """Return the old replicas that nothing replaces, unless they keep the ISR at its minimum."""
     target, surplus = partition.target_replicas, partition.replaced_replicas
     in_sync_count = sum(r in partition.isr for r in target)
@@ -87,7 +87,7 @@ def _surplus(partition: PartitionMetadata, min_insync_replicas: int) -> tuple[in
     return surplus if in_sync_count >= required_count else ()
 
 
-def _cancelled(
+def _removable_abandoned_replicas(
     partition: PartitionMetadata, old: Sequence[int], min_insync_replicas: int
 ) -> tuple[int, ...]:
     """Return the abandoned replicas, except those that keep the ISR at its minimum once `old` has
@@ -102,7 +102,7 @@ def _cancelled(
 def releasable_replicas(state: ClusterState, partition: PartitionMetadata) -> tuple[int, ...]:
     """Return the leaving replicas that the verifier may release."""
     kept = set(partition.unmatched_replicas)
-    is_last_step = rules_of(state) >= Level.MOVES_IN_STEPS and not partition.joining_replicas
+    is_last_step = finalized_level(state) >= Level.MOVES_IN_STEPS and not partition.joining_replicas
     if is_last_step and kept.intersection(partition.replaced_replicas):
         kept.update(partition.replaced_replicas)
     return tuple(r for r in leaving_replicas(state, partition) if r not in kept)
@@ -123,21 +123,21 @@ def verifier_of(state: ClusterState, partition: PartitionMetadata) -> int | None
 
 def release_replicas(state: ClusterState, command: pb.ReleaseReplicas) -> Decision:
     """Remove the replicas that their verifier does not need. The result names the partitions."""
-    registered(state, command.broker_id, command.broker_epoch)
+    current_registration(state, command.broker_id, command.broker_epoch)
 
     def permitted(state: ClusterState, partition: PartitionMetadata) -> tuple[int, ...]:
         is_verifier = verifier_of(state, partition) == command.broker_id
         return releasable_replicas(state, partition) if is_verifier else ()
 
-    return _remove(state, command.partitions, permitted, is_proven=True)
+    return _remove_replicas(state, command.partitions, permitted, is_proven=True)
 
 
 def give_up_replicas(state: ClusterState, command: pb.GiveUpReplicas) -> Decision:
     """Remove leaving replicas without a proof, because an operator accepts the loss."""
-    return _remove(state, command.partitions, leaving_replicas, is_proven=False)
+    return _remove_replicas(state, command.partitions, leaving_replicas, is_proven=False)
 
 
-def _remove(
+def _remove_replicas(
     state: ClusterState,
     removals: Iterable[pb.ReplicaRemoval],
     permitted: Callable[[ClusterState, PartitionMetadata], tuple[int, ...]],
@@ -145,7 +145,7 @@ def _remove(
     is_proven: bool,
 ) -> Decision:
     result = pb.Result()
-    electorate = Electorate.of(state)
+    electorate = ElectionBrokers.of(state)
     changed: dict[Uuid, dict[int, PartitionMetadata]] = {}
     for removal in removals:
         before = state.partition(removal.topic_id, removal.index)
@@ -157,7 +157,7 @@ def _remove(
             continue
         name = state.topics[removal.topic_id].name
         rules = ElectionRules.of(state, name)
-        after = _without(before, removed, verifier_id, electorate, rules)
+        after = _without_replicas(before, removed, verifier_id, electorate, rules)
         if not is_proven:
             given_up = sorted({*before.replicas} - {*after.replicas})
             after = replace(after, given_up_replicas=(*after.given_up_replicas, *given_up))
@@ -166,11 +166,11 @@ def _remove(
     return Decision(result, records_of(changed))
 
 
-def _without(
+def _without_replicas(
     before: PartitionMetadata,
     removed: Sequence[int],
     verifier_id: int,
-    electorate: Electorate,
+    electorate: ElectionBrokers,
     rules: ElectionRules,
 ) -> PartitionMetadata:
     """Return the partition without the removed replicas.
@@ -197,7 +197,7 @@ def _without(
         electorate,
         rules,
     )
-    return one_step_on(before, completed(after, electorate, rules))
+    return bump_epochs(before, maybe_complete_reassignment(after, electorate, rules))
 
 
 def may_have_only_copy(state: ClusterState, partition: PartitionMetadata, broker_id: int) -> bool:

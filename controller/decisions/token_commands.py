@@ -44,29 +44,31 @@ def create_delegation_token(state: ClusterState, command: pb.CreateDelegationTok
             )
     known = state.delegation_tokens.get(command.token_id)
     if known is not None:  # the command is repeated
-        return Decision(_result(known))
+        return Decision(_token_result(known))
     times = command.times
     removed: list[Record] = []
     if len(state.delegation_tokens) >= TOKENS_MAX:
-        removed = _expired(state, times.timestamp_ms)
+        removed = _expired_token_removals(state, times.timestamp_ms)
         if len(state.delegation_tokens) - len(removed) >= TOKENS_MAX:
             raise ProtocolError(
                 ErrorCode.POLICY_VIOLATION,
                 f"the cluster has {TOKENS_MAX} delegation tokens, which is the limit: expire some",
             )
-    lifetime_ms = _at_most(times.lifetime_ms_max, command.lifetime_ms)
-    max_timestamp_ms = _sum(times.timestamp_ms, lifetime_ms)
+    lifetime_ms = _capped_duration_ms(times.lifetime_ms_max, command.lifetime_ms)
+    max_timestamp_ms = _saturating_add(times.timestamp_ms, lifetime_ms)
     token = DelegationToken(
         command.token_id,
         command.owner,
         command.requester,
         tuple(command.renewers),
         issue_timestamp_ms=times.timestamp_ms,
-        expiry_timestamp_ms=min(max_timestamp_ms, _sum(times.timestamp_ms, times.renewal_ms_max)),
+        expiry_timestamp_ms=min(
+            max_timestamp_ms, _saturating_add(times.timestamp_ms, times.renewal_ms_max)
+        ),
         max_timestamp_ms=max_timestamp_ms,
         groups=tuple(command.groups),
     )
-    return Decision(_result(token), [*removed, token])
+    return Decision(_token_result(token), [*removed, token])
 
 
 def renew_delegation_token(state: ClusterState, command: pb.RenewDelegationToken) -> Decision:
@@ -76,10 +78,10 @@ def renew_delegation_token(state: ClusterState, command: pb.RenewDelegationToken
     DELEGATION_TOKEN_EXPIRED.
     """
     check_access_level(state)
-    token = _changeable(state, command)
-    _check_valid(token, command.times)
-    period_ms = _at_most(command.times.renewal_ms_max, command.period_ms)
-    return _expiring(token, _sum(command.times.timestamp_ms, period_ms))
+    token = _authorized_token(state, command)
+    _check_not_expired(token, command.times)
+    period_ms = _capped_duration_ms(command.times.renewal_ms_max, command.period_ms)
+    return _set_expiry(token, _saturating_add(command.times.timestamp_ms, period_ms))
 
 
 def expire_delegation_token(state: ClusterState, command: pb.ExpireDelegationToken) -> Decision:
@@ -96,17 +98,19 @@ def expire_delegation_token(state: ClusterState, command: pb.ExpireDelegationTok
         result = pb.Result(delegation_token=removed)
         if command.token_id not in state.delegation_tokens:
             return Decision(result)
-        return Decision(result, [DelegationTokenRemoved(_changeable(state, command).token_id)])
-    token = _changeable(state, command)
-    _check_valid(token, command.times)
-    return _expiring(token, _sum(now_ms, command.period_ms))
+        return Decision(
+            result, [DelegationTokenRemoved(_authorized_token(state, command).token_id)]
+        )
+    token = _authorized_token(state, command)
+    _check_not_expired(token, command.times)
+    return _set_expiry(token, _saturating_add(now_ms, command.period_ms))
 
 
 def remove_expired_tokens(state: ClusterState, command: pb.RemoveExpiredTokens) -> Decision:
-    return Decision(pb.Result(), _expired(state, command.timestamp_ms))
+    return Decision(pb.Result(), _expired_token_removals(state, command.timestamp_ms))
 
 
-def _expired(state: ClusterState, timestamp_ms: int) -> list[Record]:
+def _expired_token_removals(state: ClusterState, timestamp_ms: int) -> list[Record]:
     """Return the records that remove all expired tokens."""
     return [
         DelegationTokenRemoved(token.token_id)
@@ -115,7 +119,7 @@ def _expired(state: ClusterState, timestamp_ms: int) -> list[Record]:
     ]
 
 
-def _changeable(
+def _authorized_token(
     state: ClusterState, command: pb.RenewDelegationToken | pb.ExpireDelegationToken
 ) -> DelegationToken:
     """Return the token if the principal of the command may change it.
@@ -135,28 +139,28 @@ def _changeable(
     return token
 
 
-def _check_valid(token: DelegationToken, times: pb.TokenTimes) -> None:
+def _check_not_expired(token: DelegationToken, times: pb.TokenTimes) -> None:
     if token.expired(times.timestamp_ms):
         raise ProtocolError(
             ErrorCode.DELEGATION_TOKEN_EXPIRED, "the delegation token has expired: create another"
         )
 
 
-def _expiring(token: DelegationToken, timestamp_ms: int) -> Decision:
+def _set_expiry(token: DelegationToken, timestamp_ms: int) -> Decision:
     """Return the decision that sets the token's expiry to this time, or to its maximum if that is
     earlier.
     """
     changed = replace(token, expiry_timestamp_ms=min(token.max_timestamp_ms, timestamp_ms))
-    return Decision(_result(changed), [changed])
+    return Decision(_token_result(changed), [changed])
 
 
-def _result(token: DelegationToken) -> pb.Result:
+def _token_result(token: DelegationToken) -> pb.Result:
     return pb.Result(delegation_token=token_message(token))
 
 
-def _at_most(limit_ms: int, wanted_ms: int) -> int:
+def _capped_duration_ms(limit_ms: int, wanted_ms: int) -> int:
     return min(limit_ms, wanted_ms) if wanted_ms > 0 else limit_ms
 
 
-def _sum(timestamp_ms: int, duration_ms: int) -> int:
+def _saturating_add(timestamp_ms: int, duration_ms: int) -> int:
     return min(timestamp_ms + duration_ms, TIMESTAMP_MS_MAX)

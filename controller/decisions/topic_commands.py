@@ -9,9 +9,9 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from controller.decisions.decision import Decision, shown_ids
+from controller.decisions.decision import Decision, format_ids
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.rules import is_internal_topic, newer_settings_fault, rules_of
+from controller.metadata.rules import finalized_level, is_internal_topic, newer_settings_fault
 from controller.metadata.state import (
     TOPIC,
     ClusterState,
@@ -44,7 +44,7 @@ REPLICAS_MAX: Final = 32_767
 
 
 @dataclass(frozen=True, slots=True)
-class _Layout:
+class _Assignment:
     """Replicas of each new partition, leaders first."""
 
     replicas: Sequence[tuple[int, ...]]
@@ -80,7 +80,9 @@ def create_topics(state: ClusterState, command: pb.CreateTopics) -> Decision:
             is_used = known is not None or wanted.topic_id in topic_ids
             if len(wanted.topic_id) != 16 or is_used or wanted.topic_id in state.deleted_topics:
                 raise ProtocolError(ErrorCode.INVALID_REQUEST, "the topic needs a new topic id")
-            layout = _layout(state, command, wanted, command.placement_seed + number, budget)
+            layout = _new_topic_assignment(
+                state, command, wanted, command.placement_seed + number, budget
+            )
             fault = topic_configs_fault(wanted.configs) or newer_settings_fault(
                 state, TOPIC, wanted.configs
             )
@@ -113,14 +115,16 @@ def first_leader_epochs(
     old one, and skip its records.
     """
     epochs: dict[str, int] = {}
-    for topic in state.deleted_topics.values() if rules_of(state) >= Level.CONTINUED_EPOCHS else ():
+    for topic in (
+        state.deleted_topics.values() if finalized_level(state) >= Level.CONTINUED_EPOCHS else ()
+    ):
         if topic is not undeleted:
             epochs[topic.name] = max(topic.leader_epoch + 1, epochs.get(topic.name, 0))
     return epochs
 
 
 def _records_of_new_topic(
-    state: ClusterState, wanted: pb.NewTopic, layout: _Layout, leader_epoch: int
+    state: ClusterState, wanted: pb.NewTopic, layout: _Assignment, leader_epoch: int
 ) -> Iterable[Record]:
     yield TopicCreated(wanted.name, wanted.topic_id, is_internal_topic(state, wanted.name))
     if wanted.configs:
@@ -153,7 +157,7 @@ class TopicNames:
 
     def __init__(self, taken: Iterable[str]) -> None:
         self._taken = set(taken)
-        self._shown: dict[str, str] | None = None
+        self._by_metric_name: dict[str, str] | None = None
 
     def check_new(self, name: str) -> None:
         fault = topic_name_fault(name)
@@ -164,9 +168,9 @@ class TopicNames:
         if name in self._taken:
             raise ProtocolError(ErrorCode.TOPIC_ALREADY_EXISTS, f"Topic '{name}' already exists.")
         if "." in name or "_" in name:
-            if self._shown is None:
-                self._shown = {other.replace(".", "_"): other for other in self._taken}
-            other = self._shown.get(name.replace(".", "_"))
+            if self._by_metric_name is None:
+                self._by_metric_name = {other.replace(".", "_"): other for other in self._taken}
+            other = self._by_metric_name.get(name.replace(".", "_"))
             if other is not None:
                 raise ProtocolError(
                     ErrorCode.INVALID_TOPIC_EXCEPTION,
@@ -176,13 +180,13 @@ class TopicNames:
 
     def add(self, name: str) -> None:
         self._taken.add(name)
-        if self._shown is not None:
-            self._shown[name.replace(".", "_")] = name
+        if self._by_metric_name is not None:
+            self._by_metric_name[name.replace(".", "_")] = name
 
 
-def _layout(
+def _new_topic_assignment(
     state: ClusterState, command: pb.CreateTopics, wanted: pb.NewTopic, seed: int, budget: int
-) -> _Layout:
+) -> _Assignment:
     if wanted.assignments:
         if wanted.partition_count != -1 or wanted.replication_factor != -1:
             raise ProtocolError(
@@ -190,7 +194,7 @@ def _layout(
                 "give either an assignment of replicas, or numbers of partitions and replicas",
             )
         _check_budget(len(wanted.assignments), budget)
-        return _Layout(_assigned(state, wanted.assignments, None))
+        return _Assignment(_validated_assignment(state, wanted.assignments, None))
     count = wanted.partition_count
     if count == -1:
         count = command.default_partition_count
@@ -209,17 +213,17 @@ def _layout(
             ErrorCode.INVALID_REPLICATION_FACTOR,
             "Replication factor must be larger than 0, or -1 to use the default value.",
         )
-    layout = _placed(state, (), count, factor, seed, command.full_broker_ids)
-    full = _avoided(state, command.full_broker_ids)
+    layout = _place_partitions(state, (), count, factor, seed, command.full_broker_ids)
+    full = _full_brokers_to_avoid(state, command.full_broker_ids)
     lacks_brokers = any(b in full or not state.is_active(b) for b in layout[0])
     if (
         lacks_brokers
         and is_internal_topic(state, wanted.name)
-        and rules_of(state) >= Level.EVEN_PLACEMENT
+        and finalized_level(state) >= Level.EVEN_PLACEMENT
     ):
         # Otherwise a broker that is absent at the first use would never become a coordinator.
         layout = with_even_first_replicas(layout)
-    return _Layout(layout)
+    return _Assignment(layout)
 
 
 def _check_budget(count: int, budget: int) -> None:
@@ -231,11 +235,11 @@ def _check_budget(count: int, budget: int) -> None:
         )
 
 
-def _avoided(state: ClusterState, full_ids: Collection[int]) -> frozenset[int]:
-    return frozenset(full_ids if rules_of(state) >= Level.DIRECTORIES else ())
+def _full_brokers_to_avoid(state: ClusterState, full_ids: Collection[int]) -> frozenset[int]:
+    return frozenset(full_ids if finalized_level(state) >= Level.DIRECTORIES else ())
 
 
-def _placed(
+def _place_partitions(
     state: ClusterState,
     existing: Sequence[PartitionMetadata],
     count: int,
@@ -256,17 +260,17 @@ def _placed(
                 ErrorCode.INVALID_REPLICATION_FACTOR,
                 f"Unable to replicate the partition {factor} time(s): too few brokers remain, "
                 "because cordoned.log.dirs names all directories of the brokers "
-                f"{shown_ids(sorted(cordoned))}. Uncordon a directory, start more brokers or ask "
+                f"{format_ids(sorted(cordoned))}. Uncordon a directory, start more brokers or ask "
                 "for fewer replicas.",
             )
     drained = drained_brokers(state)
     others = [broker for broker in brokers if broker.broker_id not in drained]
     if len(others) >= factor and any(broker.live for broker in others):
         brokers = others
-    full = _avoided(state, full_ids)
+    full = _full_brokers_to_avoid(state, full_ids)
     if any(broker.live and broker.broker_id not in full for broker in brokers):
         brokers = [replace(b, live=False) if b.broker_id in full else b for b in brokers]
-    if rules_of(state) < Level.EVEN_PLACEMENT:
+    if finalized_level(state) < Level.EVEN_PLACEMENT:
         return place_replicas(
             brokers,
             first_partition=len(existing),
@@ -283,7 +287,7 @@ def _placed(
     )
 
 
-def _assigned(
+def _validated_assignment(
     state: ClusterState, assignments: Iterable[pb.ReplicaAssignment], factor: int | None
 ) -> list[tuple[int, ...]]:
     """Return the replicas of an explicit assignment.
@@ -300,13 +304,13 @@ def _assigned(
         if not replicas:
             fault = "a partition has no replicas"
         elif len(set(replicas)) != len(replicas):
-            fault = f"{shown_ids(replicas)} names a broker twice"
+            fault = f"{format_ids(replicas)} names a broker twice"
         elif len(replicas) != factor:
-            fault = f"{shown_ids(replicas)} has {len(replicas)} replicas, others have {factor}"
+            fault = f"{format_ids(replicas)} has {len(replicas)} replicas, others have {factor}"
         elif unknown:
             fault = f"broker {unknown[0]} is not registered"
         elif not any(state.is_active(broker_id) for broker_id in replicas):
-            fault = f"none of the brokers {shown_ids(replicas)} is live"
+            fault = f"none of the brokers {format_ids(replicas)} is live"
         elif (cordon_fault := assignment_fault(state, replicas)) is not None:
             fault = cordon_fault
         else:
@@ -349,7 +353,7 @@ def create_partitions(state: ClusterState, command: pb.CreatePartitions) -> Deci
             topic = _topic_to_grow(state, wanted)
             before = len(topic.partitions)
             _check_budget(wanted.count - before, budget)
-            layout = _grown(
+            layout = _assign_added_partitions(
                 state, topic, wanted, command.placement_seed + number, command.full_broker_ids
             )
         except ProtocolError as error:
@@ -368,7 +372,7 @@ def create_partitions(state: ClusterState, command: pb.CreatePartitions) -> Deci
     return Decision(result, records)
 
 
-def added_partitions(
+def added_partition_records(
     state: ClusterState,
     topic: TopicMetadata,
     count: int,
@@ -381,7 +385,9 @@ def added_partitions(
     """
     _check_budget(count, budget)
     before = len(topic.partitions)
-    layout = _grown(state, topic, pb.NewPartitions(count=before + count), seed, full_ids)
+    layout = _assign_added_partitions(
+        state, topic, pb.NewPartitions(count=before + count), seed, full_ids
+    )
     return _records_of_new_partitions(state, topic.topic_id, before, layout, leader_epoch=0)
 
 
@@ -411,7 +417,7 @@ def _topic_to_grow(state: ClusterState, wanted: pb.NewPartitions) -> TopicMetada
     return topic
 
 
-def _grown(
+def _assign_added_partitions(
     state: ClusterState,
     topic: TopicMetadata,
     wanted: pb.NewPartitions,
@@ -421,11 +427,13 @@ def _grown(
     before = len(topic.partitions)
     factor = topic.replication_factor
     if not wanted.assigned:
-        return _placed(state, topic.partitions, wanted.count - before, factor, seed, full_ids)
+        return _place_partitions(
+            state, topic.partitions, wanted.count - before, factor, seed, full_ids
+        )
     if len(wanted.assignments) != wanted.count - before:
         raise ProtocolError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
             f"Attempted to add {wanted.count - before} additional partition(s), but only "
             f"{len(wanted.assignments)} assignment(s) were specified.",
         )
-    return _assigned(state, wanted.assignments, factor)
+    return _validated_assignment(state, wanted.assignments, factor)

@@ -12,9 +12,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from controller.decisions.decision import shown_ids
+from controller.decisions.decision import format_ids
 from controller.generated import control_pb2 as pb
-from controller.metadata.rules import LEVEL_MIN, RULES_FEATURE
+from controller.metadata.rules import LEVEL_MIN, METADATA_VERSION_FEATURE
 from ottla import __version__
 from ottla.core.levels import Level
 
@@ -39,19 +39,19 @@ class Software:
     def message(self) -> pb.Software:
         return pb.Software(version=self.version, level_min=self.level_min, level_max=self.level_max)
 
-    def fault_at(self, level: int) -> str | None:
+    def level_support_fault(self, level: int) -> str | None:
         """Return why this release cannot run at the finalized `level`, and what to do. Returns None
         if it can.
         """
         if level > self.level_max:
             return (
-                f"this node runs Ottla {self.version}, which supports {RULES_FEATURE} up to "
+                f"this node runs Ottla {self.version}, which supports {METADATA_VERSION_FEATURE} up to "
                 f"{self.level_max}, but the cluster has finalized {level}: start this node with "
                 "the release that the other nodes run"
             )
         if level < self.level_min:
             return (
-                f"this node runs Ottla {self.version}, which needs {RULES_FEATURE} "
+                f"this node runs Ottla {self.version}, which needs {METADATA_VERSION_FEATURE} "
                 f"{self.level_min}, but the cluster has {level}: start this node with the release "
                 "that the other nodes run, and finalize its level with 'ottla upgrade finalize'"
             )
@@ -89,13 +89,15 @@ def finalize_fault(
     faults = []
     if behind:
         faults.append(
-            f"nodes {shown_ids(sorted(behind))} run a release that supports levels up to "
+            f"nodes {format_ids(sorted(behind))} run a release that supports levels up to "
             f"{min(behind.values())}: upgrade them"
         )
     if silent - behind.keys():
         faults.append(
-            f"nodes {shown_ids(sorted(silent - behind.keys()))} are stopped or out of reach: start "
+            f"nodes {format_ids(sorted(silent - behind.keys()))} are stopped or out of reach: start "
             "them with this release, or remove those that are gone for good with 'ottla broker "
             "unregister' and 'ottla quorum remove-voter'"
         )
-    return f"{RULES_FEATURE} cannot be {level} yet; {'; '.join(faults)}" if faults else None
+    return (
+        f"{METADATA_VERSION_FEATURE} cannot be {level} yet; {'; '.join(faults)}" if faults else None
+    )

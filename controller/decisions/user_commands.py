@@ -31,8 +31,8 @@ ITERATIONS_MIN: Final = 4096
 ITERATIONS_MAX: Final = 16384
 SALT_BYTES_MAX: Final = 1_024
 
-_Item: TypeAlias = pb.ScramCredentialRecord | pb.RemoveScramCredentialRecord
-_Records: TypeAlias = dict[ScramMechanism, Record]
+_CredentialItem: TypeAlias = pb.ScramCredentialRecord | pb.RemoveScramCredentialRecord
+_UserRecords: TypeAlias = dict[ScramMechanism, Record]
 """The changes of one user."""
 
 
@@ -44,8 +44,8 @@ def alter_scram_credentials(state: ClusterState, command: pb.AlterScramCredentia
     with UNSUPPORTED_VERSION.
     """
     check_access_level(state)
-    by_user: dict[str, list[_Item]] = {}
-    items: list[_Item] = [*command.upsertions, *command.deletions]
+    by_user: dict[str, list[_CredentialItem]] = {}
+    items: list[_CredentialItem] = [*command.upsertions, *command.deletions]
     for wanted in items:
         by_user.setdefault(wanted.user, []).append(wanted)
     records: list[Record] = []
@@ -53,7 +53,7 @@ def alter_scram_credentials(state: ClusterState, command: pb.AlterScramCredentia
     count = len(state.scram_credentials)
     for user, user_items in by_user.items():
         try:
-            changes = _changes(state, user, user_items)
+            changes = _credential_changes(state, user, user_items)
             count = _checked_count(state, user, changes, count)
             records += changes.values()
         except ProtocolError as error:
@@ -71,10 +71,14 @@ def check_alteration(command: pb.AlterScramCredentials) -> None:
     check_count((*command.upsertions, *command.deletions), "credentials")
 
 
-def _changes(state: ClusterState, user: str, items: list[_Item]) -> _Records:
+def _credential_changes(
+    state: ClusterState, user: str, items: list[_CredentialItem]
+) -> _UserRecords:
     if not 1 <= len(user) <= NAME_CHARACTERS_MAX:
-        raise _unacceptable(f"the name of a user has 1 to {NAME_CHARACTERS_MAX} characters")
-    changes: _Records = {}
+        raise _unacceptable_credential(
+            f"the name of a user has 1 to {NAME_CHARACTERS_MAX} characters"
+        )
+    changes: _UserRecords = {}
     for wanted in items:
         try:
             mechanism = ScramMechanism(wanted.mechanism)
@@ -104,14 +108,16 @@ def _changes(state: ClusterState, user: str, items: list[_Item]) -> _Records:
 
 def _check_credential(wanted: pb.ScramCredentialRecord) -> None:
     if not ITERATIONS_MIN <= wanted.iterations <= ITERATIONS_MAX:
-        raise _unacceptable(f"iterations must be between {ITERATIONS_MIN} and {ITERATIONS_MAX}")
+        raise _unacceptable_credential(
+            f"iterations must be between {ITERATIONS_MIN} and {ITERATIONS_MAX}"
+        )
     if not (wanted.salt and wanted.stored_key and wanted.server_key):
-        raise _unacceptable("the salt or the salted password is empty")
+        raise _unacceptable_credential("the salt or the salted password is empty")
     if len(wanted.salt) > SALT_BYTES_MAX:
-        raise _unacceptable(f"a salt has at most {SALT_BYTES_MAX} bytes")
+        raise _unacceptable_credential(f"a salt has at most {SALT_BYTES_MAX} bytes")
 
 
-def _checked_count(state: ClusterState, user: str, changes: _Records, before: int) -> int:
+def _checked_count(state: ClusterState, user: str, changes: _UserRecords, before: int) -> int:
     """Return the number of credentials after the changes of `user`.
 
     Raises UNACCEPTABLE_CREDENTIAL if the number would rise above the limit.
@@ -123,9 +129,11 @@ def _checked_count(state: ClusterState, user: str, changes: _Records, before: in
         elif (user, mechanism) not in state.scram_credentials:
             after += 1
     if after > max(before, CREDENTIALS_MAX):
-        raise _unacceptable(f"the cluster has {CREDENTIALS_MAX} credentials, which is the limit")
+        raise _unacceptable_credential(
+            f"the cluster has {CREDENTIALS_MAX} credentials, which is the limit"
+        )
     return after
 
 
-def _unacceptable(why: str) -> ProtocolError:
+def _unacceptable_credential(why: str) -> ProtocolError:
     return ProtocolError(ErrorCode.UNACCEPTABLE_CREDENTIAL, why)

@@ -22,7 +22,7 @@ from controller.metadata.mirror_state import (
     MirrorSecurity,
     MirrorState,
 )
-from controller.metadata.staging import RECORDS_PER_STEP, by_step
+from controller.metadata.staging import RECORDS_PER_STEP, split_into_steps
 from controller.metadata.state import (
     Account,
     AclAdded,
@@ -34,7 +34,7 @@ from controller.metadata.state import (
     ClusterCreated,
     ClusterState,
     ConfigsChanged,
-    ControllerInOffice,
+    ControllerActivated,
     DelegationToken,
     DelegationTokenRemoved,
     DeletedPartitions,
@@ -75,7 +75,7 @@ from ottla.core.security.acls import (
 )
 from ottla.core.security.scram import ScramCredential, ScramMechanism
 from storage.errors import NewerFormat
-from storage.process.slicing import Steps, each, finish
+from storage.process.slicing import Steps, run_all_steps, steps_for_each
 
 FORMAT_VERSION: Final = 1
 """The version of the snapshot's metadata. If you raise it, also raise the version in
@@ -165,7 +165,7 @@ def partition_from_message(
         tuple(message.full_replicas[:]),
         tuple(message.adding_replicas[:]),
         tuple(message.removing_replicas[:]),
-        tuple(map(_held_in_from_message, message.held_in[:])),
+        tuple(map(_former_directory_from_message, message.held_in[:])),
         tuple(message.unmatched_replicas[:]),
         _MOVE_REASONS[message.move_reason],
         message.last_leader_id if message.HasField("last_leader_id") else None,
@@ -181,7 +181,7 @@ def _log_end_from_message(end: pb.LogEnd) -> LogEnd:
     )
 
 
-def _held_in_from_message(message: pb.HeldIn) -> HeldIn:
+def _former_directory_from_message(message: pb.HeldIn) -> HeldIn:
     epochs = (
         (message.marked_epochs[0], message.marked_epochs[-1]) if message.marked_epochs else None
     )
@@ -311,7 +311,7 @@ def missed_marker_from_message(message: pb.MissedMarker) -> MissedMarker:
     return MissedMarker(*(getattr(message, field.name) for field in fields(MissedMarker)))
 
 
-def _fields(kind: type[Any], source: object) -> dict[str, Any]:
+def _field_values(kind: type[Any], source: object) -> dict[str, Any]:
     """Return the values that `source` has for the fields of a dataclass."""
     return {field.name: getattr(source, field.name) for field in fields(kind)}
 
@@ -321,26 +321,26 @@ def mirror_link_message(link: MirrorLink) -> pb.MirrorLink:
 
 
 def mirror_link_from_message(message: pb.MirrorLink) -> MirrorLink:
-    values = _fields(MirrorLink, message)
+    values = _field_values(MirrorLink, message)
     for name in ("bootstrap", "topics", "excluded_topics", "groups", "excluded_groups"):
         values[name] = tuple(values[name])
-    security = MirrorSecurity(**_fields(MirrorSecurity, message.security))
+    security = MirrorSecurity(**_field_values(MirrorSecurity, message.security))
     values.update(security=security, notes=dict(message.notes))
     return MirrorLink(**values)
 
 
 def mirrored_topic_message(topic: MirroredTopic) -> pb.MirroredTopic:
-    return pb.MirroredTopic(**_fields(MirroredTopic, topic))
+    return pb.MirroredTopic(**_field_values(MirroredTopic, topic))
 
 
 def mirrored_topic_from_message(message: pb.MirroredTopic) -> MirroredTopic:
-    values = _fields(MirroredTopic, message)
+    values = _field_values(MirroredTopic, message)
     values.update(state=MirrorState(message.state), notes=dict(message.notes))
     return MirroredTopic(**values)
 
 
 def goal_message(goal: Goal) -> pb.Goal:
-    return pb.Goal(**_fields(Goal, goal))
+    return pb.Goal(**_field_values(Goal, goal))
 
 
 def goal_from_message(message: pb.Goal) -> Goal:
@@ -441,7 +441,7 @@ def record_message(record: Record) -> pb.Record:
         case MirrorLinkRemoved(name):
             return pb.Record(remove_mirror_link=pb.DeleteMirrorLink(name=name))
         case ReplicaDirectory():
-            directory = pb.ReplicaDirectory(**_fields(ReplicaDirectory, record))
+            directory = pb.ReplicaDirectory(**_field_values(ReplicaDirectory, record))
             return pb.Record(replica_directory=directory)
         case Goal():
             return pb.Record(goal=goal_message(record))
@@ -449,7 +449,7 @@ def record_message(record: Record) -> pb.Record:
             return pb.Record(mirrored_topic=mirrored_topic_message(record))
         case MirroredTopicRemoved(topic_id):
             return pb.Record(remove_mirrored_topic=pb.RemoveTopicRecord(topic_id=topic_id))
-        case ControllerInOffice():
+        case ControllerActivated():
             return pb.Record(
                 controller=pb.ControllerRecord(
                     controller_id=record.controller_id,
@@ -471,7 +471,7 @@ def record_from_message(message: pb.Record) -> Record:
     """
     match message.WhichOneof("kind"):
         case "partitions":
-            return PartitionsChanged(*finish(_decode_partitions(message.partitions)))
+            return PartitionsChanged(*run_all_steps(_decode_partitions(message.partitions)))
         case "broker":
             return _broker_from_message(message.broker)
         case "remove_broker":
@@ -484,7 +484,7 @@ def record_from_message(message: pb.Record) -> Record:
         case "deleted_topic":
             return _deleted_topic_from_message(message.deleted_topic)
         case "deleted_partitions":
-            return DeletedPartitions(*finish(_decode_partitions(message.deleted_partitions)))
+            return DeletedPartitions(*run_all_steps(_decode_partitions(message.deleted_partitions)))
         case "missed_marker":
             return missed_marker_from_message(message.missed_marker)
         case "forget_deleted_topic":
@@ -544,7 +544,7 @@ def record_from_message(message: pb.Record) -> Record:
         case "remove_mirror_link":
             return MirrorLinkRemoved(message.remove_mirror_link.name)
         case "replica_directory":
-            return ReplicaDirectory(**_fields(ReplicaDirectory, message.replica_directory))
+            return ReplicaDirectory(**_field_values(ReplicaDirectory, message.replica_directory))
         case "goal":
             return goal_from_message(message.goal)
         case "mirrored_topic":
@@ -552,7 +552,7 @@ def record_from_message(message: pb.Record) -> Record:
         case "remove_mirrored_topic":
             return MirroredTopicRemoved(message.remove_mirrored_topic.topic_id)
         case "controller":
-            return ControllerInOffice(
+            return ControllerActivated(
                 message.controller.controller_id,
                 message.controller.controller_epoch,
                 message.controller.default_min_insync_replicas,
@@ -587,7 +587,7 @@ def encode_snapshot(state: ClusterState, offset: int) -> bytes:
     # Protobuf holds the GIL during a call, so the parts are encoded separately. Concatenated
     # messages decode as one message.
     parts = [pb.Snapshot(offset=offset).SerializeToString()]
-    for records in by_step(state.to_records()):
+    for records in split_into_steps(state.to_records()):
         parts.append(pb.Snapshot(records=map(record_message, records)).SerializeToString())
     parts.append(pb.Snapshot(format_version=FORMAT_VERSION).SerializeToString())
     return b"".join(parts)
@@ -623,7 +623,7 @@ def _decode_partitions(
 ) -> Steps[tuple[Uuid, tuple[PartitionMetadata, ...]]]:
     topic_id = message.topic_id
     partitions: list[PartitionMetadata] = []
-    yield from each(
+    yield from steps_for_each(
         message.partitions,
         lambda entry: partitions.append(partition_from_message(entry, topic_id)),
         RECORDS_PER_STEP,

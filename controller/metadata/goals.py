@@ -60,10 +60,10 @@ class Goal:
 
     @property
     def key(self) -> GoalKey:
-        return self.is_of_healing, self.broker_id, self.topic_id
+        return self.is_from_healing, self.broker_id, self.topic_id
 
     @property
-    def is_of_healing(self) -> bool:
+    def is_from_healing(self) -> bool:
         return self.kind is GoalKind.REPLACE
 
     @property

@@ -12,7 +12,7 @@ releases decide differently.
 
 **How a release adds a level.** Raise `Level.LATEST` by one; Kafka's tools name each number. Give
 each new feature a name in `Level`. Wherever a decision changes, or a new record, field, internal
-topic or message between nodes is written, compare `rules_of(state)` with that name and keep the old
+topic or message between nodes is written, compare `finalized_level(state)` with that name and keep the old
 way below it. Add the decisions of the level before to tests/unit/controller/test_first_release.py.
 Give `voter.mark` a later version (quorum/bootstrap.py): it keeps earlier releases out before they
 change anything on the disk.
@@ -52,7 +52,7 @@ from ottla.core.configs.topic_configs import TOPIC_SETTINGS, is_tiered
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 
-RULES_FEATURE: Final = "metadata.version"
+METADATA_VERSION_FEATURE: Final = "metadata.version"
 LEVEL_MIN: Final = 7
 """The lowest level that clients see. No cluster of Ottla is below `Level.FIRST`."""
 
@@ -83,18 +83,18 @@ _RUN_TIME_LEVELS: Final[Mapping[str, int]] = {
 }
 """The later broker settings that can change at run time."""
 _GROUP_INTERVALS: Final = frozenset({ASSIGNMENT_INTERVAL_MS, SHARE_ASSIGNMENT_INTERVAL_MS})
-_POLICIES: Final = frozenset({"cleanup.policy", "log.cleanup.policy"})
+_CLEANUP_POLICY_SETTINGS: Final = frozenset({"cleanup.policy", "log.cleanup.policy"})
 
 
-def rules_of(state: ClusterState) -> int:
+def finalized_level(state: ClusterState) -> int:
     """Return the finalized level, which determines how commands are decided."""
-    return state.features.get(RULES_FEATURE, Level.FIRST)
+    return state.features.get(METADATA_VERSION_FEATURE, Level.FIRST)
 
 
 def is_internal_topic(state: ClusterState, name: str) -> bool:
     """Return whether a new topic of this name belongs to a coordinator."""
     return name in INTERNAL_TOPICS and (
-        name != SHARE_STATE_TOPIC or rules_of(state) >= Level.SHARE_GROUPS
+        name != SHARE_STATE_TOPIC or finalized_level(state) >= Level.SHARE_GROUPS
     )
 
 
@@ -103,10 +103,10 @@ def level_fault(state: ClusterState, level: int, subject: str) -> str | None:
 
     `subject` begins the message, and ends with "needs" or "need".
     """
-    if rules_of(state) >= level:
+    if finalized_level(state) >= level:
         return None
     return (
-        f"{subject} {RULES_FEATURE} {level}, and the cluster has {rules_of(state)}: run 'ottla "
+        f"{subject} {METADATA_VERSION_FEATURE} {level}, and the cluster has {finalized_level(state)}: run 'ottla "
         "upgrade finalize' first"
     )
 
@@ -156,6 +156,6 @@ def _level_of_value(name: str, value: str) -> int:
         return Level.ARCHIVE
     if name == _ADDRESS_LIMITS and value.strip():
         return Level.ADDRESS_LIMITS
-    if name in _POLICIES and not split_list(value):
+    if name in _CLEANUP_POLICY_SETTINGS and not split_list(value):
         return Level.KAFKA_SETTINGS
     return Level.FIRST

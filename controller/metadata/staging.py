@@ -18,29 +18,29 @@ from controller.metadata.state import (
     Record,
     TopicRemoved,
 )
-from storage.process.slicing import Steps, finish
+from storage.process.slicing import Steps, run_all_steps
 
 RECORDS_PER_STEP: Final = 250
-PARTITIONS_PER_WEIGHT: Final = 4
+PARTITIONS_PER_COST_UNIT: Final = 4
 """This many partitions in a record cost as much as one record without partitions."""
 OBJECTS_PER_STEP: Final = 4_000
 """The size of a step for work that only copies, tests or frees each object."""
 
 
-def weight(record: Record) -> int:
+def record_cost(record: Record) -> int:
     """Return the cost of a record. A record without partitions costs 1."""
     if isinstance(record, PartitionsChanged | DeletedPartitions):
-        return 1 + len(record.partitions) // PARTITIONS_PER_WEIGHT
+        return 1 + len(record.partitions) // PARTITIONS_PER_COST_UNIT
     return 1
 
 
-def by_step(records: Iterable[Record]) -> Iterator[list[Record]]:
+def split_into_steps(records: Iterable[Record]) -> Iterator[list[Record]]:
     """Split the records into lists that each take one step to process."""
     part: list[Record] = []
     total = 0
     for record in records:
         part.append(record)
-        total += weight(record)
+        total += record_cost(record)
         if total >= RECORDS_PER_STEP:
             yield part
             part, total = [], 0
@@ -56,7 +56,7 @@ def replay(
     """Replay records on a state that nothing else reads. `note` is called before each record is
     replayed.
     """
-    for number, part in enumerate(by_step(records)):
+    for number, part in enumerate(split_into_steps(records)):
         if number:
             yield
         for record in part:
@@ -64,12 +64,12 @@ def replay(
             state.replay(record)
 
 
-def replay_at_once(
+def replay_atomically(
     state: ClusterState, records: Sequence[Record], note: Callable[[Record, ClusterState], None]
 ) -> Steps[None]:
     """Replay records so that `state` changes in the last step."""
     if _is_small(state, records):
-        finish(replay(state, records, note))
+        run_all_steps(replay(state, records, note))
         return
     staged = state.copy()
     yield

@@ -41,7 +41,7 @@ from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
 from ottla.core.security.acls import Acl
 from ottla.core.security.scram import ScramCredential, ScramMechanism
-from storage.process.interpreter import untrack
+from storage.process.interpreter import gc_untrack
 
 TOPIC: Final = "topic"
 BROKER: Final = "broker"
@@ -70,13 +70,13 @@ QuotaEntity: TypeAlias = tuple[tuple[str, str | None], ...]
 `CLIENT_ID`, or `IP` alone. The name None means all entities without their own quota."""
 
 
-class _Numerous:
+class _GcUntracked:
     """The base of values that the garbage collector skips, because there can be 100,000."""
 
     __slots__ = ()
 
     def __post_init__(self) -> None:
-        untrack(self)
+        gc_untrack(self)
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,7 +198,7 @@ ReplicaKey: TypeAlias = tuple[Uuid, int, int]
 
 
 @dataclass(frozen=True, slots=True)
-class ReplicaDirectory(_Numerous):
+class ReplicaDirectory(_GcUntracked):
     """The log directory of a replica whose broker has several (KIP-858). It is also a record.
 
     It is not part of `PartitionMetadata`, so that a report does not raise the partition epoch.
@@ -230,12 +230,12 @@ class MoveReason(IntEnum):
     REBALANCE = 6
 
     @property
-    def is_of_healing(self) -> bool:
+    def is_from_healing(self) -> bool:
         return self in (MoveReason.REPLACE, MoveReason.FILL)
 
 
 @dataclass(frozen=True, slots=True)
-class PartitionMetadata(_Numerous):
+class PartitionMetadata(_GcUntracked):
     """One partition. All replicas are broker ids."""
 
     topic_id: Uuid
@@ -280,7 +280,7 @@ class PartitionMetadata(_Numerous):
     """During a reassignment, the original replicas in their order. From level 30 on."""
 
     @property
-    def without_directory(self) -> frozenset[int]:
+    def replicas_missing_directory(self) -> frozenset[int]:
         """The replicas whose log may be in a directory that their broker lacks."""
         return frozenset(directory.broker_id for directory in self.held_in)
 
@@ -353,8 +353,8 @@ class TopicMetadata:
     """The partitions below this index were undeleted: a replica without a folder has lost data."""
 
     def __post_init__(self) -> None:
-        untrack(self)
-        untrack(self.partitions)
+        gc_untrack(self)
+        gc_untrack(self.partitions)
 
     @property
     def replication_factor(self) -> int:
@@ -370,7 +370,7 @@ class ClusterCreated:
 
 
 @dataclass(frozen=True, slots=True)
-class ControllerInOffice:
+class ControllerActivated:
     """Record: the controller that is active from here on. The defaults come from its settings file
     and apply to topics that set no value. The log contains them because elections depend on
     them."""
@@ -389,7 +389,7 @@ class ControllerInOffice:
 
 
 @dataclass(frozen=True, slots=True)
-class TopicCreated(_Numerous):
+class TopicCreated(_GcUntracked):
     """Record: a topic, still without partitions."""
 
     name: str
@@ -399,7 +399,7 @@ class TopicCreated(_Numerous):
 
 
 @dataclass(frozen=True, slots=True)
-class TopicRemoved(_Numerous):
+class TopicRemoved(_GcUntracked):
     """Record: the topic is deleted, with its partitions and its settings."""
 
     topic_id: Uuid
@@ -482,8 +482,8 @@ class PartitionsChanged:
     partitions: tuple[PartitionMetadata, ...]
 
     def __post_init__(self) -> None:
-        untrack(self)
-        untrack(self.partitions)
+        gc_untrack(self)
+        gc_untrack(self.partitions)
 
 
 def partition_records(
@@ -555,7 +555,7 @@ class ScramCredentialRemoved:
 
 
 @dataclass(frozen=True, slots=True)
-class Account(_Numerous):
+class Account(_GcUntracked):
     """The groups and the cut-off of a principal, however it logs in.
 
     An account is also a record.
@@ -579,8 +579,8 @@ class AclAdded:
     acl: Acl
 
     def __post_init__(self) -> None:
-        untrack(self)
-        untrack(self.acl)
+        gc_untrack(self)
+        gc_untrack(self.acl)
 
 
 @dataclass(frozen=True, slots=True)
@@ -590,8 +590,8 @@ class AclRemoved:
     acl: Acl
 
     def __post_init__(self) -> None:
-        untrack(self)
-        untrack(self.acl)
+        gc_untrack(self)
+        gc_untrack(self.acl)
 
 
 @dataclass(frozen=True, slots=True)
@@ -677,7 +677,7 @@ class RestoreReleased:
 
 Record: TypeAlias = (
     ClusterCreated
-    | ControllerInOffice
+    | ControllerActivated
     | BrokerRegistration
     | BrokerUnregistered
     | TopicCreated
@@ -942,7 +942,7 @@ class ClusterState:
 
     def election_defaults(self) -> dict[str, str]:
         """Return the defaults of the active controller, by the names of their settings."""
-        active = ControllerInOffice(
+        active = ControllerActivated(
             0, 0, self.default_min_insync_replicas, self.default_unclean_election
         )
         return active.election_defaults()
@@ -1060,7 +1060,7 @@ class ClusterState:
                 self.mirrored_topics[record.topic_id] = record
             case MirroredTopicRemoved():
                 del self.mirrored_topics[record.topic_id]
-            case ControllerInOffice():
+            case ControllerActivated():
                 self.controller_id = record.controller_id
                 self.controller_epoch = record.controller_epoch
                 self.default_min_insync_replicas = record.default_min_insync_replicas
@@ -1131,7 +1131,7 @@ class ClusterState:
         if self.cluster_id:
             yield ClusterCreated(self.cluster_id)
         if self.controller_id is not None:
-            yield ControllerInOffice(
+            yield ControllerActivated(
                 self.controller_id,
                 self.controller_epoch,
                 self.default_min_insync_replicas,

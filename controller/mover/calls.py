@@ -16,9 +16,9 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.goals import GoalState
 from controller.metadata.state import ClusterState
 from controller.mover import requests
-from controller.mover.disks import Disks
-from controller.mover.mover import FAILED, Mover
-from controller.mover.rounds import Outcome
+from controller.mover.disks import DiskReports
+from controller.mover.mover import PLANNING_FAILED, Mover
+from controller.mover.rounds import RoundOutcome
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.reassignment.planner import Change
 from ottla.core.text.typed_json import as_json, from_json
@@ -38,7 +38,7 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 
-async def call(mover: Mover, action: str, arguments_json: str, *, commits: bool) -> str:
+async def call_mover(mover: Mover, action: str, arguments_json: str, *, commits: bool) -> str:
     """Run an action of the mover, and return its result as JSON. Raises ProtocolError or
     ProposalLost.
     """
@@ -46,13 +46,15 @@ async def call(mover: Mover, action: str, arguments_json: str, *, commits: bool)
     result: object
     match action:
         case Action.STATUS:
-            result = _status(mover.state, mover.outcome, has_failed=mover.has_failed)
+            result = _move_status(mover.state, mover.outcome, has_failed=mover.has_failed)
         case Action.SET_GOALS:
             result = await _set_goals(mover, arguments, commits)
         case Action.WITHDRAW_GOALS:
             result = await _withdraw_goals(mover, arguments, commits)
         case Action.REASSIGN:
-            result = await _decide(mover, requests.reassignment, arguments, commits)
+            result = await _plan_and_commit(
+                mover, requests.reassignment_command, arguments, commits
+            )
         case Action.GIVE_UP:
             result = await _give_up(mover, arguments, commits)
         case _:
@@ -60,22 +62,24 @@ async def call(mover: Mover, action: str, arguments_json: str, *, commits: bool)
     return await compute_in_thread(partial(json.dumps, result, default=as_json))
 
 
-def _status(state: ClusterState, outcome: Outcome | None, *, has_failed: bool) -> MoveStatus:
+def _move_status(
+    state: ClusterState, outcome: RoundOutcome | None, *, has_failed: bool
+) -> MoveStatus:
     """Return the status of the operators' goals and of the moves.
 
     The metadata shows whether a goal has ended. Everything else comes from the last round.
     """
     known = {} if outcome is None else outcome.goals
-    unknown = Progress(obstacles=(FAILED,), is_blocked=True) if has_failed else None
+    unknown = Progress(obstacles=(PLANNING_FAILED,), is_blocked=True) if has_failed else None
     goals = tuple(
         GoalStatus(
-            requests.described(state, goal),
+            requests.describe_goal(state, goal),
             goal.state.name.lower(),
             goal.rate,
             known.get(goal, unknown) if goal.state is GoalState.ACTIVE else None,
         )
         for goal in state.goals.values()
-        if not goal.is_of_healing
+        if not goal.is_from_healing
     )
     return MoveStatus(goals, Progress() if outcome is None else outcome.moves)
 
@@ -90,7 +94,7 @@ async def _set_goals(mover: Mover, arguments: Arguments, commits: bool) -> Seque
 
 
 async def _withdraw_goals(mover: Mover, arguments: Arguments, commits: bool) -> list[Goal]:
-    command, goals = requests.withdrawal(mover.state, arguments.topics)
+    command, goals = requests.withdrawal_command(mover.state, arguments.topics)
     if commits and goals:
         await mover.commit(command, mover.state)
         logger.info("an operator withdraws the goal to %s", ", ".join(map(str, goals)))
@@ -100,7 +104,7 @@ async def _withdraw_goals(mover: Mover, arguments: Arguments, commits: bool) -> 
 async def _give_up(mover: Mover, arguments: Arguments, commits: bool) -> list[Loss]:
     if commits and not arguments.partitions:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "give-up must name its partitions")
-    losses = await _decide(mover, requests.giving_up, arguments, commits)
+    losses = await _plan_and_commit(mover, requests.give_up_replicas_command, arguments, commits)
     for loss in losses if commits else ():
         logger.warning(
             "an operator gives up the replica of %s-%d on broker %s, with %s",
@@ -109,7 +113,7 @@ async def _give_up(mover: Mover, arguments: Arguments, commits: bool) -> list[Lo
             arguments.broker_id,
             loss.records,
         )
-    command, folder_losses = requests.giving_up_folders(mover.state, arguments)
+    command, folder_losses = requests.give_up_folders_command(mover.state, arguments)
     if commits and folder_losses:
         await mover.commit(command, mover.state)
         for loss in folder_losses:
@@ -119,15 +123,17 @@ async def _give_up(mover: Mover, arguments: Arguments, commits: bool) -> list[Lo
     return [*losses, *folder_losses]
 
 
-async def _decide(
+async def _plan_and_commit(
     mover: Mover,
-    request: Callable[[ClusterState, Disks, Arguments], tuple[pb.Command, T]],
+    request: Callable[[ClusterState, DiskReports, Arguments], tuple[pb.Command, T]],
     arguments: Arguments,
     commits: bool,
 ) -> T:
     await mover.refresh_reports()
     state, reports = mover.state.copy(), mover.reports()
-    command, result = await compute_in_thread(lambda: request(state, Disks(reports), arguments))
+    command, result = await compute_in_thread(
+        lambda: request(state, DiskReports(reports), arguments)
+    )
     if commits:
         await mover.commit(command, state)
     return result

@@ -12,10 +12,10 @@ from typing import Final, TypeAlias
 
 from controller.decisions.removal_commands import leaving_replicas, verifier_of
 from controller.metadata.goals import GoalKind
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, PartitionMetadata
-from controller.mover.disks import Disks
-from controller.mover.planning import Round, is_exact_move
+from controller.mover.disks import DiskReports
+from controller.mover.planning import PlanningRound, is_user_reassignment
 from controller.partitions.paused_moves import pausing_throttle
 from controller.partitions.remedies import (
     gone_condition,
@@ -39,30 +39,34 @@ TEXTS_MAX: Final = 10
 """The most waiting texts, and the most obstacles, that are reported. All problems of a node must
 fit into one string of Kafka's protocol.
 """
-_STALLED: Final = Obstacle.with_steps(
+_STALLED_OBSTACLE: Final = Obstacle.with_steps(
     "the new replicas of {} do not catch up",
     manual_step(Action.WAIT, "resolve the other findings of the doctor"),
     manual_step(
         Action.CHANGE_SETTINGS, "raise the throttle or ottla.healing.bytes.per.second"
     ).only_if("if producers write faster than that"),
 )
-CANCEL: Final = command_step("run {}", "reassign", "cancel")
+CANCEL_STEP: Final = command_step("run {}", "reassign", "cancel")
 
 
 @dataclass(frozen=True, slots=True)
-class NoLeader:
+class NoLeaderObstacle:
     """Blocks the moves of partitions without a leader. One remedy covers all of them."""
 
     unable: frozenset[int]
     """The live brokers whose disk or log has failed or is missing."""
 
     @classmethod
-    def of(cls, current: Round, partition: PartitionMetadata) -> NoLeader:
+    def of(cls, current: PlanningRound, partition: PartitionMetadata) -> NoLeaderObstacle:
         return cls(
-            frozenset({*partition.offline_replicas, *partition.without_directory} & current.live)
+            frozenset(
+                {*partition.offline_replicas, *partition.replicas_missing_directory} & current.live
+            )
         )
 
-    def obstacle(self, current: Round, partitions: Collection[PartitionMetadata]) -> Obstacle:
+    def obstacle(
+        self, current: PlanningRound, partitions: Collection[PartitionMetadata]
+    ) -> Obstacle:
         cause, repair = "no live replica is known to have all records of {}", []
         if unable := sorted(self.unable):
             cause += f", and a disk or log of {brokers_text(unable)} has failed or is missing"
@@ -79,15 +83,15 @@ class NoLeader:
         return Obstacle.with_steps(cause, *steps)
 
 
-Delay: TypeAlias = str | Obstacle | NoLeader
+Delay: TypeAlias = str | Obstacle | NoLeaderObstacle
 
 
-class Delays:
+class MoveDelays:
     """Collects what moves wait for. A plain text is a delay that ends by itself, and an `Obstacle`
     needs an operator.
     """
 
-    def __init__(self, current: Round) -> None:
+    def __init__(self, current: PlanningRound) -> None:
         self.is_copying = False
         """Whether one of the explained moves has no delay."""
         self._round = current
@@ -109,7 +113,7 @@ class Delays:
         If that move is blocked, its obstacle is recorded instead, because waiting does not help.
         """
         delay = _delay_of(self._round, partition)
-        self.add(delay if isinstance(delay, Obstacle | NoLeader) else text, partition)
+        self.add(delay if isinstance(delay, Obstacle | NoLeaderObstacle) else text, partition)
 
     def awaits_reports(self) -> bool:
         """Return whether a live broker has not reported its disks.
@@ -118,7 +122,7 @@ class Delays:
         """
         silent = self._round.silent
         cause = f"the sizes of the logs of {brokers_text(silent)} are unknown"
-        if silent and self._round.is_patient:
+        if silent and self._round.awaits_missing_reports:
             self.add(cause)
         elif silent:
             step = manual_step(Action.REPAIR_DISK, "look for a hanging disk there", node_ids=silent)
@@ -146,16 +150,20 @@ class Delays:
     @property
     def obstacles(self) -> tuple[Obstacle, ...]:
         found = [delay for delay in self._partitions if not isinstance(delay, str)]
-        return tuple(map(self._completed, found[:TEXTS_MAX]))
+        return tuple(map(self._with_partition_names, found[:TEXTS_MAX]))
 
-    def _completed(self, delay: Obstacle | NoLeader) -> Obstacle:
+    def _with_partition_names(self, delay: Obstacle | NoLeaderObstacle) -> Obstacle:
         """Return the obstacle with the names of its partitions in its cause and its commands."""
         partitions = self._partitions[delay]
-        obstacle = delay.obstacle(self._round, partitions) if isinstance(delay, NoLeader) else delay
+        obstacle = (
+            delay.obstacle(self._round, partitions)
+            if isinstance(delay, NoLeaderObstacle)
+            else delay
+        )
         steps = (
             limited
             for step in obstacle.steps
-            for limited in _limited(self._round, step, partitions)
+            for limited in _limit_to_partitions(self._round, step, partitions)
         )
         return Obstacle.with_steps(self._with_names(obstacle.cause, delay), *steps)
 
@@ -164,7 +172,9 @@ class Delays:
         return text.format(named("partition", [f"{topic}-{index}" for topic, index in names]))
 
 
-def _limited(current: Round, step: Step, partitions: Collection[PartitionMetadata]) -> list[Step]:
+def _limit_to_partitions(
+    current: PlanningRound, step: Step, partitions: Collection[PartitionMetadata]
+) -> list[Step]:
     """Limit a step that runs `ottla reassign` to the first topics, so that other moves continue.
 
     If these topics have other moves, each topic gets a cancellation that names its partitions.
@@ -174,12 +184,12 @@ def _limited(current: Round, step: Step, partitions: Collection[PartitionMetadat
     names = {*map(current.name, partitions)}
     topics = sorted({topic for topic, _ in names})[:TOPICS_MAX]
     others = {*map(current.name, current.moving)} - names
-    if step.command != CANCEL.command or not any(topic in topics for topic, _ in others):
+    if step.command != CANCEL_STEP.command or not any(topic in topics for topic, _ in others):
         return [_with_option(step, "--topic", topics)]
     steps: list[Step] = []
     for topic in topics:
         indexes = sorted(index for name, index in names if name == topic)
-        cancel = _with_option(CANCEL if steps else step, "--topic", [topic])
+        cancel = _with_option(CANCEL_STEP if steps else step, "--topic", [topic])
         steps.append(_with_option(cancel, "--partition", indexes[:PARTITIONS_MAX]))
     return steps
 
@@ -190,18 +200,18 @@ def _with_option(step: Step, option: str, values: Sequence[str | int]) -> Step:
     return replace(step, command=command, text=text)
 
 
-def absence_text(current: Round, broker_id: int) -> str:
+def down_broker_remedy(current: PlanningRound, broker_id: int) -> str:
     """Return the operator's remedy for a broker that is down, but does not yet count as dead."""
     return remedy_text(current.start_or_remove([broker_id]))
 
 
-def escaped(text: str) -> str:
+def escape_braces(text: str) -> str:
     """Escape the braces in a path or an error, so that it can be part of a delay's text."""
     return text.replace("{", "{{").replace("}", "}}")
 
 
 def records_at_risk(
-    state: ClusterState, disks: Disks, partition: PartitionMetadata, broker_id: int
+    state: ClusterState, disks: DiskReports, partition: PartitionMetadata, broker_id: int
 ) -> str | None:
     """Describe the records that only this leaving replica may have.
 
@@ -219,35 +229,37 @@ def records_at_risk(
     return f"the {kind} offsets {needed.base_offset} to {needed.end_offset - 1}"
 
 
-def _delay_of(current: Round, partition: PartitionMetadata) -> Delay | None:
+def _delay_of(current: PlanningRound, partition: PartitionMetadata) -> Delay | None:
     if partition.leader_id is None:
-        return NoLeader.of(current, partition)
+        return NoLeaderObstacle.of(current, partition)
     state = current.state
     for broker_id in leaving_replicas(state, partition):
         if (records := records_at_risk(state, current.disks, partition, broker_id)) is not None:
-            return _needed_replica(current, partition, broker_id, records)
+            return _needed_replica_delay(current, partition, broker_id, records)
     if (verifier := verifier_of(state, partition)) is not None:
-        return _proof(current, partition, verifier)
-    moves_in_steps = rules_of(state) >= Level.MOVES_IN_STEPS
+        return _verification_delay(current, partition, verifier)
+    moves_in_steps = finalized_level(state) >= Level.MOVES_IN_STEPS
     if moves_in_steps and not partition.copying_replicas:
-        return _too_few_in_sync(current, partition)
+        return _min_isr_delay(current, partition)
     for broker_id in partition.copying_replicas if moves_in_steps else partition.target_replicas:
         if broker_id not in partition.isr and (
-            delay := _unable_replica(current, partition, broker_id)
+            delay := _unavailable_replica_delay(current, partition, broker_id)
         ):
             return delay
     if (throttle := pausing_throttle(state, partition)) is not None:
         return f"the move of {{}} is paused, because {throttle}"
     is_stalled = current.history.now_ms - current.history.progress_ms >= STALLED_MS
-    return _STALLED if is_stalled and partition.copying_replicas else None
+    return _STALLED_OBSTACLE if is_stalled and partition.copying_replicas else None
 
 
-def proofs_by_verifier(current: Round) -> dict[int, set[Hashable]]:
+def proofs_by_verifier(current: PlanningRound) -> dict[int, set[Hashable]]:
     """Return the progress of each verifier's proofs. Below level 30, verifiers do not report
     progress.
     """
     proofs: dict[int, set[Hashable]] = {}
-    for partition in current.moving if rules_of(current.state) >= Level.MOVES_IN_STEPS else ():
+    for partition in (
+        current.moving if finalized_level(current.state) >= Level.MOVES_IN_STEPS else ()
+    ):
         if (verifier := verifier_of(current.state, partition)) is not None:
             offset = current.disks.needed_replicas(partition, verifier).checked_offset
             proofs.setdefault(verifier, set()).add(
@@ -256,10 +268,12 @@ def proofs_by_verifier(current: Round) -> dict[int, set[Hashable]]:
     return proofs
 
 
-def _proof(current: Round, partition: PartitionMetadata, verifier_id: int) -> str | Obstacle:
+def _verification_delay(
+    current: PlanningRound, partition: PartitionMetadata, verifier_id: int
+) -> str | Obstacle:
     history = current.history
     if failure := current.disks.needed_replicas(partition, verifier_id).failure:
-        why = escaped(failure)
+        why = escape_braces(failure)
     elif history.now_ms - history.proof_progress_ms.get(verifier_id, history.now_ms) >= STALLED_MS:
         why = f"no progress for {time_text(STALLED_MS / 1000)}"
     else:
@@ -272,7 +286,7 @@ def _proof(current: Round, partition: PartitionMetadata, verifier_id: int) -> st
     )
 
 
-def _too_few_in_sync(current: Round, partition: PartitionMetadata) -> str | Obstacle:
+def _min_isr_delay(current: PlanningRound, partition: PartitionMetadata) -> str | Obstacle:
     """Return the delay of a lower replication factor or a cancellation, which waits until any of
     the remaining replicas is in sync.
     """
@@ -282,15 +296,17 @@ def _too_few_in_sync(current: Round, partition: PartitionMetadata) -> str | Obst
         f"{brokers_text({*partition.removing_replicas} & {*partition.isr})}, "
         f"until {brokers_text(behind)} {'is' if len(behind) == 1 else 'are'} in sync"
     )
-    if not all(isinstance(_unable_replica(current, partition, b), Obstacle) for b in behind):
+    if not all(
+        isinstance(_unavailable_replica_delay(current, partition, b), Obstacle) for b in behind
+    ):
         return cause
-    return Obstacle.with_steps(cause, *_steps_for_unable(current, partition, behind))
+    return Obstacle.with_steps(cause, *_unavailable_replica_steps(current, partition, behind))
 
 
-def _needed_replica(
-    current: Round, partition: PartitionMetadata, broker_id: int, records: str
+def _needed_replica_delay(
+    current: PlanningRound, partition: PartitionMetadata, broker_id: int, records: str
 ) -> str | Obstacle:
-    if broker_id in partition.unmatched_replicas and not _unable_replica(
+    if broker_id in partition.unmatched_replicas and not _unavailable_replica_delay(
         current, partition, broker_id
     ):
         return f"broker {broker_id} compares its copy of {{}} with the leader's before it leaves"
@@ -304,8 +320,8 @@ def _needed_replica(
     )
 
 
-def _unable_replica(
-    current: Round, partition: PartitionMetadata, broker_id: int
+def _unavailable_replica_delay(
+    current: PlanningRound, partition: PartitionMetadata, broker_id: int
 ) -> str | Obstacle | None:
     if broker_id not in current.live:
         cause = f"the move of {{}} needs broker {broker_id}, which is down"
@@ -315,7 +331,7 @@ def _unable_replica(
         cause = f"broker {broker_id} cannot store its replica of {{}}"
     else:
         return None
-    return Obstacle.with_steps(cause, *_steps_for_unable(current, partition, [broker_id]))
+    return Obstacle.with_steps(cause, *_unavailable_replica_steps(current, partition, [broker_id]))
 
 
 def repair_step(broker_ids: Collection[int]) -> Step:
@@ -323,8 +339,8 @@ def repair_step(broker_ids: Collection[int]) -> Step:
     return manual_step(Action.REPAIR_DISK, text, node_ids=broker_ids)
 
 
-def _steps_for_unable(
-    current: Round, partition: PartitionMetadata, broker_ids: Collection[int]
+def _unavailable_replica_steps(
+    current: PlanningRound, partition: PartitionMetadata, broker_ids: Collection[int]
 ) -> list[Step]:
     """Return the remedy for a move that waits for brokers that are down, or cannot store it.
 
@@ -334,11 +350,11 @@ def _steps_for_unable(
     steps = [start_step(down)] if down else []
     steps += [repair_step(live)] if live else []
     condition = "if that is impossible" if live else gone_condition(down)
-    if is_exact_move(partition):
-        return [*steps, CANCEL.only_if(condition)]
+    if is_user_reassignment(partition):
+        return [*steps, CANCEL_STEP.only_if(condition)]
     is_emptied = current.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE).issuperset(broker_ids)
     if not is_emptied:
         steps += current.emptying_steps(broker_ids, "drain" if live else "remove", condition)
-    if partition.replaced_replicas and not partition.move_reason.is_of_healing:
-        steps.append(CANCEL.only_if("to give up the move"))
+    if partition.replaced_replicas and not partition.move_reason.is_from_healing:
+        steps.append(CANCEL_STEP.only_if("to give up the move"))
     return steps

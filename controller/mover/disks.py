@@ -8,7 +8,7 @@ from controller.generated import control_pb2 as pb
 from controller.metadata.state import ClusterState, PartitionMetadata
 
 
-class Disks:
+class DiskReports:
     """The brokers' disk reports, by broker id. They are older than the metadata, and some may be
     missing.
     """
@@ -25,7 +25,7 @@ class Disks:
             if log.is_in_sync:
                 key = (log.topic_id, log.index)
                 self._sizes[key] = max(log.size_bytes, self._sizes.get(key, 0))
-        self._largest = max(self._sizes.values(), default=0)
+        self._largest_bytes = max(self._sizes.values(), default=0)
 
     def is_known(self, partition: PartitionMetadata) -> bool:
         return (partition.topic_id, partition.index) in self._sizes
@@ -43,7 +43,7 @@ class Disks:
             logs = (self._logs.get((b, partition.topic_id, partition.index)) for b in known)
             return max((log.size_bytes for log in logs if log is not None), default=0)
         is_new = partition.partition_epoch == 0 and partition.leader_id in self.reports
-        return 0 if is_new else self._largest
+        return 0 if is_new else self._largest_bytes
 
     def is_outdated(self, partition: PartitionMetadata) -> bool:
         """Return whether the size is unknown only until the leader's next report."""
@@ -51,7 +51,7 @@ class Disks:
 
     def is_damaged(self, partition: PartitionMetadata) -> bool:
         """Return whether all in-sync replicas have damage that is not repaired."""
-        logs = self._in_sync(partition)
+        logs = self._in_sync_logs(partition)
         return bool(logs) and all(log.is_damaged for log in logs)
 
     def bytes_left(self, partition: PartitionMetadata, broker_id: int) -> int:
@@ -102,6 +102,6 @@ class Disks:
         report = self.reports.get(broker_id)
         return [] if report is None else [space for space in report.disks if space.directory_id]
 
-    def _in_sync(self, partition: PartitionMetadata) -> list[pb.LogSize]:
+    def _in_sync_logs(self, partition: PartitionMetadata) -> list[pb.LogSize]:
         logs = (self._logs.get((b, partition.topic_id, partition.index)) for b in partition.isr)
         return [log for log in logs if log is not None and log.is_in_sync]

@@ -14,11 +14,11 @@ from dataclasses import replace
 from typing import Final
 
 from controller.metadata.goals import Goal, GoalKind, GoalState
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import MoveReason, PartitionMetadata
-from controller.mover.delays import CANCEL, Delays, NoLeader
-from controller.mover.planning import MOVES_MAX, Planned, Round, is_exact_move
-from controller.mover.space import up_to_percent
+from controller.mover.delays import CANCEL_STEP, MoveDelays, NoLeaderObstacle
+from controller.mover.planning import MOVES_MAX, PlannedMoves, PlanningRound, is_user_reassignment
+from controller.mover.space import percent_limit
 from controller.partitions.healing_policy import is_paused
 from controller.partitions.remedies import gone_condition
 from ottla.core.health.remedies import brokers_text, start_step
@@ -38,7 +38,7 @@ left to copy.
 class Healing:
     """Plans the self-healing moves of one planning round."""
 
-    def __init__(self, current: Round) -> None:
+    def __init__(self, current: PlanningRound) -> None:
         self.needs_reports = False
         self._round = current
         self._state = current.state
@@ -47,25 +47,25 @@ class Healing:
         self._dead = current.dead
         self._down = current.absent_ms.keys() - current.dead
         receivers = current.live - current.drained - current.brokers_of(GoalKind.FILL)
-        self._new = {
+        self._brokers_to_fill = {
             b for b in receivers - current.cordoned if current.state.brokers[b].awaits_fill
         }
         self._moving = [
-            partition for partition in current.moving if partition.move_reason.is_of_healing
+            partition for partition in current.moving if partition.move_reason.is_from_healing
         ]
-        self._copying = [(p, b) for p, b in current.copying if p.move_reason.is_of_healing]
-        self._limit = up_to_percent(current.policy.disk_percent_max)
-        self._delays = Delays(current)
+        self._copying = [(p, b) for p, b in current.copying if p.move_reason.is_from_healing]
+        self._limit = percent_limit(current.policy.disk_percent_max)
+        self._delays = MoveDelays(current)
 
     def decide(self) -> HealingStatus:
         self._end_goals()
         if not self._policy.is_enabled:
             return HealingStatus()
-        self._note_timers()
-        if not self._is_held():
-            self.needs_reports = bool(self._dead or self._new)
+        self._note_countdowns()
+        if not self._is_suspended():
+            self.needs_reports = bool(self._dead or self._brokers_to_fill)
             self._add_goals()
-            for step in (self._cancel, self._replace, self._fill):
+            for step in (self._cancel_moves, self._replace, self._fill_new_brokers):
                 if not self._round.command.moves:
                     step()
         self._delays.explain(
@@ -77,27 +77,27 @@ class Healing:
         """Record a goal for each dead broker, so that it also counts as dead for the next active
         controller.
         """
-        if rules_of(self._state) >= Level.GOALS:
+        if finalized_level(self._state) >= Level.GOALS:
             for broker_id in sorted(self._dead - self._round.brokers_of(GoalKind.REPLACE)):
                 self._round.record(Goal(GoalKind.REPLACE, broker_id), GoalState.ACTIVE)
 
     def _end_goals(self) -> None:
         for goal in self._round.goals:
-            if not goal.is_of_healing:
+            if not goal.is_from_healing:
                 continue
             if goal.broker_id in self._round.live or not self._policy.is_enabled:
                 self._round.record(goal, GoalState.WITHDRAWN)
             elif goal.broker_id not in self._dead:
                 self._round.record(goal, GoalState.REACHED)
 
-    def _note_timers(self) -> None:
+    def _note_countdowns(self) -> None:
         for broker_id in sorted(self._down):
             left = time_text((self._policy.delay_ms - self._round.absent_ms[broker_id]) / 1000)
             self._delays.add(f"broker {broker_id} is down, and counts as dead in {left}")
-        if self._dead or self._new:
+        if self._dead or self._brokers_to_fill:
             self._delays.note_rejections()
 
-    def _is_held(self) -> bool:
+    def _is_suspended(self) -> bool:
         """Return whether a pause or an outage forbids all changes."""
         outage_ms, now_ms = self._history.outage_ms, self._history.now_ms
         if is_paused(self._state):
@@ -118,7 +118,7 @@ class Healing:
 
     # ---- the three steps
 
-    def _cancel(self) -> None:
+    def _cancel_moves(self) -> None:
         current = self._round
         for partition in self._moving:
             if not partition.copying_replicas or partition.leader_id is None:
@@ -127,7 +127,7 @@ class Healing:
                 continue
             if self._needs_dead_replica(partition):
                 current.cancel(partition, "the dead replica may have records that the others lack")
-            elif self._has_returned(partition):
+            elif self._has_dead_broker_returned(partition):
                 current.cancel(partition, f"{brokers_text(partition.replaced_replicas)} returned")
 
     def _replace(self) -> None:
@@ -144,14 +144,14 @@ class Healing:
                 movable.add(partition)
             else:
                 self._delays.add(obstacle, partition)
-        if not movable or (current.is_patient and self._delays.awaits_reports()):
+        if not movable or (current.awaits_missing_reports and self._delays.awaits_reports()):
             return
         changes = current.plan(
             lambda partition: partition in movable and not current.disks.is_outdated(partition),
             current.brokers(self._limit, emptied=self._dead),
             Wishes(keep=True, partial=True),
         )
-        self._begin(changes, MoveReason.REPLACE)
+        self._begin_moves(changes, MoveReason.REPLACE)
         if changes or self._is_replacing() or self._down:
             return
         self._delays.awaits_reports()
@@ -171,21 +171,21 @@ class Healing:
         )
         self._delays.add(obstacle, *movable)
 
-    def _fill(self) -> None:
+    def _fill_new_brokers(self) -> None:
         current = self._round
-        if not self._new:
+        if not self._brokers_to_fill:
             return
         if (why := self._fill_delay()) is not None:
-            self._delays.add(f"{brokers_text(self._new)} will be filled once {why}")
+            self._delays.add(f"{brokers_text(self._brokers_to_fill)} will be filled once {why}")
             return
         if self._delays.awaits_reports():
             return
-        wishes = Wishes(fill=frozenset(self._new), partial=True)
+        wishes = Wishes(fill=frozenset(self._brokers_to_fill), partial=True)
         changes = current.plan(current.is_steady, current.brokers(self._limit), wishes)
-        self._begin(changes, MoveReason.FILL)
+        self._begin_moves(changes, MoveReason.FILL)
         if changes or self._copying:
             return
-        if full := current.short_of_space(self._new, self._limit):
+        if full := current.short_of_space(self._brokers_to_fill, self._limit):
             percent = self._policy.disk_percent_max
             obstacle = Obstacle.with_steps(
                 f"{brokers_text(full)} cannot be filled: a disk would be above {percent} %",
@@ -197,30 +197,30 @@ class Healing:
                 ),
             )
             self._delays.add(obstacle)
-        if gone := current.gone_brokers_in_the_way(self._new, self._limit):
+        if gone := current.gone_brokers_blocking_fill(self._brokers_to_fill, self._limit):
             self._delays.add(
-                f"{brokers_text(self._new)} will be filled once the replicas of "
+                f"{brokers_text(self._brokers_to_fill)} will be filled once the replicas of "
                 f"{brokers_text(gone)} are replaced"
             )
         elif current.is_settled:
-            filled = self._new.difference(full, self._history.retry_at_ms)
+            filled = self._brokers_to_fill.difference(full, self._history.retry_at_ms)
             current.command.filled_broker_ids.extend(sorted(filled))
         else:
             self._delays.add(
-                f"{brokers_text(self._new)} will be filled once all replicas are in sync"
+                f"{brokers_text(self._brokers_to_fill)} will be filled once all replicas are in sync"
             )
 
     # ---- conditions
 
-    def _obstacle_of(self, partition: PartitionMetadata) -> Obstacle | NoLeader | None:
+    def _obstacle_of(self, partition: PartitionMetadata) -> Obstacle | NoLeaderObstacle | None:
         """Return why the dead replica of a partition cannot be replaced, or None if it can."""
         if partition.leader_id is None:
-            return NoLeader.of(self._round, partition)
+            return NoLeaderObstacle.of(self._round, partition)
         dead = self._dead.intersection(partition.replicas)
-        if is_exact_move(partition):
+        if is_user_reassignment(partition):
             cause = "a user's reassignment of {} waits for a dead broker"
             return Obstacle.with_steps(
-                cause, start_step(dead), CANCEL.only_if(gone_condition(dead))
+                cause, start_step(dead), CANCEL_STEP.only_if(gone_condition(dead))
             )
         if self._needs_dead_replica(partition):
             steps = self._round.emptying_steps(dead, "drain", "to give the copy up")
@@ -237,13 +237,13 @@ class Healing:
         This applies only at level 28, where a move ends without a proof.
         """
         dead = self._dead.intersection(partition.original_replicas)
-        if not dead or rules_of(self._state) >= Level.GOALS:
+        if not dead or finalized_level(self._state) >= Level.GOALS:
             return False
         return not dead.isdisjoint(partition.unmatched_replicas) or self._round.disks.is_damaged(
             partition
         )
 
-    def _has_returned(self, partition: PartitionMetadata) -> bool:
+    def _has_dead_broker_returned(self, partition: PartitionMetadata) -> bool:
         return (
             partition.move_reason is MoveReason.REPLACE
             and {*partition.original_replicas} <= {*partition.isr}
@@ -271,7 +271,7 @@ class Healing:
 
     # ---- moves and the status
 
-    def _begin(self, changes: Planned, reason: MoveReason) -> None:
+    def _begin_moves(self, changes: PlannedMoves, reason: MoveReason) -> None:
         """Begin as many changes as the limits allow, those with the fewest copies first."""
         copies: Counter[int] = Counter()
         bytes_left: Counter[int] = Counter()

@@ -20,7 +20,7 @@ have space, for example if it lacks file descriptors. Each cancelled move raises
 """
 
 
-class History:
+class MoverHistory:
     """The mover's observations from earlier rounds. All times are on the scale of `now_ms`."""
 
     def __init__(self) -> None:
@@ -33,7 +33,7 @@ class History:
         """When a broker last became live."""
         self.outage_ms: int | None = None
         """When too many brokers were last absent."""
-        self.asked_since_ms: int | None = None
+        self.reports_requested_since_ms: int | None = None
         """When the controller began to ask the brokers for reports, or None while it does not ask.
         """
         self.progress_ms = 0
@@ -49,10 +49,10 @@ class History:
         applies to brokers with several directories.
         """
         self._live: set[tuple[int, int]] = set()
-        self._least_left: dict[Hashable, int] = {}
+        self._least_bytes_left: dict[Hashable, int] = {}
         self._proofs: Mapping[int, Set[Hashable]] = {}
 
-    def copy(self) -> History:
+    def copy(self) -> MoverHistory:
         """Return a copy that a dry run can change. A shallow copy suffices, because no method
         changes a collection in place.
         """
@@ -88,11 +88,12 @@ class History:
         them.
         """
         least = {
-            key: min(left, self._least_left.get(key) or left) for key, left in bytes_left.items()
+            key: min(left, self._least_bytes_left.get(key) or left)
+            for key, left in bytes_left.items()
         }
-        if not least or least != self._least_left:
+        if not least or least != self._least_bytes_left:
             self.progress_ms = self.now_ms
-        self._least_left = least
+        self._least_bytes_left = least
 
     def on_proofs(self, proofs: Mapping[int, Set[Hashable]]) -> None:
         """Record the state of each verifier's proofs. A verifier works on its proofs in turns."""
@@ -102,11 +103,11 @@ class History:
         }
         self._proofs = proofs
 
-    def on_asking(self, *, is_asking: bool) -> None:
+    def on_reports_needed(self, *, is_asking: bool) -> None:
         if not is_asking:
-            self.asked_since_ms = None
-        elif self.asked_since_ms is None:
-            self.asked_since_ms = self.now_ms
+            self.reports_requested_since_ms = None
+        elif self.reports_requested_since_ms is None:
+            self.reports_requested_since_ms = self.now_ms
 
 
 def _is_outage(state: ClusterState, absent_ids: Set[int]) -> bool:

@@ -10,16 +10,16 @@ from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
-from controller.active.active_controller import PROPOSAL_MS, ActiveController
+from controller.active.active_controller import PROPOSAL_TIMEOUT_MS, ActiveController
 from controller.active.sessions import Sessions
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
 from controller.metadata.goals import Goal
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, MoveReason
-from controller.mover.history import History
-from controller.partitions.healing_policy import Policy, is_paused
+from controller.mover.history import MoverHistory
+from controller.partitions.healing_policy import HealingPolicy, is_paused
 from controller.quorum.metadata_log import ProposalLost
 from controller.settings import ControllerSettings
 from ottla.core.clock import Clock
@@ -31,17 +31,17 @@ from ottla.protocol.calls.healing import HealingStatus, Obstacle
 from storage.process.interpreter import compute_in_thread
 
 if TYPE_CHECKING:
-    from controller.mover.rounds import Outcome
+    from controller.mover.rounds import RoundOutcome
 
 logger = logging.getLogger(__name__)
 
 PAUSE_MS_MAX: Final = 20_000
-PAUSE_PER_WORK: Final = 10
+PAUSE_TO_WORK_RATIO: Final = 10
 """The pause after a planning round lasts this many times as long as the round."""
 REPORT_AGE_MS_MAX: Final = 60_000
 REPORT_WAIT_MS_MAX: Final = 5_000
 PROBLEMS_MAX: Final = 10
-FAILED: Final = Obstacle.with_steps(
+PLANNING_FAILED: Final = Obstacle.with_steps(
     "the planning has failed",
     manual_step(Action.INVESTIGATE, "report the error in the controller's log"),
 )
@@ -66,7 +66,7 @@ class Mover:
     ) -> None:
         self.healing_change_count = 0
         """The number of moves that healing has begun or cancelled in this process."""
-        self.outcome: Outcome | None = None
+        self.outcome: RoundOutcome | None = None
         """The outcome of the last round, or None while there is no work."""
         self.has_failed = False
         """Whether the last round has raised an error."""
@@ -76,9 +76,9 @@ class Mover:
         self._settings = settings
         self._clock = clock
         self._propose = propose
-        self._history = History()
+        self._history = MoverHistory()
         self._now_ms = 0
-        self._deciding = asyncio.Lock()
+        self._planning_lock = asyncio.Lock()
 
     @property
     def state(self) -> ClusterState:
@@ -92,7 +92,7 @@ class Mover:
         if not self._policy().is_enabled:
             return HealingStatus()
         if self.has_failed:
-            return HealingStatus("blocked", obstacles=(FAILED,))
+            return HealingStatus("blocked", obstacles=(PLANNING_FAILED,))
         if self.outcome is None or self.outcome.healing.state == "off":
             last = HealingStatus("waiting", waiting=("the controller examines the cluster",))
         else:
@@ -133,27 +133,29 @@ class Mover:
         while True:
             controller_epoch = self._active.controller_epoch
             if controller_epoch is None:
-                self._forget()
+                self._reset()
                 await self._active.changed.wait()
             elif self._has_work():
                 await self._run_rounds(controller_epoch)
-                self._forget()
+                self._reset()
             else:
-                self._forget()
+                self._reset()
                 await self._image.changed.wait()
                 await asyncio.sleep(
                     self._settings.healing_round_ms / 1000
                 )  # changes come in bursts
 
-    def _policy(self) -> Policy:
-        return Policy.of(self.state, self._settings)
+    def _policy(self) -> HealingPolicy:
+        return HealingPolicy.of(self.state, self._settings)
 
     def _has_work(self) -> bool:
         state = self.state
         if self._policy().is_enabled or state.active_goals():
             return True
         # The rounds also find out why the moves of users wait.
-        return rules_of(state) >= Level.GOALS and any(p.is_reassigning for p in state.partitions())
+        return finalized_level(state) >= Level.GOALS and any(
+            p.is_reassigning for p in state.partitions()
+        )
 
     async def _run_rounds(self, controller_epoch: int) -> None:
         await compute_in_thread(partial(import_module, "controller.mover.rounds"))
@@ -163,14 +165,14 @@ class Mover:
             if self.outcome is None or not self.outcome.is_idle or offset != self._image.offset:
                 offset = self._image.offset
                 await self._try_round()
-            pause_ms = min(PAUSE_PER_WORK * (self._clock.now_ms() - began_ms), PAUSE_MS_MAX)
+            pause_ms = min(PAUSE_TO_WORK_RATIO * (self._clock.now_ms() - began_ms), PAUSE_MS_MAX)
             pause_ms = max(pause_ms, self._settings.healing_round_ms)
             await asyncio.sleep(pause_ms / 1000)
             self._now_ms += pause_ms
 
-    def _forget(self) -> None:
+    def _reset(self) -> None:
         self.outcome, self.has_failed = None, False
-        self._history, self._now_ms = History(), 0
+        self._history, self._now_ms = MoverHistory(), 0
 
     async def _try_round(self) -> None:
         try:
@@ -183,27 +185,27 @@ class Mover:
             self.outcome, self.has_failed = None, True
         if self.outcome is not None and self.outcome.needs_reports:
             for session in self._sessions.all():
-                session.ask_for_disks()
+                session.request_disk_report()
 
-    async def run_round(self, stated: Sequence[Goal] = (), *, commits: bool = True) -> Outcome:
+    async def run_round(self, stated: Sequence[Goal] = (), *, commits: bool = True) -> RoundOutcome:
         """Plan one round, and commit its changes if `commits` is true.
 
         Raises ProtocolError or ProposalLost.
         """
         from controller.mover.rounds import decide_round
 
-        async with self._deciding:
+        async with self._planning_lock:
             state, history = self.state.copy(), self._history.copy()
             decide = partial(decide_round, state, self.reports(), self._policy(), history)
             outcome = await compute_in_thread(partial(decide, self._now_ms, stated))
             if commits and self._active.controller_epoch == state.controller_epoch:
-                self._note(outcome, history)
+                self._record_outcome(outcome, history)
             if commits and outcome.has_changes:
                 result = await self.commit(pb.Command(pursue_goals=outcome.command), state)
                 self._log_changes(outcome, result, state)
             return outcome
 
-    def _note(self, outcome: Outcome, history: History) -> None:
+    def _record_outcome(self, outcome: RoundOutcome, history: MoverHistory) -> None:
         healing = outcome.healing
         if healing.state != self.healing_status.state:
             logger.info("healing is %s", "; ".join((healing.state, *healing.waiting)))
@@ -214,17 +216,17 @@ class Mover:
         ProposalLost.
         """
         command.controller_epoch = planned_on.controller_epoch
-        result = await self._propose(command, PROPOSAL_MS)
+        result = await self._propose(command, PROPOSAL_TIMEOUT_MS)
         if result.error_code:
             raise ProtocolError(ErrorCode(result.error_code), result.message)
         return result
 
-    def _log_changes(self, outcome: Outcome, result: pb.Result, state: ClusterState) -> None:
+    def _log_changes(self, outcome: RoundOutcome, result: pb.Result, state: ClusterState) -> None:
         begun = {(partition.topic, partition.index) for partition in result.partitions}
         for move in outcome.command.moves:
             name = (state.topics[move.topic_id].name, move.index)
             if name in begun:
-                is_of_healing = MoveReason(move.reason).is_of_healing
+                is_of_healing = MoveReason(move.reason).is_from_healing
                 self.healing_change_count += is_of_healing
                 initiator = "healing" if is_of_healing else "the controller"
                 logger.info("%s reassigns %s-%d %s", initiator, *name, outcome.explanations[name])
@@ -254,15 +256,15 @@ class Mover:
             b for reassignment in command.partitions for b in reassignment.target.replicas
         } & {*state.brokers}
         has_choice = any(len(state.brokers[b].directory_ids) > 1 for b in targets)
-        if not has_choice or rules_of(state) < Level.DIRECTORIES:
+        if not has_choice or finalized_level(state) < Level.DIRECTORIES:
             return
         await compute_in_thread(partial(import_module, "controller.mover.requests"))
-        from controller.mover.disks import Disks
+        from controller.mover.disks import DiskReports
         from controller.mover.requests import add_directories
 
         await self.refresh_reports(min(timeout_ms // 4, REPORT_WAIT_MS_MAX))
         state, reports = self.state.copy(), self.reports()
-        await compute_in_thread(lambda: add_directories(state, Disks(reports), command))
+        await compute_in_thread(lambda: add_directories(state, DiskReports(reports), command))
 
     async def refresh_reports(self, wait_ms_max: int = REPORT_WAIT_MS_MAX) -> None:
         """Ask all live brokers for disk reports, and wait at most `wait_ms_max` for them."""
@@ -274,7 +276,7 @@ class Mover:
                     for session in self._sessions.all():
                         if session not in asked:
                             asked.add(session)
-                            session.ask_for_disks()
+                            session.request_disk_report()
                     await self._sessions.changed.wait()
 
     def _lacks_newer_report(self, before: dict[int, control_pb2.DiskReport]) -> bool:

@@ -17,8 +17,14 @@ from controller.decisions.removal_commands import leaving_replicas
 from controller.decisions.set_aside_commands import folder_obstacle
 from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.metadata.state import MoveReason, PartitionMetadata
-from controller.mover.delays import Delays, NoLeader, absence_text, escaped, repair_step
-from controller.mover.planning import MOVES_MAX, Planned, Round, is_exact_move
+from controller.mover.delays import (
+    MoveDelays,
+    NoLeaderObstacle,
+    down_broker_remedy,
+    escape_braces,
+    repair_step,
+)
+from controller.mover.planning import MOVES_MAX, PlannedMoves, PlanningRound, is_user_reassignment
 from controller.mover.space import most_of_free_space
 from controller.partitions.cordons import uncordon_step
 from ottla.core.health.remedies import brokers_text, start_step
@@ -27,10 +33,10 @@ from ottla.core.reassignment.planner import Broker, Change, PlacementError, Wish
 from ottla.protocol.calls.healing import Obstacle
 from ottla.protocol.calls.moves import Progress
 
-STOPPED_MS: Final = 10_000
+STOPPED_AFTER_MS: Final = 10_000
 """A fenced broker that has not shut down counts as stopped after this time. Earlier, it may only
 have paused, and would register again as a new broker."""
-_REASONS: Final = {
+_MOVE_REASON_BY_GOAL: Final = {
     GoalKind.DRAIN: MoveReason.DRAIN,
     GoalKind.REMOVE: MoveReason.DRAIN,
     GoalKind.FILL: MoveReason.REQUESTED_FILL,
@@ -40,13 +46,13 @@ _REASONS: Final = {
 
 
 @dataclass(slots=True)
-class Pursuit:
+class GoalPlan:
     """One goal's unfinished partitions, planned moves and delays in one planning round."""
 
     goal: Goal
     unfinished: list[PartitionMetadata]
-    delays: Delays
-    planned: Planned = field(default_factory=list)
+    delays: MoveDelays
+    planned: PlannedMoves = field(default_factory=list)
     """All further moves that the goal needs and that are possible, whether they begin or not."""
     refusal: Obstacle | None = None
     """Why no complete plan exists. A new goal is refused with this reason."""
@@ -55,14 +61,14 @@ class Pursuit:
         self.refusal = obstacle
         self.delays.add(obstacle)
 
-    def progress(self, current: Round) -> Progress:
+    def progress(self, current: PlanningRound) -> Progress:
         partitions = {*self.unfinished, *(partition for partition, _ in self.planned)}
         progress = progress_of(current, [*partitions], self.delays)
         return replace(progress, is_blocked=False) if self.planned else progress
 
 
 def progress_of(
-    current: Round, partitions: Sequence[PartitionMetadata], delays: Delays
+    current: PlanningRound, partitions: Sequence[PartitionMetadata], delays: MoveDelays
 ) -> Progress:
     bytes_left = sum(
         current.disks.bytes_left(partition, broker_id)
@@ -78,42 +84,46 @@ def progress_of(
 class OperatorGoals:
     """Plans the moves for all goals of operators in one planning round."""
 
-    def __init__(self, current: Round) -> None:
+    def __init__(self, current: PlanningRound) -> None:
         self._round = current
-        self._pursuits = [
-            Pursuit(goal, unfinished_partitions(current.state, goal), Delays(current))
+        self._goal_plans = [
+            GoalPlan(goal, unfinished_partitions(current.state, goal), MoveDelays(current))
             for goal in current.goals
-            if not goal.is_of_healing
+            if not goal.is_from_healing
         ]
         self._moving = [
-            partition for partition in current.moving if partition.move_reason in _REASONS.values()
+            partition
+            for partition in current.moving
+            if partition.move_reason in _MOVE_REASON_BY_GOAL.values()
         ]
         self._copy_count = sum(
             bool(partition.isr and partition.copying_replicas) for partition in self._moving
         )
 
-    def decide(self) -> list[Pursuit]:
-        self._cancel()
-        factors = self._of(GoalKind.FACTOR)
+    def decide(self) -> list[GoalPlan]:
+        self._cancel_moves()
+        factors = self._plans_of_kind(GoalKind.FACTOR)
         for factor in dict.fromkeys(pursuit.goal.replication_factor for pursuit in factors):
             same = [pursuit for pursuit in factors if pursuit.goal.replication_factor == factor]
-            self._place(same, Wishes(factor, keep=True))
-        self._place(self._of(GoalKind.DRAIN, GoalKind.REMOVE), Wishes(keep=True))
-        self._fill(self._of(GoalKind.FILL))
-        for pursuit in self._of(GoalKind.REBALANCE):
+            self._place_replicas(same, Wishes(factor, keep=True))
+        self._place_replicas(
+            self._plans_of_kind(GoalKind.DRAIN, GoalKind.REMOVE), Wishes(keep=True)
+        )
+        self._fill(self._plans_of_kind(GoalKind.FILL))
+        for pursuit in self._plans_of_kind(GoalKind.REBALANCE):
             self._rebalance(pursuit)
             self._rebalance_around_obstacles(pursuit)
         self._update_rates()
-        for pursuit in self._pursuits:
+        for pursuit in self._goal_plans:
             pursuit.delays.explain(
                 partition for partition in pursuit.unfinished if partition.is_reassigning
             )
-        return self._pursuits
+        return self._goal_plans
 
-    def _of(self, *kinds: GoalKind) -> list[Pursuit]:
-        return [pursuit for pursuit in self._pursuits if pursuit.goal.kind in kinds]
+    def _plans_of_kind(self, *kinds: GoalKind) -> list[GoalPlan]:
+        return [pursuit for pursuit in self._goal_plans if pursuit.goal.kind in kinds]
 
-    def _cancel(self) -> None:
+    def _cancel_moves(self) -> None:
         current = self._round
         draining = current.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE)
         filling = current.brokers_of(GoalKind.FILL)
@@ -128,7 +138,7 @@ class OperatorGoals:
             if not receivers:
                 continue
             if sources & draining and receivers & draining:
-                continue  # `_place` chooses another receiver
+                continue  # `_place_replicas` chooses another receiver
             if partition.move_reason is MoveReason.DRAIN and sources and sources <= filling:
                 current.cancel(
                     partition, f"a fill has replaced the drain of {brokers_text(sources)}"
@@ -138,15 +148,15 @@ class OperatorGoals:
 
     # ---- drains and replication factors
 
-    def _place(self, pursuits: Sequence[Pursuit], wishes: Wishes) -> None:
+    def _place_replicas(self, pursuits: Sequence[GoalPlan], wishes: Wishes) -> None:
         """Give each partition its number of replicas, none of them on a broker that is drained."""
         current = self._round
         misplaced: dict[Goal, set[PartitionMetadata]] = {}
         for pursuit in pursuits:
             if not pursuit.unfinished:
-                self._finish(pursuit)
-            elif movable := self._movable(pursuit):
-                is_early = pursuit.delays.awaits_reports() and current.is_patient
+                self._finish_goal(pursuit)
+            elif movable := self._movable_partitions(pursuit):
+                is_early = pursuit.delays.awaits_reports() and current.awaits_missing_reports
                 if not is_early:
                     misplaced[pursuit.goal] = movable
         if not misplaced:
@@ -163,11 +173,11 @@ class OperatorGoals:
                 _fulfils(pursuit.goal, targets.get(p, p.target_replicas)) for p in goal_partitions
             ):
                 obstacle = obstacle or self._lack_of_brokers(wanted, brokers, wishes)
-                pursuit.refuse(self._with_ways_out(obstacle, pursuit.goal))
+                pursuit.refuse(self._with_alternatives(obstacle, pursuit.goal))
                 pursuit.delays.note_rejections()
-        self._begin(pursuits, planned)
+        self._begin_moves(pursuits, planned)
 
-    def _movable(self, pursuit: Pursuit) -> set[PartitionMetadata]:
+    def _movable_partitions(self, pursuit: GoalPlan) -> set[PartitionMetadata]:
         """Return the partitions whose target replicas must change and may change now."""
         current, movable = self._round, set()
         draining = current.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE)
@@ -175,14 +185,14 @@ class OperatorGoals:
             if current.is_planned(partition) or _fulfils(pursuit.goal, partition.target_replicas):
                 continue
             topic, _ = current.name(partition)
-            if is_exact_move(partition):
+            if is_user_reassignment(partition):
                 pursuit.delays.add_earlier_move(
                     "a user's reassignment of {} has to end first", partition
                 )
             elif partition.leader_id is None and current.state.unclean_election_allowed(topic):
                 # A new, empty replica would be elected.
-                pursuit.delays.add(NoLeader.of(current, partition), partition)
-            elif current.knows_disks and _is_only_on(
+                pursuit.delays.add(NoLeaderObstacle.of(current, partition), partition)
+            elif current.knows_directories and _has_records_only_on(
                 partition, draining & {*partition.joining_replicas}
             ):
                 pursuit.delays.add_earlier_move("the move of {} has to end first", partition)
@@ -217,7 +227,7 @@ class OperatorGoals:
             steps.append(uncordon_step(min(cordoned)).only_if(condition))
         return Obstacle.with_steps(cause, *steps)
 
-    def _with_ways_out(self, obstacle: Obstacle, goal: Goal) -> Obstacle:
+    def _with_alternatives(self, obstacle: Obstacle, goal: Goal) -> Obstacle:
         """Add the alternatives to a new drain or removal of a broker that is down.
 
         They do not apply to an active goal, which still lacks a receiver after the broker's return.
@@ -237,10 +247,10 @@ class OperatorGoals:
             replacement_step(state, broker_id).only_if("if a new node is to take its place"),
         )
 
-    def _finish(self, pursuit: Pursuit) -> None:
+    def _finish_goal(self, pursuit: GoalPlan) -> None:
         goal = pursuit.goal
         if (obstacle := folder_obstacle(self._round.state, goal.broker_id)) is not None:
-            pursuit.delays.add(replace(obstacle, cause=escaped(obstacle.cause)))
+            pursuit.delays.add(replace(obstacle, cause=escape_braces(obstacle.cause)))
         elif goal.kind is GoalKind.REMOVE and not self._has_stopped(goal.broker_id):
             pursuit.delays.add(
                 f"broker {goal.broker_id} is empty, and is unregistered once you stop it"
@@ -254,11 +264,11 @@ class OperatorGoals:
         if broker is None or not broker.fenced:
             return broker is None
         fenced_ms = history.now_ms - history.fenced_since_ms[broker.broker_id, broker.broker_epoch]
-        return broker.in_controlled_shutdown or fenced_ms >= STOPPED_MS
+        return broker.in_controlled_shutdown or fenced_ms >= STOPPED_AFTER_MS
 
     # ---- fills and a rebalance
 
-    def _fill(self, pursuits: Sequence[Pursuit]) -> None:
+    def _fill(self, pursuits: Sequence[GoalPlan]) -> None:
         current = self._round
         ready = {
             broker_id: pursuit
@@ -268,29 +278,29 @@ class OperatorGoals:
         }
         if not ready:
             return
-        if planned := self._replace_gone(ready.keys()):
-            self._begin([*ready.values()], planned)
+        if planned := self._plan_moves_from_gone_brokers(ready.keys()):
+            self._begin_moves([*ready.values()], planned)
             if any(pursuit.planned for pursuit in ready.values()):
                 return
         wishes = Wishes(fill=frozenset(ready), partial=True)
         planned = current.plan(current.is_steady, current.brokers(most_of_free_space), wishes)
-        self._begin([*ready.values()], planned)
+        self._begin_moves([*ready.values()], planned)
         busy = {broker_id for broker_id, pursuit in ready.items() if pursuit.unfinished}
-        if planned or len(busy) == len(ready) or (busy and not current.knows_disks):
+        if planned or len(busy) == len(ready) or (busy and not current.knows_directories):
             return
         full = current.short_of_space(ready.keys(), most_of_free_space)
         for broker_id, pursuit in ready.items():
             if busy:
-                self._is_settled(pursuit)  # it names the moves for which this fill waits
+                self._check_cluster_steady(pursuit)  # it names the moves for which this fill waits
             elif broker_id in full:
                 pursuit.refuse(_lack_of_space(broker_id))
                 if current.history.barred_until_ms:
                     pursuit.delays.note_rejections()
             elif broker_id in current.history.retry_at_ms:
                 pursuit.delays.note_rejections()
-            elif not self._is_settled(pursuit):
+            elif not self._check_cluster_steady(pursuit):
                 continue
-            elif gone := current.gone_brokers_in_the_way({broker_id}, most_of_free_space):
+            elif gone := current.gone_brokers_blocking_fill({broker_id}, most_of_free_space):
                 cause = (
                     f"broker {broker_id} lacks its share of the partitions that wait for "
                     f"{brokers_text(gone)}"
@@ -299,7 +309,7 @@ class OperatorGoals:
             else:
                 current.record(pursuit.goal, GoalState.REACHED)
 
-    def _replace_gone(self, filled: Set[int]) -> Planned:
+    def _plan_moves_from_gone_brokers(self, filled: Set[int]) -> PlannedMoves:
         """Plan moves from dead or unregistered brokers to the `filled` brokers. Each receives
         replicas up to the mean count, and no partition ends up in fewer racks.
         """
@@ -328,7 +338,7 @@ class OperatorGoals:
                 chosen.append((partition, change))
         return chosen
 
-    def _can_fill(self, pursuit: Pursuit, broker_id: int) -> bool:
+    def _can_fill(self, pursuit: GoalPlan, broker_id: int) -> bool:
         if broker_id not in self._round.live:
             start = manual_step(Action.START_NODE, "start it first", node_ids=[broker_id])
             steps = [start]
@@ -343,7 +353,7 @@ class OperatorGoals:
             pursuit.refuse(Obstacle.with_steps(f"broker {broker_id} is marked as drained", step))
         return pursuit.refusal is None and not pursuit.delays.awaits_reports()
 
-    def _rebalance(self, pursuit: Pursuit) -> None:
+    def _rebalance(self, pursuit: GoalPlan) -> None:
         """Plan the moves of a rebalance.
 
         The planner balances only the partitions that may move, so it runs only while all of them
@@ -354,11 +364,15 @@ class OperatorGoals:
             cause = f"the replicas of {brokers_text(current.absent_ms)} are down"
             pursuit.refuse(Obstacle.with_steps(cause, *current.start_or_remove(current.absent_ms)))
             return
-        if pursuit.unfinished or pursuit.delays.awaits_reports() or not self._is_settled(pursuit):
+        if (
+            pursuit.unfinished
+            or pursuit.delays.awaits_reports()
+            or not self._check_cluster_steady(pursuit)
+        ):
             return
         limit, wishes = most_of_free_space, Wishes(partial=True)
         if planned := current.plan(current.is_steady, current.brokers(limit), wishes):
-            self._begin([pursuit], planned)
+            self._begin_moves([pursuit], planned)
         elif current.history.retry_at_ms or current.history.barred_until_ms:
             pursuit.delays.note_rejections()
         elif full := current.receivers_without_other_files(current.live, limit, wishes):
@@ -367,17 +381,21 @@ class OperatorGoals:
         else:
             current.record(pursuit.goal, GoalState.REACHED)
 
-    def _rebalance_around_obstacles(self, pursuit: Pursuit) -> None:
+    def _rebalance_around_obstacles(self, pursuit: GoalPlan) -> None:
         """If the rebalance is blocked until an operator acts, balance the partitions that may
         move."""
         current = self._round
         pursuit.delays.explain(pursuit.unfinished)
-        if current.knows_disks and not current.silent and pursuit.progress(current).is_blocked:
+        if (
+            current.knows_directories
+            and not current.silent
+            and pursuit.progress(current).is_blocked
+        ):
             brokers = current.brokers(most_of_free_space)
             wishes = Wishes(partial=True, topics_only=True)
-            self._begin([pursuit], current.plan(current.is_movable, brokers, wishes))
+            self._begin_moves([pursuit], current.plan(current.is_movable, brokers, wishes))
 
-    def _is_settled(self, pursuit: Pursuit) -> bool:
+    def _check_cluster_steady(self, pursuit: GoalPlan) -> bool:
         current = self._round
         if current.is_settled:
             return True
@@ -392,7 +410,7 @@ class OperatorGoals:
                 )
             elif down := current.absent_ms.keys() & partition.replicas:
                 text = f"broker {min(down)} is down, and has replicas of {{}}"
-                pursuit.delays.add(f"{text}; {absence_text(current, min(down))}", partition)
+                pursuit.delays.add(f"{text}; {down_broker_remedy(current, min(down))}", partition)
             elif not current.is_steady(partition):
                 pursuit.delays.add("all replicas of {} have to be in sync first", partition)
         pursuit.delays.explain(current.moving)
@@ -400,10 +418,12 @@ class OperatorGoals:
 
     # ---- moves
 
-    def _begin(self, pursuits: Sequence[Pursuit], planned: Planned) -> None:
+    def _begin_moves(self, pursuits: Sequence[GoalPlan], planned: PlannedMoves) -> None:
         planned = self._round.choose_disks(planned, most_of_free_space)
         for partition, change in sorted(planned, key=lambda pair: len(pair[0].isr)):
-            served = [pursuit for pursuit in pursuits if _serves(pursuit.goal, partition, change)]
+            served = [
+                pursuit for pursuit in pursuits if _advances_goal(pursuit.goal, partition, change)
+            ]
             for pursuit in served:
                 pursuit.planned.append((partition, change))
             if not served or (change.added and self._copy_count >= MOVES_MAX):
@@ -412,17 +432,19 @@ class OperatorGoals:
             self._copy_count += bool(change.added)
             kind = served[0].goal.kind
             why = f"an operator has stated the goal '{kind.name.lower()}'"
-            self._round.move(partition, change.after, _REASONS[kind], why, _lowest_rate(served))
+            self._round.move(
+                partition, change.after, _MOVE_REASON_BY_GOAL[kind], why, _lowest_rate(served)
+            )
 
     def _update_rates(self) -> None:
         """Update the rates of running moves, since an operator may have set a goal again with
         another rate.
         """
-        owners: dict[PartitionMetadata, list[Pursuit]] = {}
-        for pursuit in self._pursuits:
+        owners: dict[PartitionMetadata, list[GoalPlan]] = {}
+        for pursuit in self._goal_plans:
             for partition in pursuit.unfinished:
                 if (
-                    partition.move_reason is _REASONS[pursuit.goal.kind]
+                    partition.move_reason is _MOVE_REASON_BY_GOAL[pursuit.goal.kind]
                     and partition.copying_replicas
                 ):
                     owners.setdefault(partition, []).append(pursuit)
@@ -435,7 +457,7 @@ class OperatorGoals:
                 )
 
 
-def _drops_needed_replica(current: Round, partition: PartitionMetadata) -> bool:
+def _drops_needed_replica(current: PlanningRound, partition: PartitionMetadata) -> bool:
     """Return whether a lower replication factor waits because the ISR needs a replica that it
     drops.
     """
@@ -448,7 +470,7 @@ def _drops_needed_replica(current: Round, partition: PartitionMetadata) -> bool:
     )
 
 
-def _is_only_on(partition: PartitionMetadata, broker_ids: Set[int]) -> bool:
+def _has_records_only_on(partition: PartitionMetadata, broker_ids: Set[int]) -> bool:
     """Return whether only replicas on these brokers are known to have all committed records.
 
     If a move has added these replicas, a new target that leaves them out is refused.
@@ -468,7 +490,7 @@ def _fulfils(goal: Goal, target: Sequence[int]) -> bool:
     return goal.broker_id not in target if goal.drains else len(target) == goal.replication_factor
 
 
-def _serves(goal: Goal, partition: PartitionMetadata, change: Change) -> bool:
+def _advances_goal(goal: Goal, partition: PartitionMetadata, change: Change) -> bool:
     if goal.drains:
         return goal.broker_id in change.removed
     if goal.kind is GoalKind.FILL:
@@ -476,7 +498,7 @@ def _serves(goal: Goal, partition: PartitionMetadata, change: Change) -> bool:
     return goal.topic_id in (None, partition.topic_id)
 
 
-def _lowest_rate(pursuits: Sequence[Pursuit]) -> int | None:
+def _lowest_rate(pursuits: Sequence[GoalPlan]) -> int | None:
     return min(
         (pursuit.goal.rate for pursuit in pursuits if pursuit.goal.rate is not None), default=None
     )

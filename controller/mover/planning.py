@@ -11,14 +11,14 @@ from typing import Final, TypeAlias
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import goal_message
 from controller.metadata.goals import Goal, GoalKind, GoalState
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, MoveReason, PartitionMetadata
-from controller.mover.disks import Disks
-from controller.mover.history import History
-from controller.mover.space import Disk, Space, SpaceLimit, all_free_space
+from controller.mover.disks import DiskReports
+from controller.mover.history import MoverHistory
+from controller.mover.space import ClusterSpace, Disk, SpaceLimit, all_free_space
 from controller.partitions.cordons import cordoned_brokers
 from controller.partitions.demotion import drained_brokers
-from controller.partitions.healing_policy import Policy
+from controller.partitions.healing_policy import HealingPolicy
 from controller.partitions.remedies import emptying_steps, gone_condition
 from ottla.core.health.remedies import brokers_text, start_step
 from ottla.core.health.steps import Action, Step, manual_step
@@ -29,16 +29,16 @@ from ottla.core.reassignment.planner import Broker, Change, PartitionPlace, Wish
 MOVES_MAX: Final = 1_000
 """The most moves in one command, and the most moves of operators' goals that copy at the same time.
 """
-REPORTS_MS_MAX: Final = 30_000
+REPORT_WAIT_MS_MAX: Final = 30_000
 """After this time, replicas are replaced without the reports that are missing."""
-SPACE_MS_MAX: Final = 600_000
+SPACE_WAIT_MS_MAX: Final = 600_000
 """After this time, a lower replication factor keeps the full replicas that are in sync."""
 
-Planned: TypeAlias = list[tuple[PartitionMetadata, Change]]
+PlannedMoves: TypeAlias = list[tuple[PartitionMetadata, Change]]
 MayMove: TypeAlias = Callable[[PartitionMetadata], bool]
 
 
-class Round:
+class PlanningRound:
     """The view of the cluster that all goals of one round plan with.
 
     Each plan therefore counts the moves of the earlier plans. A round changes a partition at most
@@ -49,15 +49,15 @@ class Round:
     def __init__(
         self,
         state: ClusterState,
-        disks: Disks,
-        policy: Policy,
-        history: History,
+        disks: DiskReports,
+        policy: HealingPolicy,
+        history: MoverHistory,
         now_ms: int,
         stated: Sequence[Goal],
     ) -> None:
         self.state = state
         self.disks = disks
-        self.knows_disks = rules_of(state) >= Level.DIRECTORIES
+        self.knows_directories = finalized_level(state) >= Level.DIRECTORIES
         self.policy = policy
         self.history = history
         self.partitions = [*state.partitions()]
@@ -89,7 +89,7 @@ class Round:
         """The explanation of each move of the command, by topic and partition."""
         self._targets: dict[tuple[str, int], tuple[int, ...]] = {}
         self._emptying_steps: dict[tuple[frozenset[int], str, str], list[Step]] = {}
-        self._chosen: dict[tuple[PartitionMetadata, int], Disk] = {}
+        self._chosen_disks: dict[tuple[PartitionMetadata, int], Disk] = {}
         """The disk of each replica that a plan of this round adds."""
 
     def _note_rejections(self) -> None:
@@ -125,12 +125,15 @@ class Round:
         return broker_id in self.dead or broker_id not in self.state.brokers
 
     @property
-    def is_patient(self) -> bool:
+    def awaits_missing_reports(self) -> bool:
         """Whether missing reports may still arrive."""
         history = self.history
-        if history.asked_since_ms is None:
+        if history.reports_requested_since_ms is None:
             return True
-        return history.now_ms - max(history.asked_since_ms, history.started_ms) < REPORTS_MS_MAX
+        return (
+            history.now_ms - max(history.reports_requested_since_ms, history.started_ms)
+            < REPORT_WAIT_MS_MAX
+        )
 
     def expects_space(self, partition: PartitionMetadata) -> bool:
         """Return whether lowering the replication factor should wait for disk space, so that the
@@ -139,11 +142,11 @@ class Round:
         The topic's other partitions free the followers' disks first. Otherwise the leader would
         stay full.
         """
-        since_ms = self.history.asked_since_ms
+        since_ms = self.history.reports_requested_since_ms
         return (
             partition.leader_id in partition.full_replicas
             and len(self.state.topics[partition.topic_id].partitions) >= len(partition.replicas)
-            and (since_ms is None or self.history.now_ms - since_ms < SPACE_MS_MAX)
+            and (since_ms is None or self.history.now_ms - since_ms < SPACE_WAIT_MS_MAX)
         )
 
     def _out_of_sync(self, partition: PartitionMetadata) -> tuple[int, ...]:
@@ -174,20 +177,20 @@ class Round:
         )
 
     @cached_property
-    def space(self) -> Space:
+    def space(self) -> ClusterSpace:
         """The space on the brokers' disks. It also counts the replicas that this round has planned
         so far.
         """
         barred = {directory_id for _, directory_id in self.history.barred_until_ms}
-        return Space(self.state, self.disks, self.partitions, barred)
+        return ClusterSpace(self.state, self.disks, self.partitions, barred)
 
     @cached_property
-    def _overfilling(self) -> set[tuple[PartitionMetadata, int]]:
+    def _overfilling_copies(self) -> set[tuple[PartitionMetadata, int]]:
         """The copies to cancel so that the other copies fit, on disks that have filled since the
         plan.
         """
         known = [partition for partition in self.partitions if self.disks.is_known(partition)]
-        space, found = Space(self.state, self.disks, known), set()
+        space, found = ClusterSpace(self.state, self.disks, known), set()
         for partition, broker_id in sorted(
             self.copying, key=lambda pair: -self.disks.bytes_left(*pair)
         ):
@@ -202,7 +205,7 @@ class Round:
                 found.add((partition, broker_id))
         return found
 
-    def _barred(self, partition: PartitionMetadata) -> frozenset[int]:
+    def _barred_brokers(self, partition: PartitionMetadata) -> frozenset[int]:
         """Return the brokers for `PartitionPlace.barred`.
 
         A cancelled copy cannot change its disk until it has left the partition.
@@ -210,11 +213,12 @@ class Round:
         unable = (*partition.offline_replicas, *partition.full_replicas)
         return frozenset(
             b
-            for b in (partition.removing_replicas if self.knows_disks else ())
-            if b not in partition.isr and (b in unable or not self._has_space_to_end(partition, b))
+            for b in (partition.removing_replicas if self.knows_directories else ())
+            if b not in partition.isr
+            and (b in unable or not self._has_space_to_catch_up(partition, b))
         )
 
-    def _has_space_to_end(self, partition: PartitionMetadata, broker_id: int) -> bool:
+    def _has_space_to_catch_up(self, partition: PartitionMetadata, broker_id: int) -> bool:
         """Return whether a replica that is to leave could stay, and catch up."""
         disk = self.space.disk_of(partition, broker_id)
         left = (
@@ -261,7 +265,7 @@ class Round:
             for b in sorted(self.live | self.absent_ms.keys())
         ]
 
-    def plan(self, may_move: MayMove, brokers: Iterable[Broker], wishes: Wishes) -> Planned:
+    def plan(self, may_move: MayMove, brokers: Iterable[Broker], wishes: Wishes) -> PlannedMoves:
         """Plan moves as if all reassignments had ended.
 
         Raises ConfigError if no complete plan exists, unless `wishes` allows a partial plan.
@@ -275,14 +279,14 @@ class Round:
                 is_pinned=name in self._targets or not may_move(partition),
                 out_of_sync=self._out_of_sync(partition),
                 eligible=(*partition.elr, *partition.full_replicas),
-                barred=self._barred(partition),
+                barred=self._barred_brokers(partition),
             )
             for name, partition in by_name.items()
         ]
-        changes = plan(places, brokers, replace(wishes, may_keep_racks=self.knows_disks))
+        changes = plan(places, brokers, replace(wishes, may_keep_racks=self.knows_directories))
         return [(by_name[change.topic, change.index], change) for change in changes]
 
-    def choose_disks(self, planned: Planned, limit: SpaceLimit) -> Planned:
+    def choose_disks(self, planned: PlannedMoves, limit: SpaceLimit) -> PlannedMoves:
         """Choose a disk for each new replica. A change that finds none is left to a later round."""
         added: defaultdict[int, list[PartitionMetadata]] = defaultdict(list)
         for partition, change in planned:
@@ -295,10 +299,10 @@ class Round:
                 if disk is None:
                     left_out.add(partition)
                 else:
-                    self._chosen[partition, broker_id] = disk
+                    self._chosen_disks[partition, broker_id] = disk
         return [(partition, change) for partition, change in planned if partition not in left_out]
 
-    def gone_brokers_in_the_way(self, filled: Set[int], limit: SpaceLimit) -> set[int]:
+    def gone_brokers_blocking_fill(self, filled: Set[int], limit: SpaceLimit) -> set[int]:
         """Return the brokers that are gone, if a fill needs their partitions for its share.
 
         Those partitions may not move for balance. An empty plan therefore does not show that the
@@ -368,13 +372,18 @@ class Round:
         self._targets[self.name(partition)] = tuple(target)
         directories = []
         for broker_id in sorted({*target} - {*partition.replicas}):
-            directory_id = self._chosen[partition, broker_id].add(self.disks.size_bytes(partition))
+            directory_id = self._chosen_disks[partition, broker_id].add(
+                self.disks.size_bytes(partition)
+            )
             if self.disks.has_several_directories(broker_id):
                 directories.append(
                     pb.PlannedDirectory(broker_id=broker_id, directory_id=directory_id)
                 )
         for broker_id in {*target}.intersection(partition.abandoned_replicas):
-            if self.knows_disks and (disk := self.space.disk_of(partition, broker_id)) is not None:
+            if (
+                self.knows_directories
+                and (disk := self.space.disk_of(partition, broker_id)) is not None
+            ):
                 disk.expected_bytes += self.disks.bytes_left(partition, broker_id)
         return directories
 
@@ -429,14 +438,14 @@ class Round:
         return (
             broker_id in partition.full_replicas
             or self.disks.is_on_failed_disk(self.state, partition, broker_id)
-            or (self.knows_disks and (partition, broker_id) in self._overfilling)
+            or (self.knows_directories and (partition, broker_id) in self._overfilling_copies)
         )
 
     def record(self, goal: Goal, state: GoalState) -> None:
         self.command.goals.append(goal_message(replace(goal, state=state)))
 
 
-def is_exact_move(partition: PartitionMetadata) -> bool:
+def is_user_reassignment(partition: PartitionMetadata) -> bool:
     """Return whether a user has named the target of the partition's move. No goal changes such a
     move.
     """

@@ -21,8 +21,8 @@ from controller.metadata.codec import folder_message, goal_message
 from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.metadata.state import ClusterState
 from controller.mover.delays import records_at_risk
-from controller.mover.disks import Disks
-from controller.mover.space import Space, all_free_space
+from controller.mover.disks import DiskReports
+from controller.mover.space import ClusterSpace, all_free_space
 from controller.partitions.cordons import assignment_fault
 from ottla.core.configs.config_spec import LONG_MAX, shown
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -31,10 +31,10 @@ from ottla.core.text.units import bytes_text
 from ottla.protocol.calls import moves
 from storage import names
 
-_KINDS: Final = {kind.name.lower(): kind for kind in GoalKind if kind is not GoalKind.REPLACE}
+_GOAL_KINDS: Final = {kind.name.lower(): kind for kind in GoalKind if kind is not GoalKind.REPLACE}
 
 
-def described(state: ClusterState, goal: Goal) -> moves.Goal:
+def describe_goal(state: ClusterState, goal: Goal) -> moves.Goal:
     topic = None if goal.topic_id is None else state.topics[goal.topic_id].name
     return moves.Goal(goal.kind.name.lower(), goal.broker_id, topic, goal.replication_factor)
 
@@ -49,14 +49,14 @@ def goals_of(state: ClusterState, arguments: moves.Arguments) -> list[Goal]:
     rates = {goal.key: goal.rate for goal in state.active_goals()}
     goals = [_goal_of(state, requested) for requested in arguments.goals]
     if len({goal.key for goal in goals}) < len(goals):
-        raise _invalid("the request has two goals for one broker or topic")
+        raise _invalid_request("the request has two goals for one broker or topic")
     return [replace(goal, rate=arguments.rate or rates.get(goal.key)) for goal in goals]
 
 
 def _goal_of(state: ClusterState, requested: moves.Goal) -> Goal:
-    kind = _KINDS.get(requested.kind)
+    kind = _GOAL_KINDS.get(requested.kind)
     if kind is None:
-        raise _invalid(f"there is no goal '{shown(requested.kind)}'")
+        raise _invalid_request(f"there is no goal '{shown(requested.kind)}'")
     if kind is GoalKind.REBALANCE:
         return Goal(kind)
     if kind is GoalKind.FACTOR:
@@ -83,7 +83,9 @@ def _goal_of(state: ClusterState, requested: moves.Goal) -> Goal:
     return goal
 
 
-def withdrawal(state: ClusterState, topics: Sequence[str]) -> tuple[pb.Command, list[moves.Goal]]:
+def withdrawal_command(
+    state: ClusterState, topics: Sequence[str]
+) -> tuple[pb.Command, list[moves.Goal]]:
     """Return the command that withdraws the operators' goals that move `topics`, and those goals.
 
     If `topics` is empty, all goals of operators are withdrawn.
@@ -95,16 +97,16 @@ def withdrawal(state: ClusterState, topics: Sequence[str]) -> tuple[pb.Command, 
             partition.topic_id in topic_ids for partition in unfinished_partitions(state, goal)
         )
 
-    goals = [goal for goal in active if not goal.is_of_healing and is_chosen(goal)]
+    goals = [goal for goal in active if not goal.is_from_healing and is_chosen(goal)]
     command = pb.PursueGoals(
         goals=[goal_message(replace(goal, state=GoalState.WITHDRAWN)) for goal in goals],
         premises=map(goal_message, active),
     )
-    return pb.Command(pursue_goals=command), [described(state, goal) for goal in goals]
+    return pb.Command(pursue_goals=command), [describe_goal(state, goal) for goal in goals]
 
 
-def reassignment(
-    state: ClusterState, disks: Disks, arguments: moves.Arguments
+def reassignment_command(
+    state: ClusterState, disks: DiskReports, arguments: moves.Arguments
 ) -> tuple[pb.Command, list[Change]]:
     """Return the command for a user's explicit reassignment, and the changes that it makes."""
     check_count(arguments.partitions, "partitions")
@@ -120,7 +122,9 @@ def reassignment(
                 partition=name, target=pb.ReplicaAssignment(replicas=move.replicas)
             )
         except ValueError:
-            raise _invalid(f"{move.topic}-{move.partition}: a number is too large") from None
+            raise _invalid_request(
+                f"{move.topic}-{move.partition}: a number is too large"
+            ) from None
     reassign_partitions(state, command)
     changes = []
     for move, wanted in zip(arguments.partitions, command.partitions, strict=True):
@@ -136,7 +140,7 @@ def reassignment(
 
 
 def add_directories(
-    state: ClusterState, disks: Disks, command: pb.ReassignPartitions
+    state: ClusterState, disks: DiskReports, command: pb.ReassignPartitions
 ) -> str | None:
     """Add a directory for each new replica that fits into one.
 
@@ -149,7 +153,10 @@ def add_directories(
             before = named_partition(state, wanted.partition)
             for broker_id in disks.reports.keys() & {*wanted.target.replicas} - {*before.replicas}:
                 added[broker_id].append((wanted, disks.size_bytes(before)))
-    space, lack = Space(state, disks, state.partitions()), assignment_fault(state, sorted(added))
+    space, lack = (
+        ClusterSpace(state, disks, state.partitions()),
+        assignment_fault(state, sorted(added)),
+    )
     for broker_id, replicas in sorted(added.items()):
         sizes = [size for _, size in replicas]
         chosen = space.choose(broker_id, sizes, all_free_space)
@@ -161,7 +168,7 @@ def add_directories(
     return lack
 
 
-def _lack_of_space(broker_id: int, needed_bytes: int, space: Space) -> str:
+def _lack_of_space(broker_id: int, needed_bytes: int, space: ClusterSpace) -> str:
     free = [
         bytes_text(max(free_bytes, 0))
         for free_bytes in space.free_bytes(broker_id, all_free_space) or (0,)
@@ -173,15 +180,15 @@ def _lack_of_space(broker_id: int, needed_bytes: int, space: Space) -> str:
     )
 
 
-def giving_up(
-    state: ClusterState, disks: Disks, arguments: moves.Arguments
+def give_up_replicas_command(
+    state: ClusterState, disks: DiskReports, arguments: moves.Arguments
 ) -> tuple[pb.Command, list[moves.Loss]]:
     """Return the command that removes a broker's replicas for which moves wait, and what may be
     lost.
     """
     broker_id = arguments.broker_id
     if broker_id is None:
-        raise _invalid("give-up needs a broker")
+        raise _invalid_request("give-up needs a broker")
     chosen = {(requested.topic, requested.partition) for requested in arguments.partitions}
     command, losses = pb.GiveUpReplicas(), []
     for partition in state.partitions():
@@ -198,14 +205,14 @@ def giving_up(
     return pb.Command(give_up_replicas=command), losses
 
 
-def giving_up_folders(
+def give_up_folders_command(
     state: ClusterState, arguments: moves.Arguments
 ) -> tuple[pb.Command, list[moves.Loss]]:
     """Return the command that gives up the folders that a broker has set aside, and what may be
     lost.
     """
     if arguments.broker_id is None:
-        raise _invalid("give-up needs a broker")
+        raise _invalid_request("give-up needs a broker")
     chosen = {(requested.topic, requested.partition) for requested in arguments.partitions}
     command, losses = pb.GiveUpFolders(broker_id=arguments.broker_id), []
     for folder in needed_folders(state, arguments.broker_id):
@@ -227,8 +234,8 @@ def _topic_id(state: ClusterState, name: str) -> bytes:
 
 def _check_rate(rate: int | None) -> None:
     if rate is not None and not 1 <= rate <= LONG_MAX:
-        raise _invalid(f"a throttle must be from 1 to {LONG_MAX} bytes per second")
+        raise _invalid_request(f"a throttle must be from 1 to {LONG_MAX} bytes per second")
 
 
-def _invalid(message: str) -> ProtocolError:
+def _invalid_request(message: str) -> ProtocolError:
     return ProtocolError(ErrorCode.INVALID_REQUEST, message)

@@ -15,13 +15,13 @@ from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.goals import Goal
 from controller.metadata.state import ClusterState
-from controller.mover.delays import Delays, proofs_by_verifier
-from controller.mover.disks import Disks
+from controller.mover.delays import MoveDelays, proofs_by_verifier
+from controller.mover.disks import DiskReports
 from controller.mover.healing import Healing
-from controller.mover.history import History
-from controller.mover.operator_goals import OperatorGoals, Pursuit, progress_of
-from controller.mover.planning import Round
-from controller.partitions.healing_policy import Policy
+from controller.mover.history import MoverHistory
+from controller.mover.operator_goals import GoalPlan, OperatorGoals, progress_of
+from controller.mover.planning import PlanningRound
+from controller.partitions.healing_policy import HealingPolicy
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.reassignment.planner import Change
 from ottla.protocol.calls.healing import HealingStatus
@@ -29,7 +29,7 @@ from ottla.protocol.calls.moves import Progress
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class RoundOutcome:
     command: pb.PursueGoals
     explanations: Mapping[tuple[str, int], str]
     """The explanation of each move of the command, by topic and partition."""
@@ -55,18 +55,18 @@ class Outcome:
 def decide_round(
     state: ClusterState,
     reports: Mapping[int, control_pb2.DiskReport],
-    policy: Policy,
-    history: History,
+    policy: HealingPolicy,
+    history: MoverHistory,
     now_ms: int,
     stated: Sequence[Goal] = (),
-) -> Outcome:
+) -> RoundOutcome:
     """Plan one round, update `history`, and return the outcome. `reports` are by broker id.
 
     Raises ProtocolError if one of the `stated` goals is new, and no complete plan for it exists.
     """
     if any(goal.topic_id and goal.topic_id not in state.topics for goal in stated):
         raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "a topic has just been deleted")
-    current = Round(state, Disks(reports), policy, history, now_ms, stated)
+    current = PlanningRound(state, DiskReports(reports), policy, history, now_ms, stated)
     history.on_copies(
         {(p.topic_id, p.index, b): current.disks.bytes_left(p, b) for p, b in current.copying}
     )
@@ -75,14 +75,14 @@ def decide_round(
     status = healing.decide()
     pursuits = OperatorGoals(current).decide()
     needs_reports = bool(current.moving or pursuits or healing.needs_reports)
-    history.on_asking(is_asking=needs_reports)
+    history.on_reports_needed(is_asking=needs_reports)
 
     requested = [pursuit for pursuit in pursuits if pursuit.goal in stated]
     _check_new_goals(state, requested)
     changes = {change for pursuit in requested for _, change in pursuit.planned}
-    delays = Delays(current)
+    delays = MoveDelays(current)
     delays.explain(current.moving)
-    return Outcome(
+    return RoundOutcome(
         command=current.command,
         explanations=current.explanations,
         healing=status,
@@ -93,7 +93,7 @@ def decide_round(
     )
 
 
-def _check_new_goals(state: ClusterState, requested: Sequence[Pursuit]) -> None:
+def _check_new_goals(state: ClusterState, requested: Sequence[GoalPlan]) -> None:
     active = {replace(goal, rate=None) for goal in state.active_goals()}
     for pursuit in requested:
         if pursuit.refusal is not None and replace(pursuit.goal, rate=None) not in active:

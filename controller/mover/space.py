@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 
 from controller.generated import control_pb2 as pb
 from controller.metadata.state import ClusterState, PartitionMetadata
-from controller.mover.disks import Disks
+from controller.mover.disks import DiskReports
 from controller.partitions.cordons import cordoned_directories
 from ottla.core.identifiers import Uuid
 
@@ -22,7 +22,7 @@ SpaceLimit: TypeAlias = Callable[[Sequence[pb.DiskSpace]], int]
 broker, because the controller cannot choose among them."""
 
 
-def up_to_percent(percent_max: int) -> SpaceLimit:
+def percent_limit(percent_max: int) -> SpaceLimit:
     """Return healing's limit, which fills a disk up to `percent_max`."""
 
     def limit(disks: Sequence[pb.DiskSpace]) -> int:
@@ -72,7 +72,7 @@ class Disk:
         return directory_id
 
 
-class Space:
+class ClusterSpace:
     """The disks of all brokers, once the replicas of `partitions` have caught up.
 
     `barred` are directories that receive nothing, whatever their reports say. Cordoned directories
@@ -82,7 +82,7 @@ class Space:
     def __init__(
         self,
         state: ClusterState,
-        disks: Disks,
+        disks: DiskReports,
         partitions: Iterable[PartitionMetadata],
         barred: Set[Uuid] = frozenset(),
     ) -> None:

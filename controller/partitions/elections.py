@@ -1,7 +1,7 @@
 """Elections: leader, ISR and eligible leader replicas of one partition when brokers join or fail.
 
 Pure. `elect` tries the steps below in order, and the first step that finds a leader decides.
-`_climb` implements this election order, with one function for each step.
+`_choose_leader` implements this election order, with one function for each step.
 
     1. the current leader, if it remains in sync     (or the preferred one, if asked for)
     2. the first member of the ISR, in the order of the replicas
@@ -41,7 +41,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import (
     BrokerRegistration,
     ClusterState,
@@ -52,18 +52,18 @@ from controller.metadata.state import (
 from controller.partitions.demotion import demoted_brokers, possible_leaders, preferred_leader
 from ottla.core.levels import Level
 
-NOBODY: Final[frozenset[int]] = frozenset()
+NO_BROKERS: Final[frozenset[int]] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
-class Electorate:
+class ElectionBrokers:
     """The brokers as they will be once the command is applied. They determine who may lead."""
 
     brokers: Mapping[int, BrokerRegistration]
-    demoted: frozenset[int] = NOBODY
+    demoted: frozenset[int] = NO_BROKERS
 
     @classmethod
-    def of(cls, state: ClusterState, *changed: BrokerRegistration) -> Electorate:
+    def of(cls, state: ClusterState, *changed: BrokerRegistration) -> ElectionBrokers:
         """Return the brokers of `state`, with those in `changed` replaced."""
         demoted = demoted_brokers(state)
         if not changed:
@@ -81,19 +81,19 @@ class Electorate:
 
 
 @dataclass(frozen=True, slots=True)
-class Unable:
+class UnavailableReplicas:
     """Replicas of a partition that cannot serve (offline) or take no appends (full)."""
 
     offline: tuple[int, ...]
     full: tuple[int, ...]
 
     @classmethod
-    def of(cls, partition: PartitionMetadata) -> Unable:
+    def of(cls, partition: PartitionMetadata) -> UnavailableReplicas:
         return cls(partition.offline_replicas, partition.full_replicas)
 
-    def without(self, broker_id: int) -> Unable:
+    def without(self, broker_id: int) -> UnavailableReplicas:
         """Return a copy without this broker's replica."""
-        return Unable(
+        return UnavailableReplicas(
             tuple(r for r in self.offline if r != broker_id),
             tuple(r for r in self.full if r != broker_id),
         )
@@ -105,9 +105,9 @@ class ElectionRules:
 
     min_insync_replicas: int
     unclean_allowed: bool
-    notes_unmatched: bool = True
+    tracks_unmatched: bool = True
     """Whether partitions have `unmatched_replicas`: from level 27 on."""
-    notes_last_leader: bool = True
+    tracks_last_leader: bool = True
     """Whether partitions have `last_leader_id`: from level 29 on."""
     needs_proof: bool = True
     """Whether a replica is removed only after another is verified, as from level 29 on."""
@@ -123,21 +123,21 @@ class ElectionRules:
         return cls(
             state.min_insync_replicas(topic_name),
             state.unclean_election_allowed(topic_name),
-            notes_unmatched=rules_of(state) >= Level.UNMATCHED_REPLICAS,
-            notes_last_leader=rules_of(state) >= Level.LAST_LEADER,
-            needs_proof=rules_of(state) >= Level.PROOFS,
-            moves_in_steps=rules_of(state) >= Level.MOVES_IN_STEPS,
+            tracks_unmatched=finalized_level(state) >= Level.UNMATCHED_REPLICAS,
+            tracks_last_leader=finalized_level(state) >= Level.LAST_LEADER,
+            needs_proof=finalized_level(state) >= Level.PROOFS,
+            moves_in_steps=finalized_level(state) >= Level.MOVES_IN_STEPS,
         )
 
 
 def elect(
     partition: PartitionMetadata,
-    electorate: Electorate,
+    electorate: ElectionBrokers,
     rules: ElectionRules,
     *,
-    lost_data: frozenset[int] = NOBODY,
+    lost_data: frozenset[int] = NO_BROKERS,
     prefer_first: bool = False,
-    unable: Unable | None = None,
+    unable: UnavailableReplicas | None = None,
 ) -> PartitionMetadata:
     """Return the partition after an election among `electorate`, or the same object if nothing
     changes.
@@ -147,9 +147,9 @@ def elect(
     cannot serve from this command on. If it is None, they stay the same.
     """
     if unable is None:
-        unable = Unable.of(partition)
+        unable = UnavailableReplicas.of(partition)
     candidates = Candidates.of(partition, electorate, unable, lost_data)
-    elected = _climb(candidates, rules, prefer_first=prefer_first)
+    elected = _choose_leader(candidates, rules, prefer_first=prefer_first)
     elr, last_known = (
         ((), ())
         if elected.may_lack_records
@@ -157,7 +157,7 @@ def elect(
     )
     waiting = not elected.isr and not elr
     unmatched = partition.unmatched_replicas
-    if elected.may_lack_records and not elected.has_longest_log and rules.notes_unmatched:
+    if elected.may_lack_records and not elected.has_longest_log and rules.tracks_unmatched:
         unmatched = partition.replicas
     changed = replace(
         partition,
@@ -177,13 +177,13 @@ def elect(
     )
     if changed == partition:
         return partition
-    return one_step_on(partition, completed(changed, electorate, rules))
+    return bump_epochs(partition, maybe_complete_reassignment(changed, electorate, rules))
 
 
 def _last_leader(
-    partition: PartitionMetadata, elected: Elected, rules: ElectionRules
+    partition: PartitionMetadata, elected: ElectionResult, rules: ElectionRules
 ) -> int | None:
-    if elected.leader_id is not None or not rules.notes_last_leader:
+    if elected.leader_id is not None or not rules.tracks_last_leader:
         return None
     last = partition.last_leader_id if partition.leader_id is None else partition.leader_id
     return last if last in partition.replicas else None
@@ -198,9 +198,9 @@ class Candidates(NamedTuple):
     partition: PartitionMetadata
     in_sync: tuple[int, ...]
     """The ISR that remains."""
-    holders: frozenset[int]
+    complete_replicas: frozenset[int]
     """Members of ISR and ELR that lost nothing: each has all committed records, live or not."""
-    able: tuple[int, ...]
+    available: tuple[int, ...]
     """Live replicas that can serve, those with free space first."""
     log_ends: tuple[LogEnd, ...]
     """Reports of live replicas that can serve and lost nothing since."""
@@ -212,8 +212,8 @@ class Candidates(NamedTuple):
     def of(
         cls,
         partition: PartitionMetadata,
-        electorate: Electorate,
-        unable: Unable,
+        electorate: ElectionBrokers,
+        unable: UnavailableReplicas,
         lost_data: frozenset[int],
     ) -> Candidates:
         able = [
@@ -228,15 +228,15 @@ class Candidates(NamedTuple):
         return cls(
             partition,
             in_sync=tuple(r for r in in_sync if r in with_space) or in_sync,
-            holders=frozenset((*partition.isr, *partition.elr)) - lost_data,
-            able=(*with_space, *(r for r in able if r in unable.full)),
+            complete_replicas=frozenset((*partition.isr, *partition.elr)) - lost_data,
+            available=(*with_space, *(r for r in able if r in unable.full)),
             log_ends=tuple(end for end in reports if end.broker_id not in without_log),
             unreadable=unreadable,
             demoted=electorate.demoted,
         )
 
 
-class Elected(NamedTuple):
+class ElectionResult(NamedTuple):
     """The outcome of an election step.
 
     The log of a leader that may lack committed records replaces all other logs, so no other replica
@@ -250,86 +250,90 @@ class Elected(NamedTuple):
     """Whether it is certain that no last-known member has a longer log on any disk."""
 
 
-NOBODY_LEADS: Final = Elected(None, ())
+NO_LEADER: Final = ElectionResult(None, ())
 
 
-def _climb(candidates: Candidates, rules: ElectionRules, *, prefer_first: bool) -> Elected:
+def _choose_leader(
+    candidates: Candidates, rules: ElectionRules, *, prefer_first: bool
+) -> ElectionResult:
     """Try the election steps in the order of the module's docstring, and return the first leader
     found.
     """
     return (
-        _current_leader(candidates, prefer_first=prefer_first)
-        or _first_in_sync(candidates)
-        or _first_eligible(candidates)
-        or _first_live(candidates, rules)
-        or _longest_log(candidates)
-        or _least_loss(candidates, rules)
-        or NOBODY_LEADS
+        _elect_current_leader(candidates, prefer_first=prefer_first)
+        or _elect_first_in_sync(candidates)
+        or _elect_first_eligible(candidates)
+        or _elect_first_live(candidates, rules)
+        or _elect_longest_log(candidates)
+        or _elect_with_least_loss(candidates, rules)
+        or NO_LEADER
     )
 
 
-def _current_leader(candidates: Candidates, *, prefer_first: bool) -> Elected | None:
+def _elect_current_leader(candidates: Candidates, *, prefer_first: bool) -> ElectionResult | None:
     partition, in_sync = candidates.partition, candidates.in_sync
     if prefer_first and (preferred := preferred_leader(partition, candidates.demoted)) in in_sync:
-        return Elected(preferred, in_sync)
+        return ElectionResult(preferred, in_sync)
     if partition.leader_id in possible_leaders(in_sync, candidates.demoted):
-        return Elected(partition.leader_id, in_sync)
+        return ElectionResult(partition.leader_id, in_sync)
     return None
 
 
-def _first_in_sync(candidates: Candidates) -> Elected | None:
+def _elect_first_in_sync(candidates: Candidates) -> ElectionResult | None:
     for replica in candidates.partition.replicas:
         if replica in possible_leaders(candidates.in_sync, candidates.demoted):
-            return Elected(replica, candidates.in_sync)
+            return ElectionResult(replica, candidates.in_sync)
     return None
 
 
-def _first_eligible(candidates: Candidates) -> Elected | None:
-    for replica in candidates.able:
-        if replica in candidates.holders:
-            return Elected(replica, (replica,))
+def _elect_first_eligible(candidates: Candidates) -> ElectionResult | None:
+    for replica in candidates.available:
+        if replica in candidates.complete_replicas:
+            return ElectionResult(replica, (replica,))
     return None
 
 
-def _first_live(candidates: Candidates, rules: ElectionRules) -> Elected | None:
+def _elect_first_live(candidates: Candidates, rules: ElectionRules) -> ElectionResult | None:
     if rules.unclean_allowed:
-        for replica in candidates.able:
-            if replica not in candidates.partition.without_directory:
-                return Elected(replica, (replica,), may_lack_records=True)
+        for replica in candidates.available:
+            if replica not in candidates.partition.replicas_missing_directory:
+                return ElectionResult(replica, (replica,), may_lack_records=True)
     return None
 
 
-def _longest_log(candidates: Candidates) -> Elected | None:
+def _elect_longest_log(candidates: Candidates) -> ElectionResult | None:
     partition, log_ends = candidates.partition, candidates.log_ends
-    if candidates.holders or not partition.last_known_elr:
+    if candidates.complete_replicas or not partition.last_known_elr:
         return None
     reported = candidates.unreadable.union(end.broker_id for end in log_ends)
     if not reported.issuperset(partition.last_known_elr):
         return None
-    without_log = partition.without_directory | candidates.unreadable
-    if awaits_log_ends(partition) and _awaited(partition, without_log):
+    without_log = partition.replicas_missing_directory | candidates.unreadable
+    if awaits_log_ends(partition) and _awaited_members(partition, without_log):
         return None
-    longest = _longest(candidates)
+    longest = _replica_with_longest_log(candidates)
     is_sure = without_log.isdisjoint(partition.last_known_elr)
-    return Elected(longest, (longest,), may_lack_records=True, has_longest_log=is_sure)
+    return ElectionResult(longest, (longest,), may_lack_records=True, has_longest_log=is_sure)
 
 
-def _least_loss(candidates: Candidates, rules: ElectionRules) -> Elected | None:
-    if not rules.loss_accepted or not candidates.able:
+def _elect_with_least_loss(candidates: Candidates, rules: ElectionRules) -> ElectionResult | None:
+    if not rules.loss_accepted or not candidates.available:
         return None
     if candidates.log_ends:
-        best = _longest(candidates)
+        best = _replica_with_longest_log(candidates)
     else:
-        best = min(candidates.able, key=lambda r: r in candidates.partition.without_directory)
-    return Elected(best, (best,), may_lack_records=True)
+        best = min(
+            candidates.available, key=lambda r: r in candidates.partition.replicas_missing_directory
+        )
+    return ElectionResult(best, (best,), may_lack_records=True)
 
 
-def _longest(candidates: Candidates) -> int:
+def _replica_with_longest_log(candidates: Candidates) -> int:
     """Return the replica that reported the highest (last epoch, log end offset). Among equal logs,
     the last leader wins as in Kafka, unless its directory is missing.
     """
     partition = candidates.partition
-    favoured = {partition.last_leader_id} - partition.without_directory
+    favoured = {partition.last_leader_id} - partition.replicas_missing_directory
     longest = max(
         candidates.log_ends,
         key=lambda end: (
@@ -367,7 +371,7 @@ def with_isr(
     )
 
 
-def one_step_on(before: PartitionMetadata, after: PartitionMetadata) -> PartitionMetadata:
+def bump_epochs(before: PartitionMetadata, after: PartitionMetadata) -> PartitionMetadata:
     """Return `after` with the epochs that directly follow those of `before`.
 
     Each epoch rises by at most one, however many steps led to `after`.
@@ -379,13 +383,13 @@ def one_step_on(before: PartitionMetadata, after: PartitionMetadata) -> Partitio
     return replace(after, leader_epoch=leader_epoch, partition_epoch=partition_epoch)
 
 
-def completed(
-    partition: PartitionMetadata, electorate: Electorate, rules: ElectionRules
+def maybe_complete_reassignment(
+    partition: PartitionMetadata, electorate: ElectionBrokers, rules: ElectionRules
 ) -> PartitionMetadata:
     """End the reassignment if the added replicas are in sync.
 
     Below level 30, all target replicas must be in sync. This is part of the change that brought
-    them in sync (`one_step_on`).
+    them in sync (`bump_epochs`).
     """
     if not partition.is_reassigning or partition.copying_replicas:
         return partition
@@ -401,11 +405,11 @@ def with_replicas(
     replicas: tuple[int, ...],
     adding: tuple[int, ...],
     removing: tuple[int, ...],
-    electorate: Electorate,
+    electorate: ElectionBrokers,
     rules: ElectionRules,
 ) -> PartitionMetadata:
     """Return the partition with other replicas, and with a leader among them (see
-    `one_step_on`).
+    `bump_epochs`).
     """
     order = partition.original_order if adding or removing else ()
     changed = replace(
@@ -424,12 +428,12 @@ def with_replicas(
         ),
         unmatched_replicas=tuple(r for r in partition.unmatched_replicas if r in replicas),
     )
-    unable = Unable.of(partition)
+    unable = UnavailableReplicas.of(partition)
     elected = elect(
         changed,
         electorate,
         rules,
-        unable=Unable(
+        unable=UnavailableReplicas(
             tuple(r for r in replicas if r in unable.offline),
             tuple(r for r in replicas if r in unable.full),
         ),
@@ -441,7 +445,7 @@ def with_replicas(
 
 
 def with_log_end(
-    partition: PartitionMetadata, end: LogEnd, electorate: Electorate, rules: ElectionRules
+    partition: PartitionMetadata, end: LogEnd, electorate: ElectionBrokers, rules: ElectionRules
 ) -> PartitionMetadata:
     """Store where the log of a replica ends. If this was the last missing report, elect a
     leader."""
@@ -466,10 +470,10 @@ def awaited_directories(partition: PartitionMetadata) -> list[int]:
     """Return the brokers for whose missing log directories a partition without a leader waits."""
     if not partition.held_in or not awaits_log_ends(partition):
         return []
-    return _awaited(partition, partition.without_directory)
+    return _awaited_members(partition, partition.replicas_missing_directory)
 
 
-def _awaited(partition: PartitionMetadata, without_log: frozenset[int]) -> list[int]:
+def _awaited_members(partition: PartitionMetadata, without_log: frozenset[int]) -> list[int]:
     """Return the last-known members among `without_log`, unless election step 5 tolerates them."""
     missing = [r for r in partition.last_known_elr if r in without_log]
     return [] if len(missing) == 1 < len(partition.last_known_elr) else missing
@@ -479,7 +483,7 @@ def _eligible_and_last_known(
     partition: PartitionMetadata,
     isr: tuple[int, ...],
     rules: ElectionRules,
-    lost_data: frozenset[int] = NOBODY,
+    lost_data: frozenset[int] = NO_BROKERS,
 ) -> tuple[tuple[int, ...], tuple[int, ...]]:
     """Return (ELR, last-known members) for the new `isr`. Both are empty once enough replicas are
     in sync.

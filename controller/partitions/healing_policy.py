@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ALL_BROKERS, BROKER, ClusterState
 from controller.settings import ControllerSettings
 from ottla.core.configs.broker_configs import (
@@ -21,18 +21,18 @@ SETTLE_MS: Final = 60_000
 
 
 @dataclass(frozen=True, slots=True)
-class Policy:
+class HealingPolicy:
     delay_ms: int
     disk_percent_max: int
     is_enabled: bool = True
 
     @classmethod
-    def of(cls, state: ClusterState, settings: ControllerSettings) -> Policy:
-        is_on = _value(state, HEALING_ENABLE, settings.healing_enable) == "true"
+    def of(cls, state: ClusterState, settings: ControllerSettings) -> HealingPolicy:
+        is_on = _setting_value(state, HEALING_ENABLE, settings.healing_enable) == "true"
         return cls(
-            int(_value(state, HEALING_DELAY_MS, settings.healing_delay_ms)),
-            int(_value(state, HEALING_DISK_PERCENT, settings.healing_disk_percent_max)),
-            is_enabled=is_on and rules_of(state) >= Level.HEALING,
+            int(_setting_value(state, HEALING_DELAY_MS, settings.healing_delay_ms)),
+            int(_setting_value(state, HEALING_DISK_PERCENT, settings.healing_disk_percent_max)),
+            is_enabled=is_on and finalized_level(state) >= Level.HEALING,
         )
 
     @property
@@ -42,9 +42,9 @@ class Policy:
 
 
 def is_paused(state: ClusterState) -> bool:
-    return _value(state, HEALING_PAUSED, False) == "true"
+    return _setting_value(state, HEALING_PAUSED, False) == "true"
 
 
-def _value(state: ClusterState, spec: ConfigSpec, default: object) -> str:
+def _setting_value(state: ClusterState, spec: ConfigSpec, default: object) -> str:
     values = state.configs.get((BROKER, ALL_BROKERS), {})
     return values.get(spec.name, str(default)).strip().lower()

@@ -99,7 +99,9 @@ def with_directories(
     was_missing = bool(former)
     if before is not None and not former:
         former = [HeldIn(broker_id, directory_id) for directory_id in before.directory_ids]
-    updated = [_compared(entry, before, reported.get(entry.directory_id)) for entry in former]
+    updated = [
+        _with_missing_state(entry, before, reported.get(entry.directory_id)) for entry in former
+    ]
     is_located = stored is not None and not (stored.is_planned or was_missing)
     is_present = stored is not None and HeldIn(broker_id, stored.directory_id) in updated
     if (is_located and is_present) or not any(entry.is_missing for entry in updated):
@@ -113,7 +115,7 @@ def with_directories(
     return partition if held_in == partition.held_in else replace(partition, held_in=held_in)
 
 
-def returns_whole(
+def has_returned_intact(
     partition: PartitionMetadata, broker_id: int, directories: Sequence[pb.DirectoryReport]
 ) -> bool:
     """Return whether a last-known member has all committed records again.
@@ -134,7 +136,7 @@ def returns_whole(
     )
 
 
-def with_log_in(
+def with_log_found_in(
     partition: PartitionMetadata, broker_id: int, directory_id: Uuid
 ) -> PartitionMetadata:
     """Return the partition after a broker has reported records in a directory, with the same
@@ -151,7 +153,7 @@ def _mounts_by_path(broker: BrokerRegistration | None) -> dict[str, DirectoryMou
     return {mount.path: mount for mount in mounts}
 
 
-def _compared(
+def _with_missing_state(
     former: HeldIn, before: BrokerRegistration | None, report: pb.DirectoryReport | None
 ) -> HeldIn:
     if former.is_missing:

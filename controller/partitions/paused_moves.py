@@ -20,7 +20,7 @@ def pausing_throttle(state: ClusterState, partition: PartitionMetadata) -> str |
     if partition.leader_id is None or not partition.copying_replicas:
         return None
     lists = state.configs.get((TOPIC, state.topics[partition.topic_id].name), {})
-    needs_no_list = partition.move_rate is not None or partition.move_reason.is_of_healing
+    needs_no_list = partition.move_rate is not None or partition.move_reason.is_from_healing
     for rate, list_name, broker_ids in (
         (LEADER_THROTTLED_RATE, LEADER_THROTTLED_REPLICAS, [partition.leader_id]),
         (FOLLOWER_THROTTLED_RATE, FOLLOWER_THROTTLED_REPLICAS, partition.copying_replicas),

@@ -51,9 +51,9 @@ def place_replicas(
     live.
     """
     live, fenced = _rings(brokers, replication_factor, seed)
-    start = _mix(seed ^ len(live)) % len(live) + first_partition
+    start = _splitmix64(seed ^ len(live)) % len(live) + first_partition
     return [
-        _walk(live, _rotated(fenced, step), step, step // len(live), replication_factor)
+        _choose_replicas(live, _rotated(fenced, step), step, step // len(live), replication_factor)
         for step in range(start, start + partition_count)
     ]
 
@@ -71,7 +71,7 @@ def place_evenly(
     Raises the errors of `place_replicas`.
     """
     live, fenced = _rings(brokers, replication_factor, seed)
-    start = _mix(seed ^ len(live)) % len(live)
+    start = _splitmix64(seed ^ len(live)) % len(live)
     leader_counts = Counter(replicas[0] for replicas in existing)
     layout = []
     for number in range(partition_count):
@@ -82,7 +82,9 @@ def place_evenly(
         )
         # The shift changes only after a full turn. Each turn then gives equal racks equal shares.
         shift = (len(existing) + number) // len(live)
-        layout.append(_walk(live, _rotated(fenced, step), position, shift, replication_factor))
+        layout.append(
+            _choose_replicas(live, _rotated(fenced, step), position, shift, replication_factor)
+        )
         leader_counts[layout[-1][0]] += 1
     return _with_even_followers(layout, existing, live)
 
@@ -125,7 +127,7 @@ def _rings(
     return live, _ring([broker for broker in brokers if not broker.live], seed)
 
 
-def _walk(
+def _choose_replicas(
     live: list[UsableBroker],
     fenced: list[UsableBroker],
     position: int,
@@ -207,7 +209,7 @@ def _ring(brokers: list[UsableBroker], seed: int) -> list[UsableBroker]:
     The seed determines the order of the racks, and of the brokers in a rack.
     """
     racks: dict[str | None, list[UsableBroker]] = {}
-    for broker in sorted(brokers, key=lambda b: (_mix(seed ^ b.broker_id), b.broker_id)):
+    for broker in sorted(brokers, key=lambda b: (_splitmix64(seed ^ b.broker_id), b.broker_id)):
         racks.setdefault(broker.rack, []).append(broker)
     queues = list(racks.values())
     ring: list[UsableBroker] = []
@@ -216,7 +218,7 @@ def _ring(brokers: list[UsableBroker], seed: int) -> list[UsableBroker]:
     return ring
 
 
-def _mix(value: int) -> int:
+def _splitmix64(value: int) -> int:
     """Hash a value with the finaliser of splitmix64 (Steele, Lea, Flood 2014)."""
     value = (value + 0x9E3779B97F4A7C15) & _MASK
     value = ((value ^ (value >> 30)) * 0xBF58476D1CE4E5B9) & _MASK

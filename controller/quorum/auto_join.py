@@ -60,7 +60,7 @@ def obstacle_to_new_cluster(voter_ids: tuple[int, ...], statuses: Statuses) -> P
 
     `statuses` includes the status of this controller.
     """
-    responding = remedies.responding(statuses)
+    responding = remedies.responding_statuses(statuses)
     for node_id, status in responding.items():
         if status.is_leader:
             reason = status.waits_because or "this controller receives the metadata"
@@ -90,8 +90,8 @@ def obstacle_to_new_cluster(voter_ids: tuple[int, ...], statuses: Statuses) -> P
         return Problem.with_steps(
             ProblemKind.NO_QUORUM,
             ", and ".join(causes),
-            remedies.start_controllers(silent or set(voter_ids).difference(survivors)),
-            *remedies.recovery_steps(survivors[0], remedies.LOST_FOR_GOOD),
+            remedies.start_controllers_step(silent or set(voter_ids).difference(survivors)),
+            *remedies.recovery_steps(survivors[0], remedies.DISKS_LOST_CONDITION),
         )
     for node_id, status in sorted(responding.items()):
         if status.objection:
@@ -174,7 +174,7 @@ class AutoJoin:
         self._obstacle = None
         logger.info("this controller is a voter of the quorum")
 
-    def ask_others(self, join_at: Address | None = None) -> Statuses:
+    def query_other_controllers(self, join_at: Address | None = None) -> Statuses:
         """Ask every other controller that the settings or the log name. Blocks."""
         peers = {node_id: (address,) for node_id, address in self._voters.items()}
         peers.pop(self._node_id, None)
@@ -183,7 +183,7 @@ class AutoJoin:
     def _try_join(self) -> Problem | None:
         configured = founders(self._voters)
         statuses = {
-            **self.ask_others(self._voters[self._node_id]),
+            **self.query_other_controllers(self._voters[self._node_id]),
             self._node_id: self._own_status(),
         }
         obstacle = obstacle_to_new_cluster(configured.ids, statuses)

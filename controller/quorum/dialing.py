@@ -19,13 +19,13 @@ from controller.generated import raft_pb2, raft_pb2_grpc
 from controller.quorum.fragments import FRAGMENT_BYTES, FragmentReceipts, FragmentSender
 from controller.quorum.keepalives import KEEPALIVE_SECONDS, KEEPALIVES_LEVEL_MIN
 from controller.quorum.messages import (
-    HELLO,
+    HELLO_METADATA_KEY,
     OTHER_CLUSTER_TEXT,
-    VOTERS,
-    WELCOME,
-    Events,
-    Identity,
+    VOTERS_METADATA_KEY,
+    WELCOME_METADATA_KEY,
     Message,
+    TransportEvents,
+    VoterIdentity,
     encode_message,
 )
 from controller.quorum.timings import Timings
@@ -138,10 +138,10 @@ class Peer:
 
     def __init__(
         self,
-        identity: Identity,
+        identity: VoterIdentity,
         peer_id: int,
         addresses: Sequence[Address],
-        events: Events,
+        events: TransportEvents,
         timings: Timings,
         tls: QuorumTls | None,
         call_numbers: Iterator[int],
@@ -257,7 +257,7 @@ class Peer:
             address, OutgoingQueue(lambda: self._events.level >= KEEPALIVES_LEVEL_MIN)
         )
         call: Any = stub.Exchange(
-            iter(attempt.outgoing), metadata=((HELLO, hello.SerializeToString()),)
+            iter(attempt.outgoing), metadata=((HELLO_METADATA_KEY, hello.SerializeToString()),)
         )
         self._call = call
         timer = threading.Timer(self._timings.dial_timeout_ms / 1000, call.cancel)
@@ -273,7 +273,7 @@ class Peer:
         # without waking the thread that waits for its metadata or messages. If this thread waited
         # there, that voter would never be dialed again.
         was_called = is_measured = is_outdated = False
-        was_far = distance.is_far()
+        was_far = distance.has_distant_peer()
         while not attempt.ended.wait(_POLL_SECONDS):
             if call.done() and not attempt.ended.wait(_POLL_SECONDS):
                 _log.warning("gRPC did not report the end of a call to voter %d", self._peer_id)
@@ -286,7 +286,7 @@ class Peer:
             if attempt.connected and not is_measured:
                 is_measured = self._try_measure_round_trip(address)
                 # the call's pings need a longer time-out
-                is_outdated = distance.is_far() and not was_far
+                is_outdated = distance.has_distant_peer() and not was_far
         timer.cancel()
         with self._event_lock:
             attempt.is_over = True
@@ -369,7 +369,7 @@ class Peer:
         """Return the response to the handshake, or None if it is not from the expected voter and
         disk.
         """
-        encoded = dict(call.initial_metadata()).get(WELCOME)
+        encoded = dict(call.initial_metadata()).get(WELCOME_METADATA_KEY)
         if encoded is None:
             for _ in call:  # ends with the reason of the refusal
                 pass
@@ -408,7 +408,7 @@ class Peer:
                     ),
                 )
             trailing: Any = error.trailing_metadata() or ()
-            for encoded in (value for name, value in trailing if name == VOTERS):
+            for encoded in (value for name, value in trailing if name == VOTERS_METADATA_KEY):
                 committed = raft_pb2.CommittedVoters.FromString(encoded)
                 self._events.voters_reported(committed.index, committed.voters)
             self._log_fault_once(f"voter {self._peer_id} refuses calls from this voter: {details}")

@@ -16,7 +16,7 @@ from __future__ import annotations
 import random
 
 from controller.quorum.voter_set import VoterSet
-from controller.timeouts import MARGIN, UsualDelay
+from controller.timeouts import DELAY_MARGIN_FACTOR, UsualDelay
 
 BACKOFF_FACTOR_MAX = 4  # highest factor by which elections without a result extend the wait
 DELAY_FACTOR_MAX = 10  # highest factor by which late heartbeats extend it
@@ -52,7 +52,11 @@ class Elections:
         extends no wait.
         """
         self._is_leader_gone = False
-        if self._seconds_min / MARGIN < seconds < self._seconds_max * self.timeout_factor(now):
+        if (
+            self._seconds_min / DELAY_MARGIN_FACTOR
+            < seconds
+            < self._seconds_max * self.timeout_factor(now)
+        ):
             self._delay.note(1000 * seconds, 1000 * now)
 
     def note_distance(self, silence_ms_min: int) -> bool:

@@ -43,7 +43,7 @@ FirstUsers: TypeAlias = Callable[[], Sequence[pb.ScramCredentialRecord]]
 """Returns the users of a new cluster. It may read files, and raise ConfigError."""
 
 
-def new_user(name: str, password: str) -> list[pb.ScramCredentialRecord]:
+def new_user_credentials(name: str, password: str) -> list[pb.ScramCredentialRecord]:
     """Return the credentials of a user, one for each mechanism. Raises ConfigError for a wrong
     name.
     """
@@ -94,7 +94,7 @@ def read_first_users(directory: str, vfs: Vfs) -> list[pb.ScramCredentialRecord]
         ) from None
 
 
-async def remove_once_served(directory: str, image: MetadataImage, vfs: Vfs) -> None:
+async def remove_once_cluster_exists(directory: str, image: MetadataImage, vfs: Vfs) -> None:
     """Remove the file as soon as the cluster exists."""
     users = {credential.user for credential in read_first_users(directory, vfs)}
     while not image.state.cluster_id:

@@ -35,8 +35,8 @@ from ottla.core.errors import ConfigError, DecodeError
 from ottla.core.identifiers import Uuid
 from storage.ballast import with_ballast
 from storage.errors import DISK_FULL
-from storage.process.descriptors import with_descriptors
-from storage.vfs import OpenMode, Vfs, VfsFile, prefer_in_place, read_file
+from storage.process.descriptors import retry_on_descriptor_shortage
+from storage.vfs import OpenMode, Vfs, VfsFile, disable_copy_on_write, read_file
 
 Entry: TypeAlias = tuple[bytes, int, int]  # command, index, term
 _T = TypeVar("_T")
@@ -90,7 +90,7 @@ class Compaction:
         self.size = max(self.size, 2 * self.end)
         content += bytes(self.size - len(content))
         self.file = self._vfs.open(self._path, OpenMode.CREATE_NEW)
-        prefer_in_place(self.file.fileno)
+        disable_copy_on_write(self.file.fileno)
         _write_at(self.file, content, 0)
         self.file.fsync()
 
@@ -446,7 +446,9 @@ class Journal:
     def _rewrite_file(self, entries: list[Entry]) -> None:
         compaction = self._prepare_new_file(entries)
         self._run_or_mark_broken(
-            lambda: self.retry_while_disk_full(lambda: with_descriptors(compaction.write))
+            lambda: self.retry_while_disk_full(
+                lambda: retry_on_descriptor_shortage(compaction.write)
+            )
         )
         self._switch_to_new_file(compaction)
         self._entries = list(entries)
@@ -495,7 +497,7 @@ class Journal:
         paths = f"{self._folder}/{NEW_FILE_NAME}", f"{self._folder}/{FILE_NAME}"
         rename = partial(self._vfs.rename, *paths)
         self.retry_while_disk_full(partial(with_ballast, self._vfs, self._folder, rename))
-        with_descriptors(self._vfs.fsync_dir, self._folder)
+        retry_on_descriptor_shortage(self._vfs.fsync_dir, self._folder)
 
 
 def _write_at(file: VfsFile, data: bytes | bytearray, position: int) -> None:

@@ -16,17 +16,17 @@ from controller.callers import RefusalLog
 from controller.channels import SERVER_OPTIONS
 from controller.decisions.upgrades import Software
 from controller.generated import raft_pb2, raft_pb2_grpc
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.quorum.fragments import FragmentReceiver
 from controller.quorum.keepalives import KEEPALIVES_LEVEL_MIN, SilenceTimer
 from controller.quorum.messages import (
-    HELLO,
+    HELLO_METADATA_KEY,
     OTHER_CLUSTER_TEXT,
     PROTOCOL_VERSION,
-    VOTERS,
-    WELCOME,
-    Events,
-    Identity,
+    VOTERS_METADATA_KEY,
+    WELCOME_METADATA_KEY,
+    TransportEvents,
+    VoterIdentity,
     decode_message,
 )
 from controller.quorum.mixed_port import MixedPort
@@ -71,8 +71,8 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
 
     def __init__(
         self,
-        identity: Identity,
-        events: Events,
+        identity: VoterIdentity,
+        events: TransportEvents,
         tls: QuorumTls | None,
         on_called: Callable[[int], None] = lambda peer_id: None,
         on_stale_call_replaced: Callable[[int], None] = lambda peer_id: None,
@@ -166,7 +166,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             directory_id=self._identity.directory_id,
             accepts_fragments=True,
         )
-        context.send_initial_metadata(((WELCOME, welcome.SerializeToString()),))
+        context.send_initial_metadata(((WELCOME_METADATA_KEY, welcome.SerializeToString()),))
         chain = b"" if self._tls is None else peer_certificate_chain(context)
         encoded = None
         fragments = FragmentReceiver(self._clock)
@@ -211,7 +211,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         if fault is None and (fault := self._events.fault_of(hello.sender_id, hello.directory_id)):
             index, voters = self._events.committed_voters()
             committed = raft_pb2.CommittedVoters(index=index, voters=voters)
-            context.set_trailing_metadata(((VOTERS, committed.SerializeToString()),))
+            context.set_trailing_metadata(((VOTERS_METADATA_KEY, committed.SerializeToString()),))
         if fault is not None:
             self._refusals.warn(context.peer(), fault)
             context.abort(grpc.StatusCode.PERMISSION_DENIED, fault)
@@ -293,7 +293,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             return self._incoming_calls.get(call.peer_id) is call
 
     def _read_hello(self, context: Any) -> raft_pb2.Hello:
-        encoded = dict(context.invocation_metadata()).get(HELLO, b"")
+        encoded = dict(context.invocation_metadata()).get(HELLO_METADATA_KEY, b"")
         try:
             return raft_pb2.Hello.FromString(encoded)
         except Exception:  # protobuf's DecodeError has no stable import path
@@ -320,7 +320,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         level_max = Software.of(hello.software).level_max
         if level_max < self._events.level:
             return (
-                f"node {hello.sender_id} supports {RULES_FEATURE} up to {level_max}, but "
+                f"node {hello.sender_id} supports {METADATA_VERSION_FEATURE} up to {level_max}, but "
                 f"the cluster has finalized {self._events.level}: start node {hello.sender_id} "
                 "with the release that the other nodes run"
             )

@@ -31,8 +31,8 @@ from ottla.core.identifiers import NIL_UUID, Uuid, uuid_text
 
 _log = logging.getLogger(__name__)
 
-NO_VOTER: Final = "is not a voter of this quorum"
-OTHER_DIRECTORY: Final = "but the quorum expects"
+NOT_A_VOTER_TEXT: Final = "is not a voter of this quorum"
+OTHER_DIRECTORY_TEXT: Final = "but the quorum expects"
 """A caller whose refusal contains one of these two texts is not a voter of the quorum."""
 
 
@@ -159,14 +159,14 @@ class Members:
         if directory_id in expected_ids or expected_ids == {None}:
             return None
         if not expected_ids:
-            return f"node {node_id} {NO_VOTER}"
+            return f"node {node_id} {NOT_A_VOTER_TEXT}"
         names = " or ".join(
             sorted(
                 uuid_text(expected_id) for expected_id in expected_ids if expected_id is not None
             )
         )
         return (
-            f"voter {node_id} has directory {uuid_text(directory_id)}, {OTHER_DIRECTORY} "
+            f"voter {node_id} has directory {uuid_text(directory_id)}, {OTHER_DIRECTORY_TEXT} "
             f"{names}: start it with its own disk, or follow the steps in its /health/ready"
         )
 

@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from controller.quorum.journal import Entry
 
 PROTOCOL_VERSION = 1
-HELLO = "ottla-hello-bin"  # metadata of the call: raft_pb2.Hello
-VOTERS = "ottla-voters-bin"  # trailing metadata of a refusal: raft_pb2.CommittedVoters
-WELCOME = "ottla-welcome-bin"  # initial metadata of the response: raft_pb2.Welcome
+HELLO_METADATA_KEY = "ottla-hello-bin"  # metadata of the call: raft_pb2.Hello
+VOTERS_METADATA_KEY = "ottla-voters-bin"  # trailing metadata of a refusal: raft_pb2.CommittedVoters
+WELCOME_METADATA_KEY = "ottla-welcome-bin"  # initial metadata of the response: raft_pb2.Welcome
 # every release begins this refusal with these words
 OTHER_CLUSTER_TEXT = "the caller belongs to another cluster"
 
@@ -291,7 +291,7 @@ def _decode_entries(suffix: raft_pb2.LogSuffix) -> tuple[Entry, ...]:
 
 
 @dataclass(frozen=True, slots=True)
-class Identity:
+class VoterIdentity:
     """How this voter identifies itself in the handshake."""
 
     cluster_id: str
@@ -326,7 +326,7 @@ class Identity:
         return hello
 
 
-class Events(Protocol):
+class TransportEvents(Protocol):
     """Receives what the transport reports. Any thread may call these methods. No call holds the
     listener's lock."""
 

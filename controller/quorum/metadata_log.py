@@ -204,14 +204,14 @@ class ResigningVoter(Protocol):
     """A metadata log whose leader can hand over to a voter that more brokers reach
     (active/succession.py). Methods are called on the broker's asyncio loop."""
 
-    def report_searching(self, broker_ids: frozenset[int]) -> None:
+    def report_searching_brokers(self, broker_ids: frozenset[int]) -> None:
         """Report to the leader which brokers ask this controller for the active controller.
 
         A report expires unless it is repeated.
         """
         ...
 
-    def searching_elsewhere(self) -> dict[int, frozenset[int]]:
+    def brokers_searching_at_followers(self) -> dict[int, frozenset[int]]:
         """Return, for each follower, the brokers that ask it for the active controller.
 
         Followers without such brokers are left out.
@@ -240,7 +240,7 @@ class QuorumAdmin(Protocol):
     `describe` then shows it. They also raise ProtocolError, whose message names the remedy.
     """
 
-    def other_clocks(self) -> dict[int, int | None]:
+    def other_voter_clocks(self) -> dict[int, int | None]:
         """Return the wall time of each other voter, or None for a voter that has reported none
         lately.
         """

@@ -16,7 +16,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from controller.quorum import remedies
-from controller.quorum.remedies import OwnController, Statuses
+from controller.quorum.remedies import LocalController, Statuses
 from controller.quorum.voter_set import VoterNode
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Step
@@ -38,18 +38,18 @@ class NonVoter:
 
 def missing_mount_point(others: Statuses) -> str:
     """Return where the disk of this controller is missing, or an empty string."""
-    if (leader := remedies.leader_among(others)) is not None:
+    if (leader := remedies.find_leader_status(others)) is not None:
         return leader.missing_mount_point
-    statuses = remedies.responding(others).values()
+    statuses = remedies.responding_statuses(others).values()
     return max((status.missing_mount_point for status in statuses), default="")
 
 
-def missing_mount_problem(own: OwnController, others: Statuses) -> Problem | None:
+def missing_mount_problem(own: LocalController, others: Statuses) -> Problem | None:
     """Return the problem of a controller whose disk is not mounted, or None. Pure."""
     if not (mount_point := missing_mount_point(others)):
         return None
     steps = remedies.mount_steps(own.node_id, mount_point)
-    if (leader := remedies.leader_among(others)) is not None and leader.voter_directory_id:
+    if (leader := remedies.find_leader_status(others)) is not None and leader.voter_directory_id:
         removal = remedies.remove_voter_step(own.node_id, leader.voter_directory_id)
         steps.append(removal.only_if("if the node is to do without that disk"))
     return Problem.with_steps(
@@ -60,32 +60,32 @@ def missing_mount_problem(own: OwnController, others: Statuses) -> Problem | Non
     )
 
 
-def why_no_voter(own: OwnController, node: NonVoter, others: Statuses) -> Problem | None:
+def non_voter_problem(own: LocalController, node: NonVoter, others: Statuses) -> Problem | None:
     """Return the problem of a controller that is no voter, or None if it joins by itself. Pure."""
     if (problem := missing_mount_problem(own, others)) is not None:
         return problem
     cause = f"node {own.node_id} is no voter of the controller quorum"
-    leader = remedies.leader_among(others)
+    leader = remedies.find_leader_status(others)
     if leader is not None and leader.voter_responds:
         cause += ", because another process with its node.id is"
-        return _not_a_voter_problem(cause, [remedies.stop_node(own.node_id)])
+        return _not_a_voter_problem(cause, [remedies.stop_node_step(own.node_id)])
     if not node.was_voter and own.joins_by_itself(others):
         return None
     if node.is_of_other_quorum:
         cause += f", because {own.folder} was formatted again, or is older than a recovery"
-        steps = [remedies.stop_node(own.node_id), *remedies.rejoin_steps(own, others)]
+        steps = [remedies.stop_node_step(own.node_id), *remedies.rejoin_steps(own, others)]
         return _not_a_voter_problem(cause, steps)
     if leader is None:
-        responding = remedies.responding(others)
+        responding = remedies.responding_statuses(others)
         silent = others.keys() - responding.keys()
         waits_for_majority = not any(status.has_caught_up for status in responding.values())
-        steps = remedies.after_majority(others, [])
+        steps = remedies.steps_requiring_majority(others, [])
         if steps and waits_for_majority and not node.was_voter:
             return Problem.with_steps(
                 ProblemKind.NO_QUORUM, f"{cause}, which has no leader", *steps
             )
         return _not_a_voter_problem(
-            f"{cause}, and finds no leader", [remedies.start_controllers(silent)]
+            f"{cause}, and finds no leader", [remedies.start_controllers_step(silent)]
         )
     voter = node.voter
     if leader.HasField("voter_directory_id"):  # releases up to 0.6.0 do not send it

@@ -104,7 +104,7 @@ class Peers:
         until = self._ignored_until.get(peer_id)
         return until is not None and library.now() < until
 
-    def other_clocks(self) -> dict[int, int | None]:
+    def other_voter_clocks(self) -> dict[int, int | None]:
         """Return the wall time of each other voter, or None for a voter that has reported none
         lately.
         """

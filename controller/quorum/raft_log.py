@@ -159,9 +159,9 @@ class RaftMetadataLog:
         """Return the state of this controller if the quorum does not count it, and else None."""
         return self._voter.as_non_voter()
 
-    async def ask_others(self) -> Statuses:
+    async def query_other_controllers(self) -> Statuses:
         """Ask the other controllers for their status. That takes a few seconds at most."""
-        return await asyncio.to_thread(self._voter.ask_others)
+        return await asyncio.to_thread(self._voter.query_other_controllers)
 
     def save_mounts(self) -> None:
         """Store the mount points of the other voters. Blocks. Raises the OSError of the disk."""
@@ -228,10 +228,10 @@ class RaftMetadataLog:
             )
             self._on_voter_ended(None)
 
-    def report_searching(self, broker_ids: frozenset[int]) -> None:
+    def report_searching_brokers(self, broker_ids: frozenset[int]) -> None:
         self._voter.search_reports.report(broker_ids, elapsed_ms())
 
-    def searching_elsewhere(self) -> dict[int, frozenset[int]]:
+    def brokers_searching_at_followers(self) -> dict[int, frozenset[int]]:
         return self._voter.search_reports.follower_reports(elapsed_ms())
 
     def was_asked_to_lead(self, term: int) -> bool:
@@ -275,9 +275,9 @@ class RaftMetadataLog:
         """Ask the other voters whether they have caught up, as `Peers.voter_states` does."""
         return await asyncio.to_thread(self._voter.peers.voter_states)
 
-    def other_clocks(self) -> dict[int, int | None]:
-        """Return the wall time of each other voter, as `QuorumAdmin.other_clocks` specifies."""
-        return self._voter.peers.other_clocks()
+    def other_voter_clocks(self) -> dict[int, int | None]:
+        """Return the wall time of each other voter, as `QuorumAdmin.other_voter_clocks` specifies."""
+        return self._voter.peers.other_voter_clocks()
 
     def voter_software(self) -> dict[int, Software | None]:
         """Return the release of each voter, as `QuorumAdmin.voter_software` specifies."""

@@ -19,9 +19,9 @@ Statuses: TypeAlias = Mapping[int, raft_pb2.VoterStatus | str]
 subject is that controller.
 """
 
-AUTO_JOIN = "controller.quorum.auto.join.enable"
-AUTO_JOIN_DISABLED_TEXT = f"does not have {AUTO_JOIN}=true"
-LOST_FOR_GOOD = "if their disks are lost for good and no controller is active"
+AUTO_JOIN_SETTING = "controller.quorum.auto.join.enable"
+AUTO_JOIN_DISABLED_TEXT = f"does not have {AUTO_JOIN_SETTING}=true"
+DISKS_LOST_CONDITION = "if their disks are lost for good and no controller is active"
 
 
 class DamagedVoter(ConfigError):
@@ -37,7 +37,7 @@ def damaged_file_error(path: str, reason: str) -> DamagedVoter:
 
 
 @dataclass(frozen=True, slots=True)
-class OwnController:
+class LocalController:
     """The settings of this controller that decide its remedies."""
 
     node_id: int
@@ -48,31 +48,33 @@ class OwnController:
 
     def joins_by_itself(self, others: Statuses) -> bool:
         """Return whether an empty folder becomes a voter without a command."""
-        leader = leader_among(others)
+        leader = find_leader_status(others)
         return self.has_auto_join and (
             leader is None or leader.objection != AUTO_JOIN_DISABLED_TEXT
         )
 
 
-def responding(statuses: Statuses) -> dict[int, raft_pb2.VoterStatus]:
+def responding_statuses(statuses: Statuses) -> dict[int, raft_pb2.VoterStatus]:
     """Return the statuses of the controllers that have responded."""
     return {node_id: status for node_id, status in statuses.items() if not isinstance(status, str)}
 
 
-def leader_among(statuses: Statuses) -> raft_pb2.VoterStatus | None:
+def find_leader_status(statuses: Statuses) -> raft_pb2.VoterStatus | None:
     """Return the status of the leader, or None if no leader has responded."""
-    return next((status for status in responding(statuses).values() if status.is_leader), None)
+    return next(
+        (status for status in responding_statuses(statuses).values() if status.is_leader), None
+    )
 
 
-def start_node(node_id: int) -> Step:
+def start_node_step(node_id: int) -> Step:
     return manual_step(Action.START_NODE, f"start node {node_id}", node_ids=[node_id])
 
 
-def stop_node(node_id: int) -> Step:
+def stop_node_step(node_id: int) -> Step:
     return manual_step(Action.STOP_NODE, f"stop node {node_id}", node_ids=[node_id])
 
 
-def start_controllers(node_ids: Iterable[int] = ()) -> Step:
+def start_controllers_step(node_ids: Iterable[int] = ()) -> Step:
     """Return the step that starts these controllers, or a majority if their ids are unknown."""
     node_ids = sorted(node_ids)
     if not node_ids:
@@ -87,7 +89,7 @@ def mount_steps(node_id: int, mount_point: str) -> list[Step]:
     """Return the steps for a node that has started before its disk was mounted."""
     text = f"mount its disk or a replacement at {mount_point}"
     mount = manual_step(Action.MOUNT_DISK, text, node_ids=[node_id], path=mount_point)
-    return [stop_node(node_id), mount, start_node(node_id)]
+    return [stop_node_step(node_id), mount, start_node_step(node_id)]
 
 
 def recovery_steps(survivor_id: int | None, condition: str = "") -> list[Step]:
@@ -117,7 +119,7 @@ def remove_voter_step(node_id: int, directory_id: Uuid | None) -> Step:
     return command_step("remove its other disk from the quorum with {}", *words)
 
 
-def add_voter_step(own: OwnController, directory_id: Uuid) -> Step:
+def add_voter_step(own: LocalController, directory_id: Uuid) -> Step:
     """Return the step that makes this controller a voter. It must be the last step of a remedy.
 
     Scripts take the rest of the line after "to make it one: " as the command.
@@ -130,7 +132,7 @@ def add_voter_step(own: OwnController, directory_id: Uuid) -> Step:
     return replace(step, text=f"to make it one: {shlex.join(step.command)}")
 
 
-def rejoin_steps(own: OwnController, others: Statuses) -> list[Step]:
+def rejoin_steps(own: LocalController, others: Statuses) -> list[Step]:
     """Return the steps that make a stopped controller a voter again, with an empty folder."""
     node_ids = [own.node_id]
     text = f"move the files in {own.folder} elsewhere"
@@ -142,33 +144,33 @@ def rejoin_steps(own: OwnController, others: Statuses) -> list[Step]:
     return [empty, manual_step(Action.START_NODE, text, node_ids=node_ids)]
 
 
-def replacement_steps(own: OwnController, others: Statuses, *, is_running: bool) -> list[Step]:
+def replacement_steps(own: LocalController, others: Statuses, *, is_running: bool) -> list[Step]:
     """Return the steps for a controller whose files are damaged or lost.
 
     `others` has an entry for each other controller. A leader proves no majority by itself: it may
     depend on this controller's vote, also for a moment after this controller has stopped.
     """
-    rejoin = [stop_node(own.node_id)] * is_running + rejoin_steps(own, others)
-    leader = leader_among(others)
+    rejoin = [stop_node_step(own.node_id)] * is_running + rejoin_steps(own, others)
+    leader = find_leader_status(others)
     if leader is not None and not (leader.needs_voter or is_running):
         return rejoin
-    return after_majority(others, rejoin)
+    return steps_requiring_majority(others, rejoin)
 
 
-def after_majority(others: Statuses, steps: Sequence[Step]) -> list[Step]:
+def steps_requiring_majority(others: Statuses, steps: Sequence[Step]) -> list[Step]:
     """Return `steps`, which need a majority without this controller, and what must precede them.
 
     If the other controllers can never be a majority, return the steps of a recovery instead.
     """
-    responses = responding(others)
+    responses = responding_statuses(others)
     intact = sorted(node_id for node_id, status in responses.items() if not status.is_empty)
     silent = sorted(others.keys() - responses.keys())
     count = len(others) + 1
     if 2 * len(intact) > count:
         return [*steps]
     if 2 * (len(intact) + len(silent)) > count:
-        recovery = recovery_steps(min(intact, default=None), LOST_FOR_GOOD)
-        return [start_controllers(silent), *steps, *recovery]
+        recovery = recovery_steps(min(intact, default=None), DISKS_LOST_CONDITION)
+        return [start_controllers_step(silent), *steps, *recovery]
     if intact or not silent:
         return recovery_steps(min(intact, default=None))
     return [*recovery_steps(silent[0]), *recovery_steps(None, "if its disk is lost too")]

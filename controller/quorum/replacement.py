@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from controller.metadata.codec import decode_snapshot, encode_snapshot
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState
 from controller.quorum import journal, library, snapshot
 from controller.quorum.applied import AppliedState
@@ -95,7 +95,7 @@ def _read_folder(vfs: Vfs, folder: str) -> tuple[StoredVoter | None, bool]:
     return (StoredVoter(state, offset, term, index) if state.cluster_id else None), is_unused
 
 
-def keep_files(vfs: Vfs, folder: str) -> str | None:
+def back_up_files(vfs: Vfs, folder: str) -> str | None:
     """Copy the files of a voter to a new folder inside `folder`, and return its path.
 
     Returns None if there are no files.
@@ -136,7 +136,7 @@ def write_voter(
     )
     write_snapshot(vfs, folder, content.encode())
     Journal.write(vfs, folder, Header(node_id, directory_id, 0), content.entries)
-    version = mark_version(rules_of(state))
+    version = mark_version(finalized_level(state))
     mark = VoterMark(state.cluster_id, node_id, (), directory_id, MarkState.STARTED, version)
     write_mark(vfs, folder, mark)
     vfs.fsync_dir(os.path.dirname(folder) or ".")

@@ -9,7 +9,7 @@ from __future__ import annotations
 from controller.quorum import library
 from controller.quorum.disk_probe import DiskProbe
 from controller.quorum.engine import RaftEngine
-from controller.timeouts import Stall
+from controller.timeouts import StallDetector
 
 RESIGN_RETRY_SECONDS = 0.1
 
@@ -30,8 +30,8 @@ class Resignation:
         """The disk probe, which is set when the voter starts."""
         self._next_attempt_at = float("-inf")
         self._loop_step: int | None = None
-        self._disk_stall = Stall()
-        self._loop_stall = Stall()
+        self._disk_stall = StallDetector()
+        self._loop_stall = StallDetector()
 
     def note_loop_step(self) -> None:
         """Note that the event loop is running."""

@@ -22,7 +22,7 @@ from controller.quorum.snapshot import (
 )
 from controller.quorum.timings import Timings
 from ottla.core.errors import ConfigError, DecodeError
-from storage.process.descriptors import with_descriptors
+from storage.process.descriptors import retry_on_descriptor_shortage
 from storage.vfs import Vfs
 
 _log = logging.getLogger(__name__)
@@ -256,7 +256,7 @@ class SnapshotStore:
         self.wait_for_worker()
         self._running_compaction = None
         journal.retry_while_disk_full(
-            lambda: with_descriptors(write_snapshot, self._vfs, self._folder, content)
+            lambda: retry_on_descriptor_shortage(write_snapshot, self._vfs, self._folder, content)
         )
         journal.replace_entries(snapshot.entries)
         state.restore(snapshot)

@@ -10,7 +10,7 @@ import grpc
 
 from controller.generated import raft_pb2, raft_pb2_grpc
 from controller.quorum.dialing import open_channel
-from controller.quorum.messages import HELLO, Identity
+from controller.quorum.messages import HELLO_METADATA_KEY, VoterIdentity
 from controller.quorum.remedies import Statuses
 from controller.quorum.tls import QuorumTls
 from ottla.core.addresses import Address
@@ -25,7 +25,7 @@ class StatusCalls:
     Each call has its own connection, so a name whose address has changed is looked up again.
     """
 
-    def __init__(self, identity: Identity, tls: QuorumTls | None) -> None:
+    def __init__(self, identity: VoterIdentity, tls: QuorumTls | None) -> None:
         self._identity = identity
         self._tls = tls
 
@@ -44,7 +44,7 @@ class StatusCalls:
         with contextlib.ExitStack() as channels:
             calls = []
             for peer_id, addresses in peers.items():
-                hello = ((HELLO, self._identity.hello(peer_id).SerializeToString()),)
+                hello = ((HELLO_METADATA_KEY, self._identity.hello(peer_id).SerializeToString()),)
                 for address in addresses:
                     channel = channels.enter_context(open_channel(address, peer_id, self._tls))
                     stub = raft_pb2_grpc.RaftStub(channel)

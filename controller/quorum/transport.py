@@ -26,13 +26,13 @@ from controller.decisions.upgrades import Software
 from controller.generated import raft_pb2
 from controller.quorum.dialing import Peer
 from controller.quorum.listening import RaftListener
-from controller.quorum.messages import Events, Identity, Message
+from controller.quorum.messages import Message, TransportEvents, VoterIdentity
 from controller.quorum.timings import Timings
 from controller.quorum.tls import QuorumTls
 from ottla.core.addresses import Address
 from ottla.core.health.problems import Problem
 
-__all__ = ["Identity", "QuorumTls", "Transport"]
+__all__ = ["QuorumTls", "Transport", "VoterIdentity"]
 
 _log = logging.getLogger(__name__)
 
@@ -45,9 +45,9 @@ class Transport:
 
     def __init__(
         self,
-        identity: Identity,
+        identity: VoterIdentity,
         listen: Address,
-        events: Events,
+        events: TransportEvents,
         *,
         timings: Timings,
         tls: QuorumTls | None = None,

@@ -58,7 +58,7 @@ from controller.quorum.space_wait import DiskSpaceWaiter, StoppedOnFullDisk
 from controller.quorum.status_calls import StatusCalls
 from controller.quorum.timings import Timings
 from controller.quorum.tls import QuorumTls
-from controller.quorum.transport import Identity, Transport
+from controller.quorum.transport import Transport, VoterIdentity
 from controller.quorum.voter_files import VoterFiles
 from controller.quorum.voter_set import RECOVERY_INDEX_STEP, founders
 from ottla.core.addresses import Address
@@ -160,8 +160,8 @@ class VoterThread:
             was_voter and is_of_other_quorum,
         )
 
-    def ask_others(self) -> Statuses:
-        return self._auto_join.ask_others()
+    def query_other_controllers(self) -> Statuses:
+        return self._auto_join.query_other_controllers()
 
     def majority_silence_ms(self, term: int) -> int | None:
         """Return how long ago a majority certainly followed this voter in `term`, or None if that
@@ -329,7 +329,7 @@ class VoterThread:
         mark, journal = open_voter(directory, self._node_id, vfs)
         undo.callback(journal.close)
         self._level_in_mark = mark.level
-        identity = Identity(
+        identity = VoterIdentity(
             mark.cluster_id,
             self._node_id,
             mark.directory_id,

@@ -13,12 +13,12 @@ from typing import Final
 
 from deploy.grafana.grafana_json import to_json
 from deploy.grafana.panels import (
-    RATE,
+    RATE_INTERVAL,
     Dashboard,
     Panel,
     Variable,
-    grown,
-    of_nodes,
+    counter_increase,
+    only_ottla_nodes,
     quantile,
     rate,
     stat,
@@ -34,10 +34,12 @@ too.
 """
 NODES_READY: Final = f"(ottla_node_ready or 0 * {NODES_UP})"
 """The readiness of each node. It is also 0 for a node that Prometheus cannot reach."""
-_I: Final = 'instance=~"$instance"'
-_T: Final = 'topic=~"$topic"'
-_G: Final = 'group=~"$group"'
-_COLLECTIONS: Final = of_nodes(f"rate(python_gc_collections_total{{{_I}}}[{RATE}])")
+_INSTANCE_FILTER: Final = 'instance=~"$instance"'
+_TOPIC_FILTER: Final = 'topic=~"$topic"'
+_GROUP_FILTER: Final = 'group=~"$group"'
+_GC_RATE: Final = only_ottla_nodes(
+    f"rate(python_gc_collections_total{{{_INSTANCE_FILTER}}}[{RATE_INTERVAL}])"
+)
 
 CLUSTER: Final = Dashboard(
     "cluster",
@@ -82,9 +84,12 @@ CLUSTER: Final = Dashboard(
         Panel(
             "Bytes",
             [
-                (f"sum(rate(ottla_topic_received_bytes_total[{RATE}]))", "from producers"),
-                (f"sum(rate(ottla_topic_sent_bytes_total[{RATE}]))", "to consumers"),
-                (f"sum(rate(ottla_topic_replication_sent_bytes_total[{RATE}]))", "to followers"),
+                (f"sum(rate(ottla_topic_received_bytes_total[{RATE_INTERVAL}]))", "from producers"),
+                (f"sum(rate(ottla_topic_sent_bytes_total[{RATE_INTERVAL}]))", "to consumers"),
+                (
+                    f"sum(rate(ottla_topic_replication_sent_bytes_total[{RATE_INTERVAL}]))",
+                    "to followers",
+                ),
             ],
             "Bps",
         ),
@@ -106,8 +111,8 @@ CLUSTER: Final = Dashboard(
         Panel(
             "ISR changes",
             [
-                (f"sum(rate(ottla_topic_isr_shrinks_total[{RATE}]))", "shrinks"),
-                (f"sum(rate(ottla_topic_isr_expands_total[{RATE}]))", "expands"),
+                (f"sum(rate(ottla_topic_isr_shrinks_total[{RATE_INTERVAL}]))", "shrinks"),
+                (f"sum(rate(ottla_topic_isr_expands_total[{RATE_INTERVAL}]))", "expands"),
             ],
             "cps",
         ),
@@ -138,7 +143,10 @@ CLUSTER: Final = Dashboard(
                     rate("ottla_request_errors_total", "api", 'error=~".+_AUTHORIZATION_FAILED"'),
                     "{{api}}",
                 ),
-                (f"sum(rate(ottla_audit_lost_entries_total[{RATE}]))", "lost audit entries"),
+                (
+                    f"sum(rate(ottla_audit_lost_entries_total[{RATE_INTERVAL}]))",
+                    "lost audit entries",
+                ),
             ],
             "cps",
             "The client lacks a right.",
@@ -163,8 +171,8 @@ CLUSTER: Final = Dashboard(
         Panel(
             "Archive: bytes",
             [
-                (f"sum(rate(ottla_remote_copy_bytes_total[{RATE}]))", "uploaded"),
-                (f"sum(rate(ottla_remote_fetch_bytes_total[{RATE}]))", "downloaded"),
+                (f"sum(rate(ottla_remote_copy_bytes_total[{RATE_INTERVAL}]))", "uploaded"),
+                (f"sum(rate(ottla_remote_fetch_bytes_total[{RATE_INTERVAL}]))", "downloaded"),
             ],
             "Bps",
             width=6,
@@ -172,9 +180,12 @@ CLUSTER: Final = Dashboard(
         Panel(
             "Archive: requests",
             [
-                (f"sum(rate(ottla_archive_requests_total[{RATE}]))", "all"),
-                (f"sum(rate(ottla_archive_errors_total[{RATE}]))", "failed"),
-                (f"sum(rate(ottla_archive_cache_misses_total[{RATE}]))", "misses of the cache"),
+                (f"sum(rate(ottla_archive_requests_total[{RATE_INTERVAL}]))", "all"),
+                (f"sum(rate(ottla_archive_errors_total[{RATE_INTERVAL}]))", "failed"),
+                (
+                    f"sum(rate(ottla_archive_cache_misses_total[{RATE_INTERVAL}]))",
+                    "misses of the cache",
+                ),
             ],
             "cps",
             width=6,
@@ -202,8 +213,11 @@ BROKER: Final = Dashboard(
         Panel(
             "Utilization",
             [
-                (f"ottla_broker_utilization_ratio{{{_I}}}", "{{instance}}"),
-                (f"ottla_broker_cpu_wait_ratio{{{_I}}}", "{{instance}} waits for a core"),
+                (f"ottla_broker_utilization_ratio{{{_INSTANCE_FILTER}}}", "{{instance}}"),
+                (
+                    f"ottla_broker_cpu_wait_ratio{{{_INSTANCE_FILTER}}}",
+                    "{{instance}} waits for a core",
+                ),
             ],
             "percentunit",
             "Near 100 %, more load raises the latency. If the broker waits for a core, give it "
@@ -213,9 +227,9 @@ BROKER: Final = Dashboard(
             "Event loop lag, mean",
             [
                 (
-                    rate("ottla_event_loop_lag_seconds_sum", "instance", _I)
+                    rate("ottla_event_loop_lag_seconds_sum", "instance", _INSTANCE_FILTER)
                     + " / "
-                    + rate("ottla_event_loop_lag_seconds_count", "instance", _I),
+                    + rate("ottla_event_loop_lag_seconds_count", "instance", _INSTANCE_FILTER),
                     "{{instance}}",
                 )
             ],
@@ -226,7 +240,7 @@ BROKER: Final = Dashboard(
             "Busiest clients",
             [
                 (
-                    f"topk(10, ottla_client_utilization_ratio{{{_I}}})",
+                    f"topk(10, ottla_client_utilization_ratio{{{_INSTANCE_FILTER}}})",
                     "{{instance}} {{user}} {{client_id}}",
                 )
             ],
@@ -234,65 +248,104 @@ BROKER: Final = Dashboard(
             "A line without a client is all other work. A secure cluster names clients only with "
             "http.metrics.token. The quota request_percentage limits a client.",
         ),
-        Panel("Requests", [(rate("ottla_requests_total", "api", _I), "{{api}}")], "cps"),
+        Panel(
+            "Requests", [(rate("ottla_requests_total", "api", _INSTANCE_FILTER), "{{api}}")], "cps"
+        ),
         Panel(
             "Duration of requests, 99th percentile",
-            [(quantile(0.99, "ottla_request_duration_seconds", "api", _I), "{{api}}")],
+            [
+                (
+                    quantile(0.99, "ottla_request_duration_seconds", "api", _INSTANCE_FILTER),
+                    "{{api}}",
+                )
+            ],
             "s",
             "A Fetch waits for records as long as its client asked.",
         ),
         Panel(
             "Errors in answers",
-            [(rate("ottla_request_errors_total", "api, error", _I), "{{api}} {{error}}")],
+            [
+                (
+                    rate("ottla_request_errors_total", "api, error", _INSTANCE_FILTER),
+                    "{{api}} {{error}}",
+                )
+            ],
             "cps",
         ),
-        Panel("Connections", [(f"ottla_connections{{{_I}}}", "{{instance}}")]),
-        Panel("Waiting requests", [(f"ottla_requests_waiting{{{_I}}}", "{{instance}}")]),
+        Panel("Connections", [(f"ottla_connections{{{_INSTANCE_FILTER}}}", "{{instance}}")]),
+        Panel(
+            "Waiting requests", [(f"ottla_requests_waiting{{{_INSTANCE_FILTER}}}", "{{instance}}")]
+        ),
         Panel(
             "Clients made to pause",
-            [(rate("ottla_client_throttles_total", "quota", _I), "{{quota}}")],
+            [(rate("ottla_client_throttles_total", "quota", _INSTANCE_FILTER), "{{quota}}")],
             "cps",
         ),
         Panel(
             "Event loop lag, 99th percentile",
-            [(quantile(0.99, "ottla_event_loop_lag_seconds", "instance", _I), "{{instance}}")],
+            [
+                (
+                    quantile(0.99, "ottla_event_loop_lag_seconds", "instance", _INSTANCE_FILTER),
+                    "{{instance}}",
+                )
+            ],
             "s",
             "A late event loop delays every client and every heartbeat of the broker.",
         ),
         Panel(
             "Event loop stalls",
-            [(grown("ottla_event_loop_stalls_total", _I), "{{instance}}")],
+            [(counter_increase("ottla_event_loop_stalls_total", _INSTANCE_FILTER), "{{instance}}")],
             "short",
             "Half a second and longer.",
         ),
         Panel(
             "CPU",
-            [(of_nodes(f"rate(process_cpu_seconds_total{{{_I}}}[{RATE}])"), "{{instance}}")],
+            [
+                (
+                    only_ottla_nodes(
+                        f"rate(process_cpu_seconds_total{{{_INSTANCE_FILTER}}}[{RATE_INTERVAL}])"
+                    ),
+                    "{{instance}}",
+                )
+            ],
             "percentunit",
             "Of one core: a broker uses one.",
         ),
         Panel(
             "Memory",
-            [(of_nodes(f"process_resident_memory_bytes{{{_I}}}"), "{{instance}}")],
+            [
+                (
+                    only_ottla_nodes(f"process_resident_memory_bytes{{{_INSTANCE_FILTER}}}"),
+                    "{{instance}}",
+                )
+            ],
             "bytes",
         ),
-        Panel("Open files", [(of_nodes(f"process_open_fds{{{_I}}}"), "{{instance}}")]),
+        Panel(
+            "Open files",
+            [(only_ottla_nodes(f"process_open_fds{{{_INSTANCE_FILTER}}}"), "{{instance}}")],
+        ),
         Panel(
             "Garbage collections",
-            [(f"sum by (generation) ({_COLLECTIONS})", "generation {{generation}}")],
+            [(f"sum by (generation) ({_GC_RATE})", "generation {{generation}}")],
             "cps",
         ),
         Panel(
             "Free disk space",
-            [(f"ottla_log_directory_free_bytes{{{_I}}}", "{{instance}} {{directory}}")],
+            [
+                (
+                    f"ottla_log_directory_free_bytes{{{_INSTANCE_FILTER}}}",
+                    "{{instance}} {{directory}}",
+                )
+            ],
             "bytes",
         ),
         Panel(
             "Mean time of a log's sync",
             [
                 (
-                    f"{rate('ottla_log_flush_seconds_total', 'instance', _I)} / "
-                    f"{rate('ottla_log_flushes_total', 'instance', _I)}",
+                    f"{rate('ottla_log_flush_seconds_total', 'instance', _INSTANCE_FILTER)} / "
+                    f"{rate('ottla_log_flushes_total', 'instance', _INSTANCE_FILTER)}",
                     "{{instance}}",
                 )
             ],
@@ -300,15 +353,23 @@ BROKER: Final = Dashboard(
         ),
         Panel(
             "Deleted by retention",
-            [(rate("ottla_retention_deleted_bytes_total", "instance", _I), "{{instance}}")],
+            [
+                (
+                    rate("ottla_retention_deleted_bytes_total", "instance", _INSTANCE_FILTER),
+                    "{{instance}}",
+                )
+            ],
             "Bps",
         ),
         Panel(
             "Compaction",
             [
-                (rate("ottla_compaction_read_bytes_total", "instance", _I), "{{instance}} read"),
                 (
-                    rate("ottla_compaction_written_bytes_total", "instance", _I),
+                    rate("ottla_compaction_read_bytes_total", "instance", _INSTANCE_FILTER),
+                    "{{instance}} read",
+                ),
+                (
+                    rate("ottla_compaction_written_bytes_total", "instance", _INSTANCE_FILTER),
                     "{{instance}} written",
                 ),
             ],
@@ -317,21 +378,27 @@ BROKER: Final = Dashboard(
         Panel(
             "Damage",
             [
-                (f"ottla_damage_recent_places{{{_I}}}", "{{instance}} {{directory}}, in 30 days"),
-                (f"sum by (instance) (ottla_damaged_ranges{{{_I}}})", "{{instance}} not repaired"),
+                (
+                    f"ottla_damage_recent_places{{{_INSTANCE_FILTER}}}",
+                    "{{instance}} {{directory}}, in 30 days",
+                ),
+                (
+                    f"sum by (instance) (ottla_damaged_ranges{{{_INSTANCE_FILTER}}})",
+                    "{{instance}} not repaired",
+                ),
             ],
             help="Damaged ranges and files. 'ottla scrub status' names the ranges.",
         ),
         Panel(
             "Time since the last scrub",
-            [(f"ottla_scrub_age_seconds{{{_I}}}", "{{instance}} {{directory}}")],
+            [(f"ottla_scrub_age_seconds{{{_INSTANCE_FILTER}}}", "{{instance}} {{directory}}")],
             "s",
         ),
         Panel(
             "Lag of followers",
             [
                 (
-                    f"ottla_follower_lag_max_records{{{_I}}}",
+                    f"ottla_follower_lag_max_records{{{_INSTANCE_FILTER}}}",
                     "{{instance}} → broker {{follower}}",
                 )
             ],
@@ -339,7 +406,7 @@ BROKER: Final = Dashboard(
         ),
         Panel(
             "Replicas",
-            [(f"sum by (role) (ottla_partitions{{{_I}}})", "{{role}}")],
+            [(f"sum by (role) (ottla_partitions{{{_INSTANCE_FILTER}}})", "{{role}}")],
         ),
     ],
     [INSTANCE],
@@ -351,20 +418,20 @@ TOPICS: Final = Dashboard(
     [
         Panel(
             "Records in",
-            [(rate("ottla_topic_received_records_total", "topic", _T), "{{topic}}")],
+            [(rate("ottla_topic_received_records_total", "topic", _TOPIC_FILTER), "{{topic}}")],
             "cps",
         ),
         Panel(
             "Records out",
-            [(rate("ottla_topic_sent_records_total", "topic", _T), "{{topic}}")],
+            [(rate("ottla_topic_sent_records_total", "topic", _TOPIC_FILTER), "{{topic}}")],
             "cps",
         ),
         Panel(
             "Mean size of a record",
             [
                 (
-                    f"{rate('ottla_topic_received_bytes_total', 'topic', _T)} / "
-                    f"{rate('ottla_topic_received_records_total', 'topic', _T)}",
+                    f"{rate('ottla_topic_received_bytes_total', 'topic', _TOPIC_FILTER)} / "
+                    f"{rate('ottla_topic_received_records_total', 'topic', _TOPIC_FILTER)}",
                     "{{topic}}",
                 )
             ],
@@ -372,18 +439,20 @@ TOPICS: Final = Dashboard(
         ),
         Panel(
             "Bytes in",
-            [(rate("ottla_topic_received_bytes_total", "topic", _T), "{{topic}}")],
+            [(rate("ottla_topic_received_bytes_total", "topic", _TOPIC_FILTER), "{{topic}}")],
             "Bps",
         ),
         Panel(
-            "Bytes out", [(rate("ottla_topic_sent_bytes_total", "topic", _T), "{{topic}}")], "Bps"
+            "Bytes out",
+            [(rate("ottla_topic_sent_bytes_total", "topic", _TOPIC_FILTER), "{{topic}}")],
+            "Bps",
         ),
         Panel(
             "Size of one replica",
             [
                 (
                     f"sum by (topic) (max by (topic, partition) "
-                    f"(ottla_partition_size_bytes{{{_T}}}))",
+                    f"(ottla_partition_size_bytes{{{_TOPIC_FILTER}}}))",
                     "{{topic}}",
                 )
             ],
@@ -393,8 +462,8 @@ TOPICS: Final = Dashboard(
             "Records kept",
             [
                 (
-                    f"max by (topic, partition) (ottla_partition_log_end_offset{{{_T}}}) - "
-                    f"max by (topic, partition) (ottla_partition_log_start_offset{{{_T}}})",
+                    f"max by (topic, partition) (ottla_partition_log_end_offset{{{_TOPIC_FILTER}}}) - "
+                    f"max by (topic, partition) (ottla_partition_log_start_offset{{{_TOPIC_FILTER}}})",
                     "{{topic}}-{{partition}}",
                 )
             ],
@@ -403,7 +472,7 @@ TOPICS: Final = Dashboard(
             "Lag of the slowest replica",
             [
                 (
-                    f"max by (topic, partition) (ottla_partition_replica_lag_records{{{_T}}})",
+                    f"max by (topic, partition) (ottla_partition_replica_lag_records{{{_TOPIC_FILTER}}})",
                     "{{topic}}-{{partition}}",
                 )
             ],
@@ -411,8 +480,14 @@ TOPICS: Final = Dashboard(
         Panel(
             "ISR changes",
             [
-                (rate("ottla_topic_isr_shrinks_total", "topic", _T), "{{topic}} shrinks"),
-                (rate("ottla_topic_isr_expands_total", "topic", _T), "{{topic}} expands"),
+                (
+                    rate("ottla_topic_isr_shrinks_total", "topic", _TOPIC_FILTER),
+                    "{{topic}} shrinks",
+                ),
+                (
+                    rate("ottla_topic_isr_expands_total", "topic", _TOPIC_FILTER),
+                    "{{topic}} expands",
+                ),
             ],
             "cps",
         ),
@@ -428,7 +503,7 @@ GROUPS: Final = Dashboard(
             "Lag",
             [
                 (
-                    f"max by (group, topic) (ottla_group_lag_records{{{_G}}})",
+                    f"max by (group, topic) (ottla_group_lag_records{{{_GROUP_FILTER}}})",
                     "{{group}} {{topic}}",
                 )
             ],
@@ -438,7 +513,7 @@ GROUPS: Final = Dashboard(
             "Partitions that the lag leaves out",
             [
                 (
-                    f"max by (group, topic) (ottla_group_lag_unknown_partitions{{{_G}}})",
+                    f"max by (group, topic) (ottla_group_lag_unknown_partitions{{{_GROUP_FILTER}}})",
                     "{{group}} {{topic}}",
                 )
             ],
@@ -489,7 +564,7 @@ GROUPS: Final = Dashboard(
             "Ends of transactions",
             [
                 ("sum(ottla_transactions_marker_backlog)", "waiting for markers"),
-                (f"sum({grown('ottla_transactions_timed_out_total')})", "timed out"),
+                (f"sum({counter_increase('ottla_transactions_timed_out_total')})", "timed out"),
             ],
         ),
     ],
@@ -497,40 +572,50 @@ GROUPS: Final = Dashboard(
 )
 
 
-def _of_queues(title: str, expression: str, unit: str = "short", text: str = "") -> Panel:
+def _queue_panel(title: str, expression: str, unit: str = "short", text: str = "") -> Panel:
     return Panel(title, [(expression, "{{group}} {{topic}}")], unit, text)
 
 
-def _queue_rate(title: str, metric: str, text: str = "") -> Panel:
-    return _of_queues(title, rate(metric, "group, topic", _G), "cps", text)
+def _queue_rate_panel(title: str, metric: str, text: str = "") -> Panel:
+    return _queue_panel(title, rate(metric, "group, topic", _GROUP_FILTER), "cps", text)
 
 
 QUEUES: Final = Dashboard(
     "queue",
     "Ottla / Queues",
     [
-        _of_queues(
+        _queue_panel(
             "Lag",
-            f"sum by (group, topic) (ottla_share_lag_records{{{_G}}})",
+            f"sum by (group, topic) (ottla_share_lag_records{{{_GROUP_FILTER}}})",
             text="Unfinished records of share groups, including those in flight.",
         ),
-        _of_queues("In flight", f"sum by (group, topic) (ottla_share_in_flight_records{{{_G}}})"),
-        _queue_rate("Acquired", "ottla_share_acquired_records_total"),
-        _queue_rate("Accepted", "ottla_share_acknowledged_records_total"),
-        _queue_rate("Released", "ottla_share_released_records_total"),
-        _queue_rate("Rejected", "ottla_share_rejected_records_total"),
-        _queue_rate(
+        _queue_panel(
+            "In flight", f"sum by (group, topic) (ottla_share_in_flight_records{{{_GROUP_FILTER}}})"
+        ),
+        _queue_rate_panel("Acquired", "ottla_share_acquired_records_total"),
+        _queue_rate_panel("Accepted", "ottla_share_acknowledged_records_total"),
+        _queue_rate_panel("Released", "ottla_share_released_records_total"),
+        _queue_rate_panel("Rejected", "ottla_share_rejected_records_total"),
+        _queue_rate_panel(
             "Lock time-outs",
             "ottla_share_lock_timeout_records_total",
             "Workers hang, or need longer than share.record.lock.duration.ms.",
         ),
-        _queue_rate("Given up at the delivery limit", "ottla_share_delivery_limit_records_total"),
+        _queue_rate_panel(
+            "Given up at the delivery limit", "ottla_share_delivery_limit_records_total"
+        ),
         Panel(
             "Dead letters of all groups",
             [
-                (f"sum(rate(ottla_share_dead_letter_records_total[{RATE}]))", "written"),
-                (f"sum(rate(ottla_share_dead_letter_skipped_records_total[{RATE}]))", "skipped"),
-                (f"sum(rate(ottla_share_dead_letter_retries_total[{RATE}]))", "retried writes"),
+                (f"sum(rate(ottla_share_dead_letter_records_total[{RATE_INTERVAL}]))", "written"),
+                (
+                    f"sum(rate(ottla_share_dead_letter_skipped_records_total[{RATE_INTERVAL}]))",
+                    "skipped",
+                ),
+                (
+                    f"sum(rate(ottla_share_dead_letter_retries_total[{RATE_INTERVAL}]))",
+                    "retried writes",
+                ),
             ],
             "cps",
         ),
@@ -548,7 +633,7 @@ CONTROLLER: Final = Dashboard(
             [("max by (voter) (ottla_quorum_voter_absent)", "controller {{voter}}")],
         ),
         Panel("Term", [("ottla_quorum_term", "{{instance}}")]),
-        Panel("Elections", [(grown("ottla_quorum_elections_total"), "{{instance}}")]),
+        Panel("Elections", [(counter_increase("ottla_quorum_elections_total"), "{{instance}}")]),
         Panel("Knows a leader", [("ottla_quorum_has_leader", "{{instance}}")]),
         Panel("Last applied", [("ottla_quorum_last_applied", "{{instance}}")]),
         Panel("Not yet applied", [("ottla_quorum_unapplied_entries", "{{instance}}")]),

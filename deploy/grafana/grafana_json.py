@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from deploy.grafana.panels import Dashboard, Panel, Variable
-from deploy.grafana.scope import CLUSTER_LABELS, scoped
+from deploy.grafana.scope import CLUSTER_LABELS, restrict_to_cluster
 
 DATASOURCE: Final = {"type": "prometheus", "uid": "${datasource}"}
 _DATASOURCE_VARIABLE: Final = {
@@ -17,7 +17,7 @@ _DATASOURCE_VARIABLE: Final = {
     "query": "prometheus",
     "current": {"text": "Prometheus", "value": "prometheus"},
 }
-_COLUMNS: Final = 24
+_GRID_COLUMNS: Final = 24
 _HEIGHT: Final = 8
 _STAT_HEIGHT: Final = 4
 
@@ -49,18 +49,18 @@ def to_json(dashboard: Dashboard) -> str:
                 "keepTime": True,
             }
         ],
-        "panels": _placed(dashboard.panels),
+        "panels": _lay_out_panels(dashboard.panels),
     }
     return json.dumps(value, indent=1, ensure_ascii=False) + "\n"
 
 
-def _placed(panels: Sequence[Panel]) -> list[dict[str, Any]]:
+def _lay_out_panels(panels: Sequence[Panel]) -> list[dict[str, Any]]:
     """Place the panels from left to right, row by row."""
     placed = []
     x = y = row_height = 0
     for number, panel in enumerate(panels, 1):
         height = _STAT_HEIGHT if panel.stat else _HEIGHT
-        if x + panel.width > _COLUMNS:
+        if x + panel.width > _GRID_COLUMNS:
             x, y, row_height = 0, y + row_height, 0
         grid_position = {"x": x, "y": y, "w": panel.width, "h": height}
         placed.append(_panel(panel, number, grid_position))
@@ -75,7 +75,7 @@ def _panel(panel: Panel, number: int, grid_position: dict[str, int]) -> dict[str
         defaults |= {
             "noValue": "No data",
             "color": {"mode": "thresholds"},
-            "thresholds": {"mode": "absolute", "steps": _steps(panel)},
+            "thresholds": {"mode": "absolute", "steps": _threshold_steps(panel)},
         }
         options = {"reduceOptions": {"calcs": ["last"]}, "graphMode": "none"}
     return {
@@ -91,7 +91,7 @@ def _panel(panel: Panel, number: int, grid_position: dict[str, int]) -> dict[str
             {
                 "refId": chr(ord("A") + position),
                 "datasource": DATASOURCE,
-                "expr": scoped(expression),
+                "expr": restrict_to_cluster(expression),
                 "legendFormat": legend,
                 # With a range query, a stat would keep the last value of a dead node.
                 "instant": panel.stat,
@@ -102,7 +102,7 @@ def _panel(panel: Panel, number: int, grid_position: dict[str, int]) -> dict[str
     }
 
 
-def _steps(panel: Panel) -> list[dict[str, Any]]:
+def _threshold_steps(panel: Panel) -> list[dict[str, Any]]:
     """Return a stat's colour thresholds.
 
     Grafana shows an absent value in the colour of the first step, so that step is red.
@@ -122,7 +122,7 @@ def _cluster_variable(label: str) -> dict[str, Any]:
     The query looks back a week. label_values() covers only the dashboard's time range: a dead
     cluster would leave the list, and Grafana would show a healthy one in its place.
     """
-    nodes = scoped("ottla_node_ready", CLUSTER_LABELS[: CLUSTER_LABELS.index(label)])
+    nodes = restrict_to_cluster("ottla_node_ready", CLUSTER_LABELS[: CLUSTER_LABELS.index(label)])
     query = f"query_result(count by ({label}) (last_over_time({nodes}[7d])))"
     return _query_variable(label, query) | {
         "regex": f'/{label}="([^"]+)"/',
@@ -133,7 +133,7 @@ def _cluster_variable(label: str) -> dict[str, Any]:
 
 
 def _variable(variable: Variable) -> dict[str, Any]:
-    query = f"label_values({scoped(variable.metric)}, {variable.label})"
+    query = f"label_values({restrict_to_cluster(variable.metric)}, {variable.label})"
     return _query_variable(variable.name, query) | {
         "multi": True,
         "includeAll": True,

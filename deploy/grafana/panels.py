@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-RATE: Final = "$__rate_interval"
+RATE_INTERVAL: Final = "$__rate_interval"
 
 Target = tuple[str, str]
 """A PromQL expression and its legend."""
@@ -52,10 +52,10 @@ def stat(title: str, expression: str, *, width: int = 3, **options: Any) -> Pane
 
 
 def rate(metric: str, by: str, where: str = "") -> str:
-    return f"sum by ({by}) (rate({metric}{{{where}}}[{RATE}]))"
+    return f"sum by ({by}) (rate({metric}{{{where}}}[{RATE_INTERVAL}]))"
 
 
-def of_nodes(expression: str) -> str:
+def only_ottla_nodes(expression: str) -> str:
     """Restrict an expression to Ottla's nodes.
 
     Other programs export `process_*` and `python_*` too, even in the same job.
@@ -63,14 +63,14 @@ def of_nodes(expression: str) -> str:
     return f"{expression} and ignoring (generation) ottla_node_ready"
 
 
-def grown(metric: str, where: str = "") -> str:
+def counter_increase(metric: str, where: str = "") -> str:
     """Return an expression for a counter's growth since the panel's last point, in whole numbers.
 
     increase() would extrapolate, and show 1.2 elections.
     """
-    return f"{metric}{{{where}}} - min_over_time({metric}{{{where}}}[{RATE}])"
+    return f"{metric}{{{where}}} - min_over_time({metric}{{{where}}}[{RATE_INTERVAL}])"
 
 
 def quantile(value: float, metric: str, by: str, where: str = "") -> str:
-    buckets = f"sum by (le, {by}) (rate({metric}_bucket{{{where}}}[{RATE}]))"
+    buckets = f"sum by (le, {by}) (rate({metric}_bucket{{{where}}}[{RATE_INTERVAL}]))"
     return f"histogram_quantile({value}, {buckets})"

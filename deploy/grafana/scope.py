@@ -20,7 +20,7 @@ Each has a variable of the same name, whose choices depend on the variables befo
 _SELECTOR: Final = re.compile(r"\b((?:ottla|process|python)_\w+|up)\b(?:\{([^}]*)\})?")
 
 
-def scoped(expression: str, labels: Sequence[str] = CLUSTER_LABELS) -> str:
+def restrict_to_cluster(expression: str, labels: Sequence[str] = CLUSTER_LABELS) -> str:
     """Return the expression with a matcher for each of `labels` in every selector."""
     matchers = [f'{label}=~"${label}"' for label in labels]
 

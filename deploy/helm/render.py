@@ -47,7 +47,7 @@ def render(values: Mapping[str, Any], *options: str, release: str = "ottla") -> 
 
 def files() -> dict[str, str]:
     """Return the text of each generated file, by its path in deploy/kubernetes."""
-    plain, secure = _for_kustomize(is_secure=False), _for_kustomize(is_secure=True)
+    plain, secure = _render_for_kustomize(is_secure=False), _render_for_kustomize(is_secure=True)
     settings = plain["ConfigMap", "ottla-settings"]["data"]
     version = yaml.safe_load((CHART / "Chart.yaml").read_text("utf-8"))["appVersion"]
     base = {
@@ -79,13 +79,13 @@ def files() -> dict[str, str]:
         "secure/service.yaml": ("Service", "ottla"),
         "secure-monitoring/token.yaml": ("PodMonitor", "ottla"),
     }.items():
-        documents[file] = [list(_patch(plain[key], secure[key]))]
+        documents[file] = [list(_json_patch(plain[key], secure[key]))]
     script = (CHART / "files/certificate.sh").read_text("utf-8")
-    texts = {name: _text(resources) for name, resources in documents.items()}
+    texts = {name: _to_yaml(resources) for name, resources in documents.items()}
     return {name: _HEADER + text for name, text in {**texts, "base/certificate.sh": script}.items()}
 
 
-def _for_kustomize(*, is_secure: bool) -> Resources:
+def _render_for_kustomize(*, is_secure: bool) -> Resources:
     """Render the chart without what kustomize adds: namespace, image tag and hash of the
     settings.
     """
@@ -105,7 +105,7 @@ def _for_kustomize(*, is_secure: bool) -> Resources:
     return dict(sorted(resources.items()))
 
 
-def _patch(old: Any, new: Any, path: str = "") -> Iterator[dict[str, Any]]:
+def _json_patch(old: Any, new: Any, path: str = "") -> Iterator[dict[str, Any]]:
     """Yield the operations of RFC 6902 that change `old` into `new`."""
     if old == new:
         return
@@ -120,12 +120,12 @@ def _patch(old: Any, new: Any, path: str = "") -> Iterator[dict[str, Any]]:
         return
     for key, value in after.items():
         if key in before:
-            yield from _patch(before[key], value, f"{path}/{key}")
+            yield from _json_patch(before[key], value, f"{path}/{key}")
         else:
             yield {"op": "add", "path": f"{path}/{key}", "value": value}
 
 
-def _text(documents: Sequence[Any]) -> str:
+def _to_yaml(documents: Sequence[Any]) -> str:
     return yaml.safe_dump_all(documents, sort_keys=False, width=1000)
 
 

@@ -19,21 +19,28 @@ def main(arguments: list[str]) -> None:
     listed_states = {"LISTEN" if "-l" in options else "ESTABLISHED"}
     if "-a" in options:
         listed_states = set(STATES.values())
-    show("Proto", "Recv-Q", "Send-Q", "Local Address", "Foreign Address", "State")
+    print_row("Proto", "Recv-Q", "Send-Q", "Local Address", "Foreign Address", "State")
     for protocol in ("tcp", "tcp6"):
         with contextlib.suppress(FileNotFoundError), open(f"/proc/net/{protocol}", "rb") as table:
             for line in table.readlines()[1:]:
                 _, local, remote, state, queues, *_ = line.decode().split()
                 sent, received = (str(int(count, 16)) for count in queues.split(":"))
                 if STATES.get(state) in listed_states:
-                    show(protocol, received, sent, address(local), address(remote), STATES[state])
+                    print_row(
+                        protocol,
+                        received,
+                        sent,
+                        format_address(local),
+                        format_address(remote),
+                        STATES[state],
+                    )
 
 
-def show(*columns: str) -> None:
+def print_row(*columns: str) -> None:
     sys.stdout.write("{:<5} {:>6} {:>6} {:<23} {:<23} {}\n".format(*columns))
 
 
-def address(text: str) -> str:
+def format_address(text: str) -> str:
     """Convert an address from /proc/net to host:port.
 
     The kernel prints a host as words of 32 bits in the machine's byte order (proc(5)).

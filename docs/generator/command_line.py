@@ -11,9 +11,9 @@ import typer
 from docs.generator.tables import NOTICE, table
 from ottla.cli.main import build_app
 from ottla.cli.options.connection_options import PANEL as CONNECTION
-from ottla.cli.terminal.help import meaning, value_name
+from ottla.cli.terminal.help import help_text, value_name
 
-COMMON = {"--help", "--bootstrap", "--cluster", "--json"}
+COMMON_OPTIONS = {"--help", "--bootstrap", "--cluster", "--json"}
 """Options that the introduction explains once."""
 
 INTRODUCTION = """# Command line
@@ -53,12 +53,14 @@ def command_line() -> str:
     overview = table(
         ("command", "does"),
         (
-            (f"[`{name}`](#{name.replace(' ', '-')})", _text(command)[0])
+            (f"[`{name}`](#{name.replace(' ', '-')})", _split_help(command)[0])
             for name, command in commands
         ),
     )
     connection = [
-        _parameter(root, parameter) for parameter in root.params if _panel(parameter) == CONNECTION
+        _parameter_row(root, parameter)
+        for parameter in root.params
+        if _help_panel(parameter) == CONNECTION
     ]
     return "\n".join(
         [
@@ -66,7 +68,7 @@ def command_line() -> str:
             overview,
             "## Connection options\n",
             table(("option", "meaning"), connection),
-            *(_section(*entry) for entry in commands),
+            *(_command_section(*entry) for entry in commands),
         ]
     )
 
@@ -81,7 +83,7 @@ def _commands(group: Any, context: Any) -> Iterator[tuple[str, Any]]:
             yield inner.command_path, command
 
 
-def _text(command: Any) -> tuple[str, str, str]:
+def _split_help(command: Any) -> tuple[str, str, str]:
     """Split a command's help into its first paragraph, its other paragraphs and its examples."""
     text, _, examples = inspect.cleandoc(command.help or "").partition("\nExample")
     first, _, rest = text.replace("\f", "").strip().partition("\n\n")
@@ -89,30 +91,30 @@ def _text(command: Any) -> tuple[str, str, str]:
     return " ".join(first.split()), rest.strip(), "\n".join(line for line in lines if line)
 
 
-def _section(name: str, command: Any) -> str:
-    first, rest, examples = _text(command)
+def _command_section(name: str, command: Any) -> str:
+    first, rest, examples = _split_help(command)
     parts = [f"## {name}\n", f"{first}\n"]
     if rest:
         parts.append(f"{rest}\n")
     if examples:
         parts.append(f"```\n{examples}\n```\n")
     rows = [
-        _parameter(command, parameter)
+        _parameter_row(command, parameter)
         for parameter in command.params
-        if not COMMON & set(parameter.opts) and _panel(parameter) != CONNECTION
+        if not COMMON_OPTIONS & set(parameter.opts) and _help_panel(parameter) != CONNECTION
     ]
     if rows:
         parts.append(table(("argument or option", "meaning"), rows))
     return "\n".join(parts)
 
 
-def _panel(parameter: Any) -> str | None:
+def _help_panel(parameter: Any) -> str | None:
     return getattr(parameter, "rich_help_panel", None)
 
 
-def _parameter(command: Any, parameter: Any) -> tuple[str, str]:
+def _parameter_row(command: Any, parameter: Any) -> tuple[str, str]:
     value = value_name(command, parameter)
     if parameter.param_type_name == "argument":
-        return f"`{value}`", meaning(parameter)
+        return f"`{value}`", help_text(parameter)
     names = ", ".join(f"`{name}`" for name in [*parameter.opts, *parameter.secondary_opts])
-    return names if parameter.is_flag else f"{names} `{value}`", meaning(parameter)
+    return names if parameter.is_flag else f"{names} `{value}`", help_text(parameter)

@@ -14,7 +14,7 @@ FOLDER = RESULTS / "lasting-faults"
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class FaultResultRow:
     """The measured result of one run of one fault, on either Ottla or Kafka."""
 
     gap_seconds: dict[str, float | None]
@@ -25,21 +25,23 @@ class Row:
     hardware: str
 
 
-def load_rows(system: str, folder: Path = FOLDER) -> dict[str, Row]:
+def load_rows(system: str, folder: Path = FOLDER) -> dict[str, FaultResultRow]:
     """Return the rows of "ottla" or "kafka", by the name of the fault."""
     file = folder / f"{system}.json"
     rows = json.loads(file.read_text("utf-8")) if file.exists() else {}
-    return {name: Row(**fields) for name, fields in rows.items()}
+    return {name: FaultResultRow(**fields) for name, fields in rows.items()}
 
 
-def save_rows(system: str, rows: Mapping[str, Row], folder: Path = FOLDER) -> None:
+def save_rows(system: str, rows: Mapping[str, FaultResultRow], folder: Path = FOLDER) -> None:
     """Write one line for each row, so that a diff is readable."""
     lines = (f" {json.dumps(name)}: {json.dumps(asdict(row))}" for name, row in rows.items())
     folder.mkdir(exist_ok=True)
     (folder / f"{system}.json").write_text("{\n" + ",\n".join(lines) + "\n}\n", "utf-8")
 
 
-def lasting_faults_table(ottla: Mapping[str, Row], kafka: Mapping[str, Row]) -> str:
+def lasting_faults_table(
+    ottla: Mapping[str, FaultResultRow], kafka: Mapping[str, FaultResultRow]
+) -> str:
     """Return the table and its sources. It is empty without rows of Ottla."""
     if not ottla:
         return ""
@@ -49,7 +51,7 @@ def lasting_faults_table(ottla: Mapping[str, Row], kafka: Mapping[str, Row]) -> 
     lines = []
     for name, row in ottla.items():
         runs = (row, kafka.get(name))
-        gaps = [_gap(run, client) for client in clients for run in runs]
+        gaps = [_format_gap(run, client) for client in clients for run in runs]
         loads = ", ".join(f"{run.load_average:.0f}" if run else "–" for run in runs)
         lines.append([*name.split(": "), *gaps, loads])
     sources = dict.fromkeys(
@@ -59,7 +61,7 @@ def lasting_faults_table(ottla: Mapping[str, Row], kafka: Mapping[str, Row]) -> 
     return f"{table([*head, 'load averages'], lines)}\n*{'; '.join(sources)}.*\n"
 
 
-def _gap(row: Row | None, client: str) -> str:
+def _format_gap(row: FaultResultRow | None, client: str) -> str:
     if row is None:
         return "–"
     seconds = row.gap_seconds[client]

@@ -33,12 +33,12 @@ PLOT_ROWS = (
 Results = Mapping[str, Result]
 
 
-def measured_files(results: Results, readme: str) -> dict[str, str]:
+def render_measurement_files(results: Results, readme: str) -> dict[str, str]:
     """Return the text of each generated file, by its path in the repository."""
     plots = {
         "comparison.svg": (
             "Beside Kafka: longer is better for rates, shorter for time and memory",
-            _rows(results, PLOT_ROWS),
+            _figures_for_rows(results, PLOT_ROWS),
         ),
         "services.svg": ("Median latency of 20 services", _figures(results, "services", "median")),
         "connections.svg": ("Produce requests of 1 KB", _figures(results, "connections", "Ottla")),
@@ -47,12 +47,12 @@ def measured_files(results: Results, readme: str) -> dict[str, str]:
             _figures(results, "scale", "throughput"),
         ),
     }
-    files = {"README.md": _readme(results, readme)}
+    files = {"README.md": _update_readme(results, readme)}
     blocks = {
-        name: f"{figure_table(result.figures)}\n*{_measured_with(result)}.*\n"
+        name: f"{figure_table(result.figures)}\n*{_release_and_hardware(result)}.*\n"
         for name, result in results.items()
     }
-    blocks |= {"campaigns": _campaigns(results), "runs": _runs(results)}
+    blocks |= {"campaigns": _campaigns_table(results), "runs": _runs_tables(results)}
     blocks["lasting-faults"] = lasting_faults_table(load_rows("ottla"), load_rows("kafka"))
     for name, (title, figures) in plots.items():
         if figures:
@@ -63,7 +63,7 @@ def measured_files(results: Results, readme: str) -> dict[str, str]:
     return files | {PAGE: re.sub(r"\n{3,}", "\n\n", page).rstrip() + "\n"}
 
 
-def _measured_with(result: Result) -> str:
+def _release_and_hardware(result: Result) -> str:
     return f"Ottla {result.release} on {result.hardware}"
 
 
@@ -72,16 +72,16 @@ def _figures(results: Results, name: str, *columns: str) -> list[Figure]:
     return [figure for figure in figures if figure.column in columns and figure.ottla]
 
 
-def _rows(results: Results, rows: tuple[str, ...]) -> list[Figure]:
+def _figures_for_rows(results: Results, rows: tuple[str, ...]) -> list[Figure]:
     by_row = {figure.row: figure for name in results for figure in _figures(results, name, "Ottla")}
     return [by_row[row] for row in rows if row in by_row]
 
 
-def _readme(results: Results, readme: str) -> str:
+def _update_readme(results: Results, readme: str) -> str:
     """Replace the text between `<!-- comparison -->` and `<!-- /comparison -->`."""
-    rows = _rows(results, README_ROWS)
+    rows = _figures_for_rows(results, README_ROWS)
     sources = {
-        f"{_measured_with(result)}, interpreted by {result.software[0]}"
+        f"{_release_and_hardware(result)}, interpreted by {result.software[0]}"
         for result in results.values()
         if any(row in result.figures for row in rows)
     }
@@ -92,18 +92,18 @@ def _readme(results: Results, readme: str) -> str:
     return before + (text if rows else "") + after
 
 
-def _campaigns(results: Results) -> str:
+def _campaigns_table(results: Results) -> str:
     rows = [
         {"campaign": f"`{name}`"} | result.row for name, result in results.items() if result.row
     ]
     return table([*rows[0]], [[*row.values()] for row in rows]) if rows else ""
 
 
-def _runs(results: Results) -> str:
+def _runs_tables(results: Results) -> str:
     """Return the tables of benchmark runs, one for each release and machine."""
     machines: dict[str, set[tuple[str, ...]]] = {}
     for result in results.values():
         row = f"`{result.command}`", str(result.rounds), result.date, ", ".join(result.software)
-        machines.setdefault(_measured_with(result), set()).add(row)
+        machines.setdefault(_release_and_hardware(result), set()).add(row)
     head = ["command", "rounds", "date", "software"]
     return "\n".join(f"{name}:\n\n{table(head, sorted(rows))}" for name, rows in machines.items())

@@ -14,7 +14,7 @@ FOLDER = Path(__file__).parents[2] / "tests" / "benchmark" / "results"
 ROUNDS_MIN = 3
 _TRIAL_OPTIONS = ("SHORT=", "SECONDS=", "PARTITIONS=")
 """With one of these, a run differs from the method that the manual describes."""
-_MARKS = {
+_FOOTNOTES = {
     "†": "† Kafka's JIT compilers were still busy in at least one round, so a warm Kafka may do "
     "better.",
     "‡": "‡ The producers could not keep this rate in every round.",
@@ -72,8 +72,8 @@ class Figure:
     def _cell(self, values: Sequence[float], marks: str, has_range: bool) -> str:
         if not values:
             return "–"
-        text = f"{rounded(median(values))} {self.unit}".strip() + marks
-        low, high = rounded(min(values)), rounded(max(values))
+        text = f"{format_number(median(values))} {self.unit}".strip() + marks
+        low, high = format_number(min(values)), format_number(max(values))
         return f"{text} ({low}–{high})" if has_range and low != high else text
 
 
@@ -101,7 +101,7 @@ def load(folder: Path = FOLDER) -> dict[str, Result]:
     return results
 
 
-def objections(results: Mapping[str, Result]) -> Iterator[str]:
+def reasons_not_to_publish(results: Mapping[str, Result]) -> Iterator[str]:
     """Yield the reason and the remedy for each result that must not appear in the manual."""
     for name, result in results.items():
         words = result.command.split()
@@ -117,7 +117,7 @@ def objections(results: Mapping[str, Result]) -> Iterator[str]:
         yield f"{name}.json {reason}: run `{command} RENDER=1`, and then `make generate`"
 
 
-def rounded(value: float) -> str:
+def format_number(value: float) -> str:
     """Format a number with at most three significant digits, and without an exponent."""
     return f"{float(f'{value:.3g}'):,.6f}".rstrip("0").rstrip(".")
 
@@ -138,4 +138,4 @@ def figure_table(figures: Sequence[Figure], *, ranges: bool = True, other: str =
     columns = [*dict.fromkeys(column for row in rows.values() for column in row)]
     lines = ([title, *(row.get(column, "–") for column in columns)] for title, row in rows.items())
     text = table(["", *columns], lines)
-    return text + "".join(f"\n{meaning}\n" for mark, meaning in _MARKS.items() if mark in text)
+    return text + "".join(f"\n{meaning}\n" for mark, meaning in _FOOTNOTES.items() if mark in text)

@@ -52,7 +52,7 @@ records each change and each refusal.
 
 """
 CALLS_HEAD = ("call", "change", "on the cluster", "for a preview", "other rights")
-REQUESTS = """
+REQUESTS_INTRODUCTION = """
 ## Kafka's requests
 
 - A request needs all rights in the rows of its API. A note can limit a row to some requests.
@@ -62,13 +62,15 @@ REQUESTS = """
   these have the error. The broker serves the others.
 
 """
-HEAD = ("API", "operation", "resource", "or", "without the right", "note")
+REQUESTS_HEAD = ("API", "operation", "resource", "or", "without the right", "note")
 
 
 def rights() -> str:
     specs = sorted(load_all(), key=lambda spec: spec.api_key)
-    requests = table(HEAD, (row for spec in specs for row in _rows(spec)))
-    return NOTICE + INTRODUCTION + table(CALLS_HEAD, _call_rows()) + REQUESTS + requests
+    requests = table(REQUESTS_HEAD, (row for spec in specs for row in _api_rows(spec)))
+    return (
+        NOTICE + INTRODUCTION + table(CALLS_HEAD, _call_rows()) + REQUESTS_INTRODUCTION + requests
+    )
 
 
 def _call_rows() -> Iterable[tuple[str, ...]]:
@@ -77,15 +79,15 @@ def _call_rows() -> Iterable[tuple[str, ...]]:
         yield f"`{name}`", "yes" if call.changes else "no", *rights, call.other_rights
 
 
-def _rows(spec: HandlerSpec) -> Iterable[tuple[str, ...]]:
+def _api_rows(spec: HandlerSpec) -> Iterable[tuple[str, ...]]:
     name = api_spec(spec.api_key).request_type.__name__.removesuffix("Request")
     api = f"{name} ({int(spec.api_key)})"
     if not spec.access:
         return [(api, "none", "", "", "", "")]
-    return [(api, *_row(access)) for access in spec.access]
+    return [(api, *_access_cells(access)) for access in spec.access]
 
 
-def _row(access: Access) -> tuple[str, ...]:
+def _access_cells(access: Access) -> tuple[str, ...]:
     alternatives = []
     if access.or_cluster is not None:
         alternatives.append(f"{access.or_cluster.name} on the cluster")
@@ -95,6 +97,8 @@ def _row(access: Access) -> tuple[str, ...]:
         access.operation.name,
         access.resource.name.lower().replace("_", " "),
         ", ".join(alternatives),
-        "omitted from the response" if access.hides else f"`{REFUSAL_CODES[access.resource].name}`",
+        "omitted from the response"
+        if access.omits_unauthorized
+        else f"`{REFUSAL_CODES[access.resource].name}`",
         access.note,
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from broker.server.settings import NodeSettings
-from broker.settings.declared import declared, text_of
+from broker.settings.declared import declared_settings, text_of
 from broker.settings.kafka import RAISED_TO_MINIMUM
 from docs.generator.tables import NOTICE, table
 from ottla.core.configs.broker_configs import (
@@ -30,7 +30,7 @@ INTRODUCTION = """# Settings
 
 """
 
-NODE = """## Nodes
+NODES_INTRODUCTION = """## Nodes
 
 A node [warns](../operate/operating.md#settings-without-effect) about a setting if it lacks the role
 that reads it, or what the setting needs. Without a role in the table, every node reads the setting.
@@ -43,7 +43,7 @@ name in lower case: `listener.name.internet.ssl.client.auth`.
 
 """
 
-TOPICS = """## Topics
+TOPICS_INTRODUCTION = """## Topics
 
 A topic without a value of its own uses the broker setting in the last column. Nodes accept these
 broker settings too, and all of them are dynamic. In a node's file, controllers read those that are
@@ -51,13 +51,13 @@ marked "cluster", and brokers read the others.
 
 """
 
-DEFAULT_ONLY = """## Settings without effect
+DEFAULT_ONLY_INTRODUCTION = """## Settings without effect
 
 Ottla accepts these settings of Kafka, but only with Kafka's default value.
 
 """
 
-RAISED = """## Values below the minimum
+BELOW_MINIMUM_INTRODUCTION = """## Values below the minimum
 
 Kafka admits lower values for these settings. In a node's file or variables, such a value counts as
 the minimum. A change at run time must be within the range. A few other
@@ -67,40 +67,46 @@ the minimum. A change at run time must be within the range. A few other
 
 
 def settings() -> str:
-    topics = _supported(TOPIC_CONFIGS.values())
+    topics = _effective_configs(TOPIC_CONFIGS.values())
     head = ("setting", "default", "allowed", "meaning")
     return "".join(
         (
-            NOTICE + INTRODUCTION + NODE,
-            table((*head[:3], "role", "dynamic", head[3]), map(_of_a_node, _node_settings())),
-            "\n" + TOPICS,
-            table((*head, "default for all topics"), (_of_a_topic(config) for config in topics)),
+            NOTICE + INTRODUCTION + NODES_INTRODUCTION,
+            table(
+                (*head[:3], "role", "dynamic", head[3]), map(_node_setting_row, _node_settings())
+            ),
+            "\n" + TOPICS_INTRODUCTION,
+            table(
+                (*head, "default for all topics"), (_topic_setting_row(config) for config in topics)
+            ),
             "\n## Groups\n\n",
-            table(head, map(_row, _supported(GROUP_CONFIGS.values()))),
+            table(head, map(_config_row, _effective_configs(GROUP_CONFIGS.values()))),
             "\n## Metrics subscriptions\n\n",
-            table(head, map(_row, CLIENT_METRICS_CONFIGS.values())),
-            "\n" + RAISED,
+            table(head, map(_config_row, CLIENT_METRICS_CONFIGS.values())),
+            "\n" + BELOW_MINIMUM_INTRODUCTION,
             *(f"- `{name}`\n" for name in sorted(RAISED_TO_MINIMUM)),
-            "\n" + DEFAULT_ONLY,
-            table(("setting", "of", "default", "meaning"), _without_effect()),
+            "\n" + DEFAULT_ONLY_INTRODUCTION,
+            table(("setting", "of", "default", "meaning"), _no_effect_rows()),
         )
     )
 
 
 def _node_settings() -> list[SettingSpec]:
-    return [spec for name, spec in declared(NodeSettings).items() if name not in TOPIC_DEFAULTS]
+    return [
+        spec for name, spec in declared_settings(NodeSettings).items() if name not in TOPIC_DEFAULTS
+    ]
 
 
-def _of_a_node(spec: SettingSpec) -> tuple[str, ...]:
+def _node_setting_row(spec: SettingSpec) -> tuple[str, ...]:
     default = "required" if spec.required else text_of(spec.default) or ""
     dynamic = "" if spec.update_mode is UpdateMode.READ_ONLY else "yes"
     meaning = spec.documentation + (" Listeners can differ." if spec.per_listener else "")
     if spec.needs:
         meaning += f" It needs {spec.needs}."
-    return f"`{spec.name}`", default, _allowed(spec), spec.role or "", dynamic, meaning
+    return f"`{spec.name}`", default, _allowed_values_text(spec), spec.role or "", dynamic, meaning
 
 
-def _allowed(spec: SettingSpec) -> str:
+def _allowed_values_text(spec: SettingSpec) -> str:
     if spec.choices:
         return ", ".join(choice or "empty" for choice in spec.choices)
     match spec.minimum, spec.maximum:
@@ -111,14 +117,16 @@ def _allowed(spec: SettingSpec) -> str:
     return f"{spec.minimum} to {spec.maximum}"
 
 
-def _of_a_topic(config: ConfigSpec) -> tuple[str, ...]:
+def _topic_setting_row(config: ConfigSpec) -> tuple[str, ...]:
     broker = config.broker_setting
     if broker is None:
-        return *_row(config), ""
-    return *_row(config), f"`{broker}`" + (" (cluster)" if broker in CLUSTER_WIDE_ONLY else "")
+        return *_config_row(config), ""
+    return *_config_row(config), f"`{broker}`" + (
+        " (cluster)" if broker in CLUSTER_WIDE_ONLY else ""
+    )
 
 
-def _row(config: ConfigSpec) -> tuple[str, ...]:
+def _config_row(config: ConfigSpec) -> tuple[str, ...]:
     return f"`{config.name}`", config.default, config.allowed, config.documentation
 
 
@@ -126,11 +134,11 @@ def _has_no_effect(config: ConfigSpec) -> bool:
     return config.allowed.startswith("Kafka's default")
 
 
-def _supported(configs: Iterable[ConfigSpec]) -> list[ConfigSpec]:
+def _effective_configs(configs: Iterable[ConfigSpec]) -> list[ConfigSpec]:
     return [config for config in configs if not _has_no_effect(config)]
 
 
-def _without_effect() -> Iterable[tuple[str, ...]]:
+def _no_effect_rows() -> Iterable[tuple[str, ...]]:
     tables: Mapping[str, Mapping[str, ConfigSpec]] = {
         "brokers": DEFAULT_ONLY_BROKER_CONFIGS,
         "topics": {

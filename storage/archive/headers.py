@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, NoReturn
 
 from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, LENGTH_OVERHEAD, MAGIC, read_header
-from storage.process.slicing import FREE_STEPS, pause
+from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, pause
 from storage.vfs import Buffer
 
 STEP_BYTES: Final = 32 * 1024
@@ -49,7 +49,7 @@ def batch_positions(data: Buffer) -> array[int]:
             if magic != MAGIC or not position + HEADER_SIZE <= end <= size:
                 fail_at(data, position)
             append(position := end)
-        pause(FREE_STEPS)
+        pause(STEPS_BEFORE_FIRST_PAUSE)
     return positions
 
 

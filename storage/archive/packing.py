@@ -26,8 +26,8 @@ from ottla.record.control import ControlRecordType
 from storage.archive.headers import fail_at, step_end_from
 from storage.archive.store import Store, StoreError
 from storage.generated.archive_pb2 import Extent, Location, OpenTransaction, Page, Partition
-from storage.process.memory import Use, budget
-from storage.process.slicing import FREE_STEPS, paced, pause
+from storage.process.memory import BufferKind, budget
+from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, paced, pause
 from storage.producers.markers import read_marker
 from storage.vfs import Buffer
 
@@ -93,7 +93,7 @@ class Scanner:
                 if timestamp > max_timestamp:
                     max_timestamp = timestamp
                 position, offset = end, base_offset + last_delta + 1
-            pause(FREE_STEPS)
+            pause(STEPS_BEFORE_FIRST_PAUSE)
         if offset <= extent.base_offset:
             raise DecodeError(f"the batch after offset {offset} is incomplete")
         extent.end_offset = partition.end_offset = offset
@@ -228,7 +228,9 @@ class Packer:
         self.size = 0
         """The size of the object that is being filled."""
         self._store = store
-        share_bytes = budget.bytes_for(Use.ARCHIVE_UPLOADS) // 4  # two packers, two objects each
+        share_bytes = (
+            budget.bytes_for(BufferKind.ARCHIVE_UPLOADS) // 4
+        )  # two packers, two objects each
         self._object_bytes_max = min(store.object_bytes_max, share_bytes)
         self._new_key = new_key
         self._spare = spare

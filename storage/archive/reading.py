@@ -21,7 +21,7 @@ from storage.archive.reading_cache import DownloadCache, ReadCounts
 from storage.archive.store import DamagedObject, Store
 from storage.generated.archive_pb2 import AbortedTransaction, Extent, Page
 from storage.segments import search
-from storage.segments.search import Found
+from storage.segments.search import TimestampAndOffset
 from storage.segments.slices import MemorySlice
 
 AHEAD_EXTENTS_MAX: Final = 6
@@ -162,7 +162,7 @@ class ArchivedRecords:
             found += [one for one in after if one.first_offset < end_offset]
         return found
 
-    def find_timestamp(self, timestamp_ms: int) -> Found | None:
+    def find_timestamp(self, timestamp_ms: int) -> TimestampAndOffset | None:
         """The first record at or after `timestamp_ms`."""
         start, end = self._start_offset, self._end_offset
         for extent in self._extents(
@@ -173,17 +173,19 @@ class ArchivedRecords:
                 return found
         return None
 
-    def find_max_timestamp(self, known: Found | None) -> Found | None:
+    def find_max_timestamp(self, known: TimestampAndOffset | None) -> TimestampAndOffset | None:
         """Return the first record with the largest timestamp, among these records and the later
         record `known`.
         """
         return self._newest(self._entries, known)
 
-    def _newest(self, entries: Sequence[Extent], best: Found | None) -> Found | None:
+    def _newest(
+        self, entries: Sequence[Extent], best: TimestampAndOffset | None
+    ) -> TimestampAndOffset | None:
         # The timestamp of an entry is only an upper bound, since it may be a deleted record's.
         candidates = _within(entries, self._start_offset, self._end_offset)
         for entry in sorted(candidates, key=lambda entry: -entry.max_timestamp):
-            if _rank(Found(entry.max_timestamp, entry.base_offset, -1)) <= _rank(best):
+            if _rank(TimestampAndOffset(entry.max_timestamp, entry.base_offset, -1)) <= _rank(best):
                 break
             if entry.is_page:
                 best = self._newest(self._page(entry), best)
@@ -229,7 +231,7 @@ def _within(entries: Sequence[Extent], offset: int, end_offset: int | None) -> I
         yield entry
 
 
-def _rank(found: Found | None) -> tuple[int, int]:
+def _rank(found: TimestampAndOffset | None) -> tuple[int, int]:
     """Return a sort key: a later timestamp wins, and then a lower offset.
 
     A record without a timestamp ranks like None.

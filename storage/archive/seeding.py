@@ -78,7 +78,7 @@ class Seed:
         self._logs = logs
         self._clock = clock
         self._topic, self._index, self._topic_id = topic, index, topic_id
-        self._directory = logs.opener.directory_for_new(topic, index)
+        self._directory = logs.opener.choose_directory(topic, index)
         name = names.retired_name(topic, index, random_uuid(random.SystemRandom()), SEEDING_ENDING)
         self._folder = os.path.join(self._directory.path, name)
         self._checkpoints = Checkpoints(MemoryStore())

@@ -52,13 +52,13 @@ from storage.errors import DISK_FULL
 FORMAT_VERSION = 1
 VERSION_KEY = b"v"
 _IDENTITY_KEY = b"i"
-_KINDS = (b"l", b"h", b"c", b"m", b"u", b"f")
+_LOG_KEY_PREFIXES = (b"l", b"h", b"c", b"m", b"u", b"f")
 """The kinds of entries that have one key for each log."""
 
 _PARTITION = Struct(">I")
 _OFFSET = Struct(">Q")
 _INT64 = Struct(">q")
-_LOG = Struct(">qqq")
+_LOG_CHECKPOINT = Struct(">qqq")
 _EPOCH = Struct(">iq")
 _CRC = Struct(">I")
 
@@ -95,17 +95,17 @@ class LogCheckpoint:
     epochs: tuple[tuple[int, int], ...]
 
     def encode(self) -> bytes:
-        parts = [_LOG.pack(self.recovery_point, self.index_point, self.log_start_offset)]
+        parts = [_LOG_CHECKPOINT.pack(self.recovery_point, self.index_point, self.log_start_offset)]
         parts.extend(_EPOCH.pack(*entry) for entry in self.epochs)
         return b"".join(parts)
 
     @classmethod
     def decode(cls, data: bytes) -> LogCheckpoint:
         """Decode what `encode` returned. Raises DecodeError if `data` is anything else."""
-        if len(data) < _LOG.size or (len(data) - _LOG.size) % _EPOCH.size:
+        if len(data) < _LOG_CHECKPOINT.size or (len(data) - _LOG_CHECKPOINT.size) % _EPOCH.size:
             raise DecodeError(f"a log checkpoint of {len(data)} bytes")
-        recovery_point, index_point, log_start_offset = _LOG.unpack_from(data)
-        epochs = tuple(_EPOCH.iter_unpack(data[_LOG.size :]))
+        recovery_point, index_point, log_start_offset = _LOG_CHECKPOINT.unpack_from(data)
+        epochs = tuple(_EPOCH.iter_unpack(data[_LOG_CHECKPOINT.size :]))
         for (leader_epoch, start_offset), (next_epoch, next_offset) in pairwise(epochs):
             if leader_epoch >= next_epoch or start_offset >= next_offset:
                 raise DecodeError("the leader epochs of a log checkpoint do not grow")
@@ -162,15 +162,15 @@ class Checkpoints:
 
     def __init__(self, store: CheckpointStore) -> None:
         self._store = store
-        self._disowned = False
-        self.disown: Callable[[OSError], None] | None = None
+        self._is_store_abandoned = False
+        self.on_store_failed: Callable[[OSError], None] | None = None
         """Called in any thread when the environment fails. The callback removes the environment's
         identity from the marks.
         """
-        self._noted: dict[bytes, bytes | None] = {}
-        self._committing: dict[bytes, bytes | None] = {}
+        self._uncommitted: dict[bytes, bytes | None] = {}
+        self._ensure_committer: dict[bytes, bytes | None] = {}
         self._snapshot_keys: dict[bytes, set[bytes]] = {}
-        """The keys of the snapshots in `_noted` and `_committing`, by their prefix ("p" and the
+        """The keys of the snapshots in `_uncommitted` and `_ensure_committer`, by their prefix ("p" and the
         log).
 
         Without this index, each log would search the changes of all logs.
@@ -180,7 +180,7 @@ class Checkpoints:
 
     # The environment
 
-    def identify(self) -> str:
+    def ensure_identity(self) -> str:
         """Return the identity of the environment, and create one if there is none.
 
         Raises OSError if the disk fails.
@@ -188,15 +188,15 @@ class Checkpoints:
         identity = self._read(_IDENTITY_KEY)
         if identity is None:
             identity = uuid_text(random_uuid(random.SystemRandom())).encode("ascii")
-            self._note(_IDENTITY_KEY, identity)
+            self._set(_IDENTITY_KEY, identity)
             self.commit()
         return identity.decode("ascii", "replace")
 
     def forget_directory(self, directory_id: Uuid) -> None:
         """Drop the checkpoints of all logs in a directory."""
-        for kind in (*_KINDS, b"p"):
+        for kind in (*_LOG_KEY_PREFIXES, b"p"):
             for name in self._read_prefix(kind + directory_id):
-                self._note(name, None)
+                self._set(name, None)
 
     def running_epoch(self, directory_id: Uuid) -> int | None:
         """Return the broker epoch with which a directory was last used.
@@ -206,7 +206,7 @@ class Checkpoints:
         return self._read_int64(b"r" + directory_id)
 
     def note_running_epoch(self, directory_id: Uuid, broker_epoch: int) -> None:
-        self._note(b"r" + directory_id, _INT64.pack(broker_epoch))
+        self._set(b"r" + directory_id, _INT64.pack(broker_epoch))
 
     def stop_epoch(self, directory_id: Uuid) -> int | None:
         """Return the broker epoch of a directory's last clean stop.
@@ -216,13 +216,13 @@ class Checkpoints:
         return self._read_int64(b"s" + directory_id)
 
     def note_stop_epoch(self, directory_id: Uuid, broker_epoch: int) -> None:
-        self._note(b"s" + directory_id, _INT64.pack(broker_epoch))
+        self._set(b"s" + directory_id, _INT64.pack(broker_epoch))
 
     def stop_timestamp_ms(self, directory_id: Uuid) -> int | None:
         return self._read_int64(b"t" + directory_id)
 
     def note_stop_time(self, directory_id: Uuid, timestamp_ms: int) -> None:
-        self._note(b"t" + directory_id, _INT64.pack(timestamp_ms))
+        self._set(b"t" + directory_id, _INT64.pack(timestamp_ms))
 
     def abandon(self, error: OSError) -> None:
         """Stop using the environment after `error`, and keep the checkpoints only in memory.
@@ -244,7 +244,7 @@ class Checkpoints:
             return None
 
     def note_log(self, key: LogKey, checkpoint: LogCheckpoint) -> None:
-        self._note(b"l" + key.encode(), checkpoint.encode())
+        self._set(b"l" + key.encode(), checkpoint.encode())
 
     def high_watermark(self, key: LogKey) -> int | None:
         return self._read_int64(b"h" + key.encode())
@@ -255,41 +255,41 @@ class Checkpoints:
     def note_high_watermarks(self, offsets: Iterable[tuple[LogKey, int]]) -> None:
         values = {b"h" + key.encoded: _INT64.pack(offset) for key, offset in offsets}
         with self._lock:
-            self._noted.update(values)
+            self._uncommitted.update(values)
 
     def clean_offset(self, key: LogKey) -> int | None:
         return self._read_int64(b"c" + key.encode())
 
     def note_clean_offset(self, key: LogKey, clean_offset: int) -> None:
-        self._note(b"c" + key.encode(), _INT64.pack(clean_offset))
+        self._set(b"c" + key.encode(), _INT64.pack(clean_offset))
 
     def manifest(self, key: LogKey) -> bytes | None:
         return self._read(b"m" + key.encode())
 
     def note_manifest(self, key: LogKey, data: bytes | None) -> None:
         if data != self.manifest(key):
-            self._note(b"m" + key.encode(), data)
+            self._set(b"m" + key.encode(), data)
 
     def is_unclean(self, key: LogKey) -> bool:
         return self._read(b"u" + key.encode()) is not None
 
     def note_unclean(self, key: LogKey, is_unclean: bool) -> None:
         if is_unclean != self.is_unclean(key):
-            self._note(b"u" + key.encode(), b"\1" if is_unclean else None)
+            self._set(b"u" + key.encode(), b"\1" if is_unclean else None)
 
     def resume_offset(self, key: LogKey) -> int:
         return self._read_int64(b"f" + key.encode()) or 0
 
     def note_resume_offset(self, key: LogKey, offset: int) -> None:
-        self._note(b"f" + key.encode(), _INT64.pack(offset))
+        self._set(b"f" + key.encode(), _INT64.pack(offset))
 
-    def is_forgetting(self, key: LogKey) -> bool:
+    def has_uncommitted_removal(self, key: LogKey) -> bool:
         """Whether the log's checkpoints are dropped, but that is not committed yet."""
-        names = [kind + key.encoded for kind in _KINDS]
+        names = [kind + key.encoded for kind in _LOG_KEY_PREFIXES]
         with self._lock:
             return any(
                 noted.get(name, b"") is None
-                for noted in (self._noted, self._committing)
+                for noted in (self._uncommitted, self._ensure_committer)
                 if noted
                 for name in names
             )
@@ -297,9 +297,9 @@ class Checkpoints:
     def forget(self, key: LogKey) -> None:
         """Drop all checkpoints of a deleted log."""
         log = key.encode()
-        for name in (*(kind + log for kind in _KINDS), *self._read_snapshots(key)):
+        for name in (*(kind + log for kind in _LOG_KEY_PREFIXES), *self._read_snapshots(key)):
             if self._read(name) is not None:
-                self._note(name, None)
+                self._set(name, None)
 
     # Producer snapshots
 
@@ -320,17 +320,17 @@ class Checkpoints:
         return data[_CRC.size :]
 
     def note_snapshot(self, key: LogKey, offset: int, data: bytes) -> None:
-        self._note(_snapshot_key(key, offset), _CRC.pack(crc32c(data)) + data)
+        self._set(_snapshot_key(key, offset), _CRC.pack(crc32c(data)) + data)
 
     def drop_snapshots(self, key: LogKey, offsets: Iterable[int]) -> None:
         for offset in offsets:
-            self._note(_snapshot_key(key, offset), None)
+            self._set(_snapshot_key(key, offset), None)
 
     # All
 
     @property
     def has_changes(self) -> bool:
-        return bool(self._noted)
+        return bool(self._uncommitted)
 
     def commit(self) -> None:
         """Write all noted changes. Blocks.
@@ -338,31 +338,33 @@ class Checkpoints:
         Raises OSError if nothing was written; all changes then stay noted.
         """
         with self._commit_lock:
-            if self._disowned:
+            if self._is_store_abandoned:
                 with self._lock:
-                    self._noted = {k: v for k, v in self._noted.items() if v is not None}
-                    self._index_again()
+                    self._uncommitted = {
+                        k: v for k, v in self._uncommitted.items() if v is not None
+                    }
+                    self._rebuild_snapshot_index()
                 return
             with self._lock:
-                changes = self._committing = self._noted
-                self._noted = {}
+                changes = self._ensure_committer = self._uncommitted
+                self._uncommitted = {}
             try:
                 if changes:
                     self._store.write(changes)
             except BaseException as error:
                 with self._lock:
-                    self._noted = {**changes, **self._noted}
+                    self._uncommitted = {**changes, **self._uncommitted}
                 if (
                     not isinstance(error, OSError)
                     or error.errno in DISK_FULL
-                    or self.disown is None
+                    or self.on_store_failed is None
                 ):
                     raise
                 self._abandon(error)
             finally:
                 with self._lock:
-                    self._committing = {}
-                    self._index_again()
+                    self._ensure_committer = {}
+                    self._rebuild_snapshot_index()
 
     def try_commit(self) -> bool:
         """Write all noted changes.
@@ -380,24 +382,24 @@ class Checkpoints:
         self._store.close()
 
     def _abandon(self, error: OSError) -> None:
-        if not self._disowned:
-            if self.disown is not None:
-                self.disown(error)
-            self._disowned = True
+        if not self._is_store_abandoned:
+            if self.on_store_failed is not None:
+                self.on_store_failed(error)
+            self._is_store_abandoned = True
 
-    def _note(self, key: bytes, value: bytes | None) -> None:
+    def _set(self, key: bytes, value: bytes | None) -> None:
         with self._lock:
-            self._noted[key] = value
-            self._index(key)
+            self._uncommitted[key] = value
+            self._index_snapshot_key(key)
 
-    def _index(self, key: bytes) -> None:
+    def _index_snapshot_key(self, key: bytes) -> None:
         if key.startswith(b"p"):
             self._snapshot_keys.setdefault(key[: -_OFFSET.size], set()).add(key)
 
-    def _index_again(self) -> None:
+    def _rebuild_snapshot_index(self) -> None:
         self._snapshot_keys = {}
-        for key in self._noted:
-            self._index(key)
+        for key in self._uncommitted:
+            self._index_snapshot_key(key)
 
     def _read_int64(self, key: bytes) -> int | None:
         data = self._read(key)
@@ -407,30 +409,32 @@ class Checkpoints:
 
     def _read(self, key: bytes) -> bytes | None:
         with self._lock:
-            for noted in (self._noted, self._committing):
+            for noted in (self._uncommitted, self._ensure_committer):
                 if key in noted:
                     return noted[key]
-        return None if self._disowned else self._store.read(key)
+        return None if self._is_store_abandoned else self._store.read(key)
 
     def _read_prefix(self, prefix: bytes) -> dict[bytes, bytes]:
         with self._lock:
-            noted = {**self._committing, **self._noted}
-        return self._stored_with(prefix, noted)
+            noted = {**self._ensure_committer, **self._uncommitted}
+        return self._merge_with_stored(prefix, noted)
 
     def _read_snapshots(self, key: LogKey) -> dict[bytes, bytes]:
         prefix = b"p" + key.encode()
         with self._lock:
             noted = {
-                name: self._noted[name] if name in self._noted else self._committing[name]
+                name: self._uncommitted[name]
+                if name in self._uncommitted
+                else self._ensure_committer[name]
                 for name in self._snapshot_keys.get(prefix, ())
             }
-        return self._stored_with(prefix, noted)
+        return self._merge_with_stored(prefix, noted)
 
-    def _stored_with(
+    def _merge_with_stored(
         self, prefix: bytes, noted: Mapping[bytes, bytes | None]
     ) -> dict[bytes, bytes]:
         """Return the stored values under `prefix`, with the changes in `noted` applied."""
-        values = {} if self._disowned else self._store.read_prefix(prefix)
+        values = {} if self._is_store_abandoned else self._store.read_prefix(prefix)
         for key, value in noted.items():
             if not key.startswith(prefix):
                 continue

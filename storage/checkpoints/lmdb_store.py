@@ -40,15 +40,15 @@ from crc32c import crc32c
 from storage.ballast import with_ballast
 from storage.checkpoints.cache import FORMAT_VERSION, VERSION_KEY
 from storage.errors import NewerFormat
-from storage.process.descriptors import with_descriptors
-from storage.vfs import OsVfs, prefer_in_place_in
+from storage.process.descriptors import retry_on_descriptor_shortage
+from storage.vfs import OsVfs, disable_copy_on_write_in
 
 _log = logging.getLogger(__name__)
 
 MAP_SIZE_START = 1 << 20
 _MAP_SIZE_STEP_MAX = 64 << 20
-_FULL_BYTES_MAX = 64 << 10  # after a short write, only a rounding remainder is free
-_DAMAGE = (
+_FULL_DISK_FREE_BYTES_MAX = 64 << 10  # after a short write, only a rounding remainder is free
+_CORRUPTION_ERRORS = (
     lmdb.InvalidError,
     lmdb.CorruptedError,
     lmdb.PageNotFoundError,
@@ -56,16 +56,19 @@ _DAMAGE = (
     lmdb.PanicError,
 )
 # The size of a kind and a log, which is the common prefix of a log's snapshot keys.
-_GROUP_BYTES = 37
+_KEY_PREFIX_BYTES = 37
 _DATA_FILE = "data.mdb"
 _SEAL_KEY = b"s"
 _SEAL = Struct(">QI")
 _LMDB_FORMAT = 1
 """The version of LMDB's own file format, in the library's releases 0.9."""
 _LMDB_MAGIC = 0xBEEFC0DE
-_LMDB_START = Struct("=II")  # magic, format
-_LMDB_STARTS = (16, 24)  # the position of `_LMDB_START` in a file of LMDB 0.9, and of 1.0
-_GROWTHS_MAX = 64  # for one write; from 1 MB, they add more than 3 GB
+_LMDB_HEADER = Struct("=II")  # magic, format
+_LMDB_HEADER_POSITIONS = (
+    16,
+    24,
+)  # the position of `_LMDB_HEADER` in a file of LMDB 0.9, and of 1.0
+_MAP_RESIZES_MAX = 64  # for one write; from 1 MB, they add more than 3 GB
 
 
 class LmdbStore:
@@ -78,13 +81,15 @@ class LmdbStore:
     def __init__(self, path: str, map_size: int = MAP_SIZE_START) -> None:
         self._path = path
         self._environment, self._checksum = _open(path, map_size)
-        self._lock = threading.Lock()  # guards `_groups`
+        self._lock = threading.Lock()  # guards `_entries_by_prefix`
         self._write_lock = threading.Lock()  # guards `_environment`
-        self._groups: dict[bytes, dict[bytes, bytes]] = {}
+        self._entries_by_prefix: dict[bytes, dict[bytes, bytes]] = {}
         with self._environment.begin() as transaction:
-            self._remember(entry for entry in transaction.cursor() if entry[0] != _SEAL_KEY)
+            self._update_memory_copy(
+                entry for entry in transaction.cursor() if entry[0] != _SEAL_KEY
+            )
         self._failure: OSError | None = None
-        self._was_refused = False  # whether a full disk has refused the last commit
+        self._was_disk_full = False  # whether a full disk has refused the last commit
         stored_version = self.read(VERSION_KEY)
         if stored_version is None:
             self.write({VERSION_KEY: FORMAT_VERSION.to_bytes(4, "big")})
@@ -94,25 +99,25 @@ class LmdbStore:
 
     def read(self, key: bytes) -> bytes | None:
         with self._lock:
-            return self._groups.get(key[:_GROUP_BYTES], {}).get(key)
+            return self._entries_by_prefix.get(key[:_KEY_PREFIX_BYTES], {}).get(key)
 
     def read_prefix(self, prefix: bytes) -> dict[bytes, bytes]:
         with self._lock:
-            groups: Iterable[dict[bytes, bytes]] = self._groups.values()
-            if len(prefix) >= _GROUP_BYTES:
-                groups = [self._groups.get(prefix[:_GROUP_BYTES], {})]
+            groups: Iterable[dict[bytes, bytes]] = self._entries_by_prefix.values()
+            if len(prefix) >= _KEY_PREFIX_BYTES:
+                groups = [self._entries_by_prefix.get(prefix[:_KEY_PREFIX_BYTES], {})]
             return {k: v for group in groups for k, v in group.items() if k.startswith(prefix)}
 
-    def _remember(self, entries: Iterable[tuple[bytes, bytes | None]]) -> None:
+    def _update_memory_copy(self, entries: Iterable[tuple[bytes, bytes | None]]) -> None:
         for key, value in entries:
             with self._lock:
-                group = self._groups.setdefault(key[:_GROUP_BYTES], {})
+                group = self._entries_by_prefix.setdefault(key[:_KEY_PREFIX_BYTES], {})
                 if value is not None:
                     group[key] = value
                     continue
                 group.pop(key, None)
                 if not group:
-                    del self._groups[key[:_GROUP_BYTES]]
+                    del self._entries_by_prefix[key[:_KEY_PREFIX_BYTES]]
 
     def write(self, changes: Mapping[bytes, bytes | None]) -> None:
         with self._write_lock:
@@ -122,7 +127,7 @@ class LmdbStore:
     def _write(self, changes: Mapping[bytes, bytes | None]) -> None:
         if self._failure is not None:
             raise self._failure
-        for _ in range(_GROWTHS_MAX):
+        for _ in range(_MAP_RESIZES_MAX):
             try:
                 with self._environment.begin(write=True) as transaction:
                     checksum = self._checksum
@@ -133,28 +138,28 @@ class LmdbStore:
                         else:
                             transaction.put(key, value)
                     transaction.put(_SEAL_KEY, _SEAL.pack(transaction.id(), checksum))
-                self._checksum, self._was_refused = checksum, False
-                self._remember(changes.items())
+                self._checksum, self._was_disk_full = checksum, False
+                self._update_memory_copy(changes.items())
                 return
             except lmdb.MapFullError:
-                self._grow()
+                self._grow_map()
             except lmdb.DiskError as error:
-                raise self._refused(error) from error
+                raise self._note_disk_full(error) from error
             except lmdb.Error as error:
-                if isinstance(error, lmdb.PanicError) and self._was_refused:
+                if isinstance(error, lmdb.PanicError) and self._was_disk_full:
                     self._reopen()
                     continue
-                if not isinstance(error, _DAMAGE) and self._is_disk_full(error):
-                    raise self._refused(error) from error
+                if not isinstance(error, _CORRUPTION_ERRORS) and self._is_disk_full(error):
+                    raise self._note_disk_full(error) from error
                 # A sync may have failed. Only the last commit on disk is then certain, so nothing
                 # more is written until the process restarts.
                 self._failure = OSError(errno.EIO, f"LMDB: {error}", self._path)
                 raise self._failure from error
         raise OSError(errno.ENOSPC, "LMDB: the map is full", self._path)
 
-    def _refused(self, error: Exception) -> OSError:
+    def _note_disk_full(self, error: Exception) -> OSError:
         """Return the error for a commit that a full disk has refused."""
-        self._was_refused = True
+        self._was_disk_full = True
         return OSError(errno.ENOSPC, f"LMDB: {error}", self._path)
 
     def _reopen(self) -> None:
@@ -162,7 +167,7 @@ class LmdbStore:
 
         After a refused write of its meta page, LMDB rejects all transactions until it is reopened.
         """
-        self._was_refused = False
+        self._was_disk_full = False
         self._environment.close()
         try:
             self._environment, self._checksum = _open_environment(self._path, MAP_SIZE_START)
@@ -180,12 +185,14 @@ class LmdbStore:
         with self._write_lock:
             if self._failure is not None or not os.path.exists(file):
                 return
-            entries = [entry for group in self._groups.values() for entry in group.items()]
+            entries = [
+                entry for group in self._entries_by_prefix.values() for entry in group.items()
+            ]
             checksum = _write_file(f"{file}.tmp", entries)
             self._environment.close()
             try:
                 os.rename(f"{file}.tmp", file)
-                with_descriptors(OsVfs().fsync_dir, self._path)
+                retry_on_descriptor_shortage(OsVfs().fsync_dir, self._path)
                 self._environment, self._checksum = _open_environment(self._path, MAP_SIZE_START)
                 if self._checksum != checksum:
                     raise lmdb.CorruptedError("the new file has other entries")
@@ -206,9 +213,9 @@ class LmdbStore:
             stats = os.statvfs(self._path)
         except OSError:
             return False
-        return stats.f_bavail * stats.f_frsize < _FULL_BYTES_MAX
+        return stats.f_bavail * stats.f_frsize < _FULL_DISK_FREE_BYTES_MAX
 
-    def _grow(self) -> None:
+    def _grow_map(self) -> None:
         size = self._environment.info()["map_size"]
         self._environment.set_mapsize(size + min(size, _MAP_SIZE_STEP_MAX))
 
@@ -239,14 +246,16 @@ def _write_file(path: str, entries: list[tuple[bytes, bytes]]) -> int:
 def _open(path: str, map_size: int) -> tuple[Any, int]:
     """Return the environment and the checksum of its entries."""
     os.makedirs(path, mode=0o700, exist_ok=True)
-    prefer_in_place_in(path)
+    disable_copy_on_write_in(path)
     try:
         return _open_environment(path, map_size)
     except lmdb.DiskError as error:
         raise OSError(errno.ENOSPC, f"LMDB: {error}", path) from error
     except lmdb.Error as error:
         refuse_newer_lmdb(path)
-        if not isinstance(error, _DAMAGE):  # the committed checkpoints stay where they are
+        if not isinstance(
+            error, _CORRUPTION_ERRORS
+        ):  # the committed checkpoints stay where they are
             raise OSError(errno.EIO, f"LMDB: {error}", path) from error
         damaged_path = f"{path}.damaged"
         number = 1
@@ -271,12 +280,12 @@ def refuse_newer_lmdb(path: str) -> None:
     file = os.path.join(path, _DATA_FILE)
     try:
         with open(file, "rb") as data:
-            start = data.read(_LMDB_STARTS[-1] + _LMDB_START.size)
+            start = data.read(_LMDB_HEADER_POSITIONS[-1] + _LMDB_HEADER.size)
     except OSError:
         return
-    for position in _LMDB_STARTS:
-        if len(start) >= position + _LMDB_START.size:
-            magic, version = _LMDB_START.unpack_from(start, position)
+    for position in _LMDB_HEADER_POSITIONS:
+        if len(start) >= position + _LMDB_HEADER.size:
+            magic, version = _LMDB_HEADER.unpack_from(start, position)
             if magic == _LMDB_MAGIC and version > _LMDB_FORMAT:
                 raise NewerFormat(file, f"{version} of LMDB", _LMDB_FORMAT)
 

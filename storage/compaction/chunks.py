@@ -29,8 +29,8 @@ from ottla.record.batch import (
 )
 from storage import names
 from storage.compaction.job import CompactionJob, Source
-from storage.segments.checked_batches import Batches, Damage, epoch_span, fits_epochs
-from storage.segments.checksums import Sums, has_lost_blocks, load_blocks
+from storage.segments.checked_batches import BatchWalker, Damage, epoch_span, fits_epochs
+from storage.segments.checksums import RunningChecksums, has_lost_blocks, load_blocks
 from storage.segments.entries import DIGEST_FIELDS, DIGEST_MASK
 from storage.segments.saved_offsets import SavedOffsets, read_entries
 from storage.segments.scan import read_pages
@@ -42,7 +42,7 @@ CHUNK_BYTES = 256 << 10
 _UNCHECKED_BYTES_MAX: Final = 16 << 20
 _BOUNDARIES_MAX: Final = 32_768  # 5 MB, for 8 GiB. Further sources are checked in each reading.
 # base offset, length, leader epoch, magic, CRC, last offset delta
-_FRAME: Final = Struct(">qiibI2xi")
+_HEADER_FIELDS: Final = Struct(">qiibI2xi")
 
 
 class Chunk(NamedTuple):
@@ -61,7 +61,7 @@ class _Boundary(NamedTuple):
     crc: int
 
 
-class OtherBatches(DecodeError):
+class DigestMismatch(DecodeError):
     """The batches of a source segment do not match the digest that was recorded for it."""
 
 
@@ -90,7 +90,7 @@ class ChunkReader:
         for source in sources:
             self.source = source
             file = self._vfs.open(self._path(names.LOG_SUFFIX), OpenMode.READ)
-            batches = Batches(
+            batches = BatchWalker(
                 file,
                 source.size,
                 source.base_offset,
@@ -107,16 +107,16 @@ class ChunkReader:
                 yield Chunk(data, start.next_offset, end.next_offset)
                 start = end
             if start.next_offset < source.next_offset:
-                yield from self._walked_chunks(batches, start.next_offset)
+                yield from self._chunks_from_walk(batches, start.next_offset)
 
     def _path(self, suffix: str) -> str:
         return os.path.join(self._job.folder, names.segment_name(self.source.base_offset) + suffix)
 
-    def _boundaries_of(self, batches: Batches) -> list[_Boundary]:
+    def _boundaries_of(self, batches: BatchWalker) -> list[_Boundary]:
         """Return the end of each chunk, or an empty list if the source needs the walk."""
         boundaries = self._boundaries.get(self.source) or self._block_boundaries()
         if boundaries is None:
-            boundaries = self._check(batches)
+            boundaries = self._check_all_batches(batches)
             if self._boundary_count + len(boundaries) <= _BOUNDARIES_MAX:
                 self._boundaries[self.source] = boundaries
                 self._boundary_count += len(boundaries)
@@ -136,18 +136,18 @@ class ChunkReader:
             boundaries.append(_Boundary(position, offset, crc))
         return boundaries
 
-    def _is_expected(self, digest: int) -> bool:
+    def _is_expected_digest(self, digest: int) -> bool:
         if self._digests[self.source] is None:
             self._digests[self.source] = digest
         return self._digests[self.source] == digest
 
-    def _check(self, batches: Batches) -> list[_Boundary]:
+    def _check_all_batches(self, batches: BatchWalker) -> list[_Boundary]:
         """Check all batches of the source, and return its boundaries.
 
         Returns an empty list if any batch is not flawless.
         """
         source, epochs = self.source, self._job.epochs
-        unpack, pack_digest = _FRAME.unpack_from, DIGEST_FIELDS.pack
+        unpack, pack_digest = _HEADER_FIELDS.unpack_from, DIGEST_FIELDS.pack
         saved = read_entries(self._vfs, self._path(names.OFFSETS_SUFFIX), batches, 0)
         no_entry = source.size, 0, 0
         saved_position, saved_offset, _ = next(saved, no_entry)
@@ -156,7 +156,7 @@ class ChunkReader:
         offset = source.base_offset
         usual_epoch, usual_end = None, 0
         while position < source.size:
-            data = _read_from(batches, position)
+            data = _read_unchecked(batches, position)
             start, data_size, saved_start = 0, len(data), saved_position - position
             while start + HEADER_SIZE <= data_size:
                 base_offset, size, leader_epoch, magic, crc, delta = unpack(data, start)
@@ -185,9 +185,11 @@ class ChunkReader:
             file_crc = crc32c(memoryview(data)[:start], file_crc)
             boundaries.append(_Boundary(position, offset, file_crc))
         digest = file_crc if source.has_blocks else digest & DIGEST_MASK
-        return boundaries if offset == source.next_offset and self._is_expected(digest) else []
+        return (
+            boundaries if offset == source.next_offset and self._is_expected_digest(digest) else []
+        )
 
-    def _walked_chunks(self, batches: Batches, offset: int) -> Iterator[Chunk]:
+    def _chunks_from_walk(self, batches: BatchWalker, offset: int) -> Iterator[Chunk]:
         """Yield the chunks from `offset` on."""
         for _ in self._walk(batches):  # check the digest first: a reading may end early
             pass
@@ -199,10 +201,10 @@ class ChunkReader:
                     yield Chunk(bytes(data), offset, header.next_offset)
                     data, offset = bytearray(), header.next_offset
 
-    def _walk(self, batches: Batches) -> Iterator[tuple[Buffer, BatchHeader]]:
+    def _walk(self, batches: BatchWalker) -> Iterator[tuple[Buffer, BatchHeader]]:
         path = self._path(names.LOG_SUFFIX)
         saved = SavedOffsets(self._vfs, self._path(names.OFFSETS_SUFFIX), batches)
-        sums = Sums.empty(self.source.base_offset, has_blocks=self.source.has_blocks)
+        sums = RunningChecksums.empty(self.source.base_offset, has_blocks=self.source.has_blocks)
         batch: Buffer | None
         for position, header in batches.walk():
             if isinstance(header, Damage) or (batch := batches.bytes_of(position, header)) is None:
@@ -212,16 +214,16 @@ class ChunkReader:
                 header = read_header(batch)
             sums.add(header, batch)
             yield batch, header
-        if not self._is_expected(sums.digest):
-            raise OtherBatches(f"{path} has other batches than were written")
+        if not self._is_expected_digest(sums.digest):
+            raise DigestMismatch(f"{path} has other batches than were written")
 
 
-def _read_from(batches: Batches, position: int) -> bytes:
+def _read_unchecked(batches: BatchWalker, position: int) -> bytes:
     """Read a chunk's worth of unchecked bytes, or the batch at `position` if that is larger."""
     left = batches.size - position
     data = read_pages(batches.file, min(CHUNK_BYTES, left), position)
     if len(data) >= HEADER_SIZE:
-        size = _FRAME.unpack_from(data)[1] + LENGTH_OVERHEAD
+        size = _HEADER_FIELDS.unpack_from(data)[1] + LENGTH_OVERHEAD
         if len(data) < size <= min(left, _UNCHECKED_BYTES_MAX):
             return read_pages(batches.file, size, position)
     return data

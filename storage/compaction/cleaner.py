@@ -25,16 +25,22 @@ from ottla.record.batch import BatchHeader, iter_headers
 from ottla.record.compression import Buffer, RewriteError
 from ottla.record.control import ControlRecordType
 from storage import names
-from storage.compaction.chunks import Chunk, ChunkReader, OtherBatches
+from storage.compaction.chunks import Chunk, ChunkReader, DigestMismatch
 from storage.compaction.filter import (
     BatchFilter,
     TransactionFilter,
     control_type_of,
-    usual_marker_type,
+    standard_marker_type,
 )
 from storage.compaction.job import CleanedSegment, CompactionJob, Damaged, Finished, Outcome, Source
 from storage.compaction.key_scan import KeyScan
-from storage.compaction.latest_offsets import KeyMap, LatestOffsets, Mark, SortedKeys, mark_of
+from storage.compaction.latest_offsets import (
+    KeyMap,
+    LatestOffsets,
+    RecordMark,
+    SortedKeys,
+    record_mark,
+)
 from storage.compaction.runs import RunFilter
 from storage.compaction.unreadable import UnreadableBatches
 from storage.errors import DISK_FULL
@@ -42,7 +48,7 @@ from storage.producers.markers import read_marker
 from storage.segments import swap
 from storage.segments.indexes import OFFSET_ENTRY_SIZE, RELATIVE_OFFSET_MAX
 from storage.segments.saved_offsets import OffsetsWriter
-from storage.segments.segment import Expected, Segment
+from storage.segments.segment import BatchExpectations, Segment
 from storage.segments.transaction_index import AbortedTransaction
 from storage.vfs import OpenMode, Vfs, VfsFile
 
@@ -57,14 +63,14 @@ def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
     """
     reader = ChunkReader(vfs, job)
     try:
-        known_keys = _find_latest(vfs, job, reader)
+        known_keys = _find_latest_offsets(vfs, job, reader)
         if known_keys.end_offset <= job.dirty_offset < job.end_offset:
             yield Finished(job.dirty_offset, 0, 0, 0, 0)
             return
         second_reading = _SecondReading(job, reader, known_keys)
         aborted = {transaction.last_offset: transaction for transaction in job.aborted}
         bytes_before = bytes_after = 0
-        for group in groups(job, known_keys.end_offset):
+        for group in group_sources(job, known_keys.end_offset):
             cleaned = _clean_group(vfs, job, group, second_reading, aborted)
             bytes_before += sum(source.size for source in group)
             bytes_after += cleaned.content.size
@@ -82,11 +88,11 @@ def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
     except RewriteError as error:
         raise OSError(str(error)) from error
     except DecodeError as error:
-        source, is_foreign = reader.source, isinstance(error, OtherBatches)
+        source, is_foreign = reader.source, isinstance(error, DigestMismatch)
         yield Damaged(str(error), source.base_offset, source.next_offset, is_foreign)
 
 
-def groups(job: CompactionJob, end_offset: int) -> list[list[Source]]:
+def group_sources(job: CompactionJob, end_offset: int) -> list[list[Source]]:
     """Group the sources that begin below `end_offset`, so that each group fits into one segment."""
     grouped: list[list[Source]] = []
     size = index_size = 0
@@ -117,7 +123,7 @@ class _KnownKeys(NamedTuple):
     unreadable: UnreadableBatches
 
 
-def _find_latest(vfs: Vfs, job: CompactionJob, reader: ChunkReader) -> _KnownKeys:
+def _find_latest_offsets(vfs: Vfs, job: CompactionJob, reader: ChunkReader) -> _KnownKeys:
     """Collect the keys of the dirty part.
 
     If neither the memory nor the disk has room for all keys, the pass covers only the first ones.
@@ -140,7 +146,7 @@ def _sort_keys(
     Returns None if the disk has no space for keys beyond `keys_end`.
     """
     try:
-        keys = SortedKeys(_unnamed_file(vfs, job), job.keys_max, job.sort_bytes_max)
+        keys = SortedKeys(_open_unlinked_file(vfs, job), job.keys_max, job.sort_bytes_max)
         known = _collect_keys(job, reader, keys, job.sources[0].base_offset)
         if known.end_offset > keys_end:
             keys.finish()
@@ -167,7 +173,7 @@ def _collect_keys(
             continue
         for chunk_keys, marks in scan.keys_in(chunk.data):
             if (count := keys.put(chunk_keys, marks)) < len(chunk_keys):
-                end_offset = max(first_offset, _batch_of(chunk, marks[count]).base_offset)
+                end_offset = max(first_offset, _header_at_mark(chunk, marks[count]).base_offset)
                 return _KnownKeys(keys, first_offset, end_offset, scan.unreadable)
         if scan.next_offset < chunk.next_offset:
             end_offset = max(scan.next_offset, job.end_offset)
@@ -175,9 +181,9 @@ def _collect_keys(
     return _KnownKeys(keys, first_offset, scan.next_offset, scan.unreadable)
 
 
-def _batch_of(chunk: Chunk, mark: Mark) -> BatchHeader:
+def _header_at_mark(chunk: Chunk, mark: RecordMark) -> BatchHeader:
     return next(
-        header for _, header in iter_headers(chunk.data) if mark_of(header.next_offset) > mark
+        header for _, header in iter_headers(chunk.data) if record_mark(header.next_offset) > mark
     )
 
 
@@ -187,7 +193,10 @@ def _marker_type_of(batch: bytes, header: BatchHeader) -> ControlRecordType | No
     Raises DecodeError if the marker is unreadable, since the outcome of its transaction is then
     unknown.
     """
-    if header.producer_id >= 0 and (control_type := usual_marker_type(batch, header)) is not None:
+    if (
+        header.producer_id >= 0
+        and (control_type := standard_marker_type(batch, header)) is not None
+    ):
         return control_type
     marker = read_marker(batch, 0, header)
     return marker.control_type if marker else None
@@ -220,7 +229,7 @@ class _SecondReading:
         self._has_known_marks = False
         self._only_epoch = job.epochs[0][0] if len(job.epochs) == 1 else None
 
-    def runs_of(self, group: Sequence[Source]) -> Iterator[Buffer]:
+    def retained_runs(self, group: Sequence[Source]) -> Iterator[Buffer]:
         """Yield the retained parts of the source segments, as runs of whole batches."""
         self._runs.begin_segment(group[-1].next_offset, self._only_epoch)
         for chunk in self._reader.read(group):
@@ -239,7 +248,7 @@ class _SecondReading:
                 latest.extend(keys.latest_among(chunk_keys, marks))
             self._runs.use_marks(iter(latest))
         elif not self._has_known_marks:
-            first_mark = mark_of(chunk.base_offset)
+            first_mark = record_mark(chunk.base_offset)
             self._runs.use_marks(dropwhile(first_mark.__gt__, keys.latest_marks()))
             self._has_known_marks = True
 
@@ -257,10 +266,10 @@ def _clean_group(
     """
     base_offset, next_offset = group[0].base_offset, group[-1].next_offset
     swap.discard(vfs, _path(job, base_offset))
-    out = _Output(vfs, job, base_offset, aborted)
-    for run in reading.runs_of(group):
+    out = _SegmentWriter(vfs, job, base_offset, aborted)
+    for run in reading.retained_runs(group):
         out.write(run)
-    segment, batches = out.segment_written(), reading.batches
+    segment, batches = out.finish(), reading.batches
     segment.seal()
     segment.flush()
     _ensure_synced(vfs, segment.file_path(names.TRANSACTION_INDEX_SUFFIX))
@@ -271,7 +280,7 @@ def _clean_group(
     return CleanedSegment(base_offset, next_offset, content, transactions, removed_offset)
 
 
-class _Output:
+class _SegmentWriter:
     """Writes a cleaned segment. It buffers the batches and writes them in large pieces."""
 
     __slots__ = ("_aborted", "_interval", "_offsets", "_pending", "_pending_bytes", "_segment")
@@ -288,7 +297,7 @@ class _Output:
         self._segment = Segment.create(
             vfs, job.folder, base_offset, job.timestamp_ms, ending=names.CLEANED_SUFFIX
         )
-        self._segment.expected = Expected(has_blocks=job.has_blocks)
+        self._segment.expected = BatchExpectations(has_blocks=job.has_blocks)
         path = self._segment.file_path(names.OFFSETS_SUFFIX)
         self._offsets = OffsetsWriter(vfs, path, base_offset)
         self._pending: list[Buffer] = []
@@ -300,7 +309,7 @@ class _Output:
         if self._pending_bytes >= _WRITE_BYTES:
             self._write_pending()
 
-    def segment_written(self) -> Segment:
+    def finish(self) -> Segment:
         self._write_pending()
         self._offsets.finish()
         return self._segment
@@ -322,7 +331,7 @@ def _path(job: CompactionJob, base_offset: int) -> str:
     return os.path.join(job.folder, names.segment_name(base_offset))
 
 
-def _unnamed_file(vfs: Vfs, job: CompactionJob) -> VfsFile:
+def _open_unlinked_file(vfs: Vfs, job: CompactionJob) -> VfsFile:
     """Return an empty file on the log's disk, whose space is freed when the process ends."""
     path = os.path.join(job.folder, "keys" + names.TEMPORARY_SUFFIX)
     file = vfs.open(path, OpenMode.CREATE)

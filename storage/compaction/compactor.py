@@ -36,7 +36,7 @@ from storage.compaction.job import (
     Outcome,
     Source,
 )
-from storage.compaction.latest_offsets import KEY_BYTES
+from storage.compaction.latest_offsets import MEMORY_BYTES_PER_KEY
 from storage.compaction.plan import (
     CompactionPlan,
     SegmentFacts,
@@ -46,12 +46,12 @@ from storage.compaction.plan import (
 from storage.compaction.worker_process import WorkerProcess
 from storage.config import NEVER, LogConfig
 from storage.failing_work import Task
-from storage.log.expiry import time_of
+from storage.log.expiry import age_start_ms
 from storage.log.log import Log
 from storage.log.reclaiming import replace_segments
-from storage.log.retention import Hold
-from storage.lookups import when_cached
-from storage.manifest.deletions import ALONE, Limits
+from storage.log.retention import ArchiveHold
+from storage.lookups import run_lookup
+from storage.manifest.deletions import NO_REPLICA_LIMITS, DeletionLimits
 from storage.process.memory import budget
 from storage.process.slicing import for_each
 from storage.segments import swap
@@ -67,11 +67,11 @@ BACKOFF_MS = 15_000  # log.cleaner.backoff.ms
 DEDUPE_BUFFER_SIZE = 128 << 20  # log.cleaner.dedupe.buffer.size
 _RETRY_MS_MIN = 1_000  # short, since a failure may be transient; doubles with each failure
 _RETRY_MS_MAX = 3_600_000
-_CHANGED = "the log was changed or found damaged meanwhile"
-_SLICE_OFFSETS_MIN = 10_000
-_SLICES_MAX = 256
-_WATCH_SECONDS = 0.5
-_INTERNAL_SHARE = 4  # internal topics have a quarter of the memory for keys
+_LOG_CHANGED_MESSAGE = "the log was changed or found damaged meanwhile"
+_LOOKUP_OFFSETS_MIN = 10_000
+_LOOKUPS_MAX = 256
+_VALIDITY_CHECK_SECONDS = 0.5
+_INTERNAL_MEMORY_DIVISOR = 4  # internal topics have a quarter of the memory for keys
 
 RunJob: TypeAlias = Callable[[CompactionJob], AsyncGenerator[Outcome, None]]
 """Runs a job elsewhere. Raises OSError if that fails."""
@@ -82,10 +82,10 @@ class Logs(Protocol):
 
     def compacted_logs(self) -> Iterable[Log]: ...
     def high_watermark(self, log: Log) -> int: ...
-    def hold(self, log: Log) -> Hold: ...
+    def hold(self, log: Log) -> ArchiveHold: ...
 
 
-class _Pause(NamedTuple):
+class _RetryPause(NamedTuple):
     """The pause after a failure. It lasts until `end_ms`, while the log has these settings."""
 
     end_ms: int
@@ -107,7 +107,7 @@ class Compactor:
         clock: Clock,
         *,
         run_job: RunJob | None = None,
-        limits: Callable[[Log], Limits] = lambda _: ALONE,
+        limits: Callable[[Log], DeletionLimits] = lambda _: NO_REPLICA_LIMITS,
         backoff_ms: int = BACKOFF_MS,
         dedupe_buffer_bytes: int = DEDUPE_BUFFER_SIZE,
     ) -> None:
@@ -120,8 +120,8 @@ class Compactor:
         self._backoff_ms = backoff_ms
         self._dedupe_buffer_bytes = dedupe_buffer_bytes
         self.counts = WorkCounts()
-        self._one_pass = {is_internal: asyncio.Lock() for is_internal in (True, False)}
-        self._paused: dict[Log, _Pause] = {}
+        self._pass_locks = {is_internal: asyncio.Lock() for is_internal in (True, False)}
+        self._paused: dict[Log, _RetryPause] = {}
 
     def configure(self, *, backoff_ms: int, dedupe_buffer_bytes: int) -> None:
         """Change the settings. They apply from the next pass and the next pause on."""
@@ -133,7 +133,7 @@ class Compactor:
     async def run(self) -> None:
         """Compact the logs that are due until cancelled."""
         async with asyncio.TaskGroup() as group:
-            for is_internal in self._one_pass:
+            for is_internal in self._pass_locks:
                 group.create_task(self._run(is_internal))
 
     async def _run(self, is_internal: bool) -> None:
@@ -154,7 +154,7 @@ class Compactor:
         return await self._compact_one(True, among) or await self._compact_one(False, among)
 
     async def _compact_one(self, is_internal: bool, among: Container[Log] | None = None) -> bool:
-        async with self._one_pass[is_internal]:
+        async with self._pass_locks[is_internal]:
             self._paused = {
                 log: pause
                 for log, pause in self._paused.items()
@@ -167,7 +167,7 @@ class Compactor:
                 and _is_internal(log) == is_internal
                 and (among is None or log in among)
             ]
-            log = await self._choose(logs)
+            log = await self._choose_log(logs)
             if log is None or (plan := self._plan(log)) is None:  # it may have changed meanwhile
                 return False
             log.rewrites.is_running = True
@@ -177,7 +177,7 @@ class Compactor:
                 log.rewrites.is_running = False
             return True
 
-    async def _choose(self, logs: Sequence[Log]) -> Log | None:
+    async def _choose_log(self, logs: Sequence[Log]) -> Log | None:
         unprepared: list[Log] = []
         urgencies: dict[Log, tuple[bool, float]] = {}
 
@@ -188,7 +188,7 @@ class Compactor:
         def consider(log: Log) -> None:
             if not self._is_ready(log) or self._is_clean(log):
                 return
-            if self._must_seal(log) or _without_age(log):
+            if self._must_seal(log) or _segments_without_first_timestamp(log):
                 unprepared.append(log)
             else:
                 rate(log)
@@ -205,16 +205,16 @@ class Compactor:
             if self._must_seal(log):
                 log.seal(log.active_segment)
                 await asyncio.to_thread(log.flush_sealed)
-            for segment in _without_age(log):
+            for segment in _segments_without_first_timestamp(log):
                 try:
-                    await when_cached(partial(_load_age, log, segment))
+                    await run_lookup(partial(_load_first_timestamp, log, segment))
                 except DecodeError:
                     log.damage.suspect(segment.base_offset, segment.next_offset)
                     raise
         except (OSError, DecodeError, ProtocolError) as error:
             logger.warning("compaction of %s cannot read a segment: %s", log.folder, error)
-            self._pause(log)
-            self._report(log, error)
+            self._pause_after_failure(log)
+            self._report_failure(log, error)
 
     def _is_ready(self, log: Log) -> bool:
         now_ms = self._clock.now_ms()
@@ -255,7 +255,7 @@ class Compactor:
         )
         return min(offset for offset in offsets if offset is not None)
 
-    def _limits_of(self, log: Log) -> Limits:
+    def _limits_of(self, log: Log) -> DeletionLimits:
         """Return the limits for a pass, so that it never removes a deletion that it applies.
 
         Otherwise a replica could copy the record before that pass, and look for its tombstone
@@ -273,7 +273,7 @@ class Compactor:
             return None
         timestamp_ms = expiry_timestamp_ms(self._clock)
         return plan_compaction(
-            [_facts(log, segment) for segment in log.segments],
+            [_segment_facts(log, segment) for segment in log.segments],
             log.config,
             clean_offset=log.rewrites.clean_offset,
             last_stable_offset=self._stable_offset(log),
@@ -298,8 +298,8 @@ class Compactor:
             # the transaction would be undecided again. The pass may then have deleted older records
             # in favour of records that are not committed.
             await asyncio.to_thread(log.flush)
-            job = self._job(log, plan, await _aborted_transactions(log, plan))
-            outcome = await self._take_outcomes(log, job, segments, is_valid)
+            job = self._build_job(log, plan, await _aborted_transactions(log, plan))
+            outcome = await self._apply_outcomes(log, job, segments, is_valid)
             if isinstance(outcome, Damaged):
                 source = log.segment_at(outcome.base_offset)
                 changes = source.changes
@@ -322,19 +322,19 @@ class Compactor:
             # whose tombstones no pass applies again.
             await asyncio.to_thread(log.flush_sealed)
             if log.truncations != truncations or not log.health.usable:
-                raise OSError(_CHANGED)
+                raise OSError(_LOG_CHANGED_MESSAGE)
         except (OSError, ProtocolError) as error:
             logger.warning(
                 "compaction of %s failed, and what it had not replaced is as it was: %s",
                 log.folder,
                 error,
             )
-            self._pause(log)
+            self._pause_after_failure(log)
             if is_valid():  # a truncation is no fault, and damage has its own report
-                self._report(log, error)
+                self._report_failure(log, error)
             # Queued steps may still need the files. So may the next start, if a swap has failed.
             if log.health.usable and not log.writes.has_slow_steps:
-                await asyncio.to_thread(self._discard, log.folder, plan)
+                await asyncio.to_thread(self._discard_unfinished_files, log.folder, plan)
             return
         self._paused.pop(log, None)
         log.directory.failing_work.note_success(Task.COMPACTION, log)
@@ -363,7 +363,7 @@ class Compactor:
             time.monotonic() - start_time,
         )
 
-    async def _take_outcomes(
+    async def _apply_outcomes(
         self, log: Log, job: CompactionJob, segments: list[Segment], is_valid: Callable[[], bool]
     ) -> Finished | Damaged:
         bases = [segment.base_offset for segment in segments]
@@ -375,14 +375,14 @@ class Compactor:
                 if outcome.removed_offset:
                     log.deletions.note_removal(outcome.removed_offset)
                 if not sources or not await replace_segments(log, sources, outcome.entry):
-                    raise OSError(_CHANGED)
+                    raise OSError(_LOG_CHANGED_MESSAGE)
         return outcome
 
-    def _job(
+    def _build_job(
         self, log: Log, plan: CompactionPlan, aborted: Iterable[AbortedTransaction]
     ) -> CompactionJob:
         config, free_space = log.config, log.directory.free_space
-        keys_bytes = self._dedupe_buffer_bytes // _INTERNAL_SHARE
+        keys_bytes = self._dedupe_buffer_bytes // _INTERNAL_MEMORY_DIVISOR
         if not _is_internal(log):
             keys_bytes = self._dedupe_buffer_bytes - keys_bytes
         # Old delete horizons expire by the earlier time, and new ones count from the later time.
@@ -401,7 +401,7 @@ class Compactor:
             segment_bytes=config.segment_bytes,
             segment_index_bytes=config.segment_index_bytes,
             index_interval_bytes=config.index_interval_bytes,
-            keys_max=max(1, keys_bytes // KEY_BYTES),
+            keys_max=max(1, keys_bytes // MEMORY_BYTES_PER_KEY),
             limits=self._limits_of(log),
             end_offset=plan.end_offset,
             epochs=tuple(log.epochs.entries),
@@ -409,20 +409,22 @@ class Compactor:
             has_blocks=log.directory.has_blocks,
         )
 
-    def _discard(self, folder: str, plan: CompactionPlan) -> None:
+    def _discard_unfinished_files(self, folder: str, plan: CompactionPlan) -> None:
         """Remove the unfinished files of a pass, since a full disk needs the space."""
         for source in plan.sources:
             path = os.path.join(folder, names.segment_name(source.base_offset))
             with contextlib.suppress(OSError):
                 swap.discard(self._vfs, path)
 
-    def _pause(self, log: Log) -> None:
+    def _pause_after_failure(self, log: Log) -> None:
         self.counts.compaction_failures += 1
         pause = self._paused.get(log)
         backoff = pause.backoff if pause else Backoff(_RETRY_MS_MIN, _RETRY_MS_MAX)
-        self._paused[log] = _Pause(self._clock.now_ms() + backoff.next_ms(), backoff, log.config)
+        self._paused[log] = _RetryPause(
+            self._clock.now_ms() + backoff.next_ms(), backoff, log.config
+        )
 
-    def _report(self, log: Log, error: Exception) -> None:
+    def _report_failure(self, log: Log, error: Exception) -> None:
         now_ms = self._clock.now_ms()
         log.directory.failing_work.note_failure(
             Task.COMPACTION,
@@ -447,12 +449,12 @@ async def _next_outcome(
     def watch() -> None:
         nonlocal timer
         if is_valid():
-            timer = loop.call_later(_WATCH_SECONDS, watch)
+            timer = loop.call_later(_VALIDITY_CHECK_SECONDS, watch)
         else:
             deadline.reschedule(loop.time())
 
     outcome = None
-    timer = loop.call_later(_WATCH_SECONDS, watch)
+    timer = loop.call_later(_VALIDITY_CHECK_SECONDS, watch)
     try:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(None) as deadline:
@@ -460,7 +462,7 @@ async def _next_outcome(
     finally:
         timer.cancel()
     if not is_valid():
-        raise OSError(_CHANGED)
+        raise OSError(_LOG_CHANGED_MESSAGE)
     if outcome is None:
         raise OSError("the pass ended without a result")
     return outcome
@@ -473,12 +475,12 @@ async def _aborted_transactions(log: Log, plan: CompactionPlan) -> list[AbortedT
     index.
     """
     base_offset, end_offset = plan.sources[0].base_offset, plan.sources[-1].next_offset
-    step = max(_SLICE_OFFSETS_MIN, (end_offset - base_offset) // _SLICES_MAX)
+    step = max(_LOOKUP_OFFSETS_MIN, (end_offset - base_offset) // _LOOKUPS_MAX)
     by_marker_offset: dict[int, AbortedTransaction] = {}
     for offset in range(base_offset, end_offset, step):
         find = partial(log.aborted_transactions, offset, min(offset + step, end_offset))
         by_marker_offset.update(
-            (transaction.last_offset, transaction) for transaction in await when_cached(find)
+            (transaction.last_offset, transaction) for transaction in await run_lookup(find)
         )
         await asyncio.sleep(0)
     return [by_marker_offset[offset] for offset in sorted(by_marker_offset)]
@@ -492,7 +494,7 @@ def _may_compact(log: Log) -> bool:
     return log.config.compacts and log.health.usable and not log.damage.ranges
 
 
-def _without_age(log: Log) -> list[Segment]:
+def _segments_without_first_timestamp(log: Log) -> list[Segment]:
     """Return the segments whose first timestamp the plan needs, but that is not loaded yet."""
     if log.config.max_compaction_lag_ms >= NEVER:
         return []
@@ -502,19 +504,19 @@ def _without_age(log: Log) -> list[Segment]:
     return [segment for segment in dirty if segment.size and segment.first_timestamp is None]
 
 
-def _load_age(log: Log, segment: Segment) -> None:
+def _load_first_timestamp(log: Log, segment: Segment) -> None:
     if not segment.removed:
         load_first_timestamp(segment)
         if not log.writes.has_slow_steps:
             segment.drop_files()
 
 
-def _facts(log: Log, segment: Segment) -> SegmentFacts:
+def _segment_facts(log: Log, segment: Segment) -> SegmentFacts:
     content = segment.content
     digest, has_blocks = (content.digest, content.has_blocks) if content else (None, False)
     return SegmentFacts(
         Source(segment.base_offset, segment.next_offset, segment.size, digest, has_blocks),
         segment.sealed and not segment.dirty and segment.next_offset <= log.recovery_point,
-        time_of(log, segment, segment.first_timestamp),
-        time_of(log, segment, segment.max_timestamp),
+        age_start_ms(log, segment, segment.first_timestamp),
+        age_start_ms(log, segment, segment.max_timestamp),
     )

@@ -7,7 +7,7 @@ The rules are Kafka's, with KIP-534 for delete horizons:
   tombstone sets the horizon to now + `delete.retention.ms`.
 - A marker gets its horizon when the log has no batch of its transaction. Until the horizon,
   consumers that lag need the marker to learn that the transaction ended.
-- After their horizon, both stay for as long as the `Limits` of the other replicas demand.
+- After their horizon, both stay for as long as the `DeletionLimits` of the other replicas demand.
 - Records of aborted transactions and records without a key are removed.
 - The base offset, last offset, producer and sequence of a batch never change.
 - A batch without records is removed. The last batch of an active producer keeps its header, because
@@ -50,14 +50,14 @@ from ottla.record.control import ControlRecordType, control_record_type
 from ottla.record.spans import RecordSpan, iter_spans
 from storage.compaction.job import LastBatch
 from storage.config import NEVER
-from storage.manifest.deletions import ALONE, Limits, Pending
+from storage.manifest.deletions import NO_REPLICA_LIMITS, DeletionLimits, PendingDeletions
 from storage.segments.transaction_index import AbortedTransaction
 
 _CODECS = {codec.value: codec for codec in Compression}
-_RATIO_EXPECTED = 16  # sizes the first output buffer, which costs time even if unused
+_EXPECTED_COMPRESSION_RATIO = 16  # sizes the first output buffer, which costs time even if unused
 _EXPECTED_BYTES_MAX = 64 << 10
 _RECORD_COUNT_POSITION = HEADER_SIZE - 4
-_USUAL_MARKER = re.compile(
+_STANDARD_MARKER = re.compile(
     rb"""
     \x00\x00\x00\x01                           # one record
     . \x00 [\x80-\xff]{0,6}[\x00-\x7f] \x00    # length, attributes, timestamp and offset delta
@@ -76,13 +76,13 @@ class TransactionFilter:
     It receives the batches of a pass in order, from `first_offset` (inclusive) on.
     """
 
-    __slots__ = ("_aborted", "_committed", "_waiting")
+    __slots__ = ("_aborted", "_committed", "_upcoming_aborted")
 
     def __init__(self, aborted: Iterable[AbortedTransaction], first_offset: int) -> None:
         relevant = [
             transaction for transaction in aborted if transaction.last_offset >= first_offset
         ]
-        self._waiting = sorted(
+        self._upcoming_aborted = sorted(
             relevant, key=lambda transaction: transaction.first_offset, reverse=True
         )
         self._aborted: dict[int, bool] = {}  # producer id -> whether the pass has found a record
@@ -90,16 +90,18 @@ class TransactionFilter:
 
     def is_aborted(self, producer_id: int, last_offset: int) -> bool:
         """Whether a transactional data batch is aborted. The same batch may be passed twice."""
-        self._begin_upto(last_offset)
+        self._begin_aborted_up_to(last_offset)
         if producer_id in self._aborted:
             self._aborted[producer_id] = True
             return True
         self._committed.add(producer_id)
         return False
 
-    def has_served(self, header: BatchHeader, control_type: ControlRecordType | None) -> bool:
+    def is_marker_obsolete(
+        self, header: BatchHeader, control_type: ControlRecordType | None
+    ) -> bool:
         """Whether the log has no records of the transaction that this marker ends."""
-        self._begin_upto(header.last_offset)
+        self._begin_aborted_up_to(header.last_offset)
         producer_id = header.producer_id
         if control_type is ControlRecordType.ABORT:
             return not self._aborted.pop(producer_id, False)
@@ -109,8 +111,8 @@ class TransactionFilter:
             return not has_records
         return False
 
-    def _begin_upto(self, offset: int) -> None:
-        waiting = self._waiting
+    def _begin_aborted_up_to(self, offset: int) -> None:
+        waiting = self._upcoming_aborted
         while waiting and waiting[-1].first_offset <= offset:
             self._aborted[waiting.pop().producer_id] = False
 
@@ -131,12 +133,12 @@ class BatchFilter:
         "_timestamp_ms",
         "_unreadable",
         "pending",
+        "producers_with_kept_batches",
         "records_after",
         "records_before",
         "removed_offset",
         "transactions",
         "unreadable_offset",
-        "with_batches",
     )
 
     def __init__(
@@ -147,12 +149,14 @@ class BatchFilter:
         *,
         timestamp_ms: int,
         delete_retention_ms: int,
-        limits: Limits = ALONE,
+        limits: DeletionLimits = NO_REPLICA_LIMITS,
         unreadable: Container[int] = (),
     ) -> None:
         self._unreadable = unreadable
         self._limits = limits
-        self.with_batches: set[int] = set()  # producers whose current transaction keeps a batch
+        self.producers_with_kept_batches: set[int] = (
+            set()
+        )  # producers whose current transaction keeps a batch
         self._keys_end = keys_end
         self.transactions = transactions
         self._producers = producers
@@ -160,7 +164,7 @@ class BatchFilter:
         self._delete_retention_ms = delete_retention_ms
         self.records_before = 0
         self.records_after = 0
-        self.pending = Pending()
+        self.pending = PendingDeletions()
         self.removed_offset = 0
         """The offset after the last batch that has lost an expired tombstone or marker."""
         self.unreadable_offset: int | None = None
@@ -186,7 +190,7 @@ class BatchFilter:
         if kept is batch:
             self.records_after += header.record_count
         if kept is not None and header.is_transactional and not header.is_control:
-            self.with_batches.add(header.producer_id)
+            self.producers_with_kept_batches.add(header.producer_id)
         return kept
 
     def _apply(
@@ -199,8 +203,8 @@ class BatchFilter:
         if header.is_transactional and self.transactions.is_aborted(
             header.producer_id, header.last_offset
         ):
-            return self._emptied(batch, header, must_stay)
-        data, spans = spans_of(batch, header)
+            return self._remove_all_records(batch, header, must_stay)
+        data, spans = read_record_spans(batch, header)
         if header.record_count and (not spans or header.base_offset in self._unreadable):
             self.unreadable_offset = header.base_offset
             return batch
@@ -212,18 +216,18 @@ class BatchFilter:
             if self._removes_deletions(header):
                 kept = [span for span in kept if span[5]]
             elif header.delete_horizon_ms is None:
-                return self._rebuilt(header, data, kept, self._new_horizon_ms())
+                return self._rebuild_batch(header, data, kept, self._new_horizon_ms())
         if not kept:
-            return self._emptied(batch, header, must_stay)
-        return batch if len(kept) == len(spans) else self._rebuilt(header, data, kept, None)
+            return self._remove_all_records(batch, header, must_stay)
+        return batch if len(kept) == len(spans) else self._rebuild_batch(header, data, kept, None)
 
     def _apply_to_marker(self, batch: bytes, header: BatchHeader, must_stay: bool) -> Buffer | None:
         control_type = control_type_of(batch, header)
         if control_type not in (ControlRecordType.ABORT, ControlRecordType.COMMIT):
             return batch
-        keeps_batches = header.producer_id in self.with_batches
-        self.with_batches.discard(header.producer_id)
-        if not self.transactions.has_served(header, control_type):
+        keeps_batches = header.producer_id in self.producers_with_kept_batches
+        self.producers_with_kept_batches.discard(header.producer_id)
+        if not self.transactions.is_marker_obsolete(header, control_type):
             if not (keeps_batches or must_stay):  # the next pass will set its horizon
                 self._note_pending(header, self._new_horizon_ms())
             return batch
@@ -231,8 +235,8 @@ class BatchFilter:
             return None
         if header.delete_horizon_ms is not None:
             return batch
-        data, spans = spans_of(batch, header)
-        return self._rebuilt(header, data, spans, self._new_horizon_ms()) if spans else batch
+        data, spans = read_record_spans(batch, header)
+        return self._rebuild_batch(header, data, spans, self._new_horizon_ms()) if spans else batch
 
     def _removes_deletions(self, header: BatchHeader) -> bool:
         """Decide whether the batch loses its tombstones or its marker, and note the decision."""
@@ -241,14 +245,14 @@ class BatchFilter:
             horizon_ms is not None
             and horizon_ms <= self._timestamp_ms
             and header.next_offset <= self._keys_end
-            and self._replicas_allow(header, horizon_ms)
+            and self._replicas_allow_removal(header, horizon_ms)
         ):
             self.removed_offset = header.next_offset
             return True
         self._note_pending(header, self._new_horizon_ms() if horizon_ms is None else horizon_ms)
         return False
 
-    def _replicas_allow(self, header: BatchHeader, horizon_ms: int) -> bool:
+    def _replicas_allow_removal(self, header: BatchHeader, horizon_ms: int) -> bool:
         limits = self._limits
         return header.next_offset <= limits.agreed_offset or (
             header.next_offset <= limits.overdue_offset
@@ -258,7 +262,7 @@ class BatchFilter:
     def _note_pending(self, header: BatchHeader, horizon_ms: int) -> None:
         before = self.pending
         if header.next_offset <= self._keys_end:
-            self.pending = Pending(
+            self.pending = PendingDeletions(
                 header.next_offset,
                 header.next_offset if horizon_ms <= self._timestamp_ms else before.expired_offset,
                 min(before.first_horizon_ms, horizon_ms),
@@ -270,7 +274,7 @@ class BatchFilter:
         if last is None:
             is_emptied = header.producer_id >= 0 and not header.record_count
             horizon_ms = header.max_timestamp + self._delete_retention_ms
-            return is_emptied and not self._replicas_allow(header, horizon_ms)
+            return is_emptied and not self._replicas_allow_removal(header, horizon_ms)
         if last.last_offset is None:
             return header.is_control and header.producer_epoch == last.producer_epoch
         return header.last_offset == last.last_offset
@@ -278,7 +282,9 @@ class BatchFilter:
     def _new_horizon_ms(self) -> int:
         return min(self._timestamp_ms + self._delete_retention_ms, NEVER)
 
-    def _emptied(self, batch: bytes, header: BatchHeader, must_stay: bool) -> Buffer | None:
+    def _remove_all_records(
+        self, batch: bytes, header: BatchHeader, must_stay: bool
+    ) -> Buffer | None:
         if not must_stay:
             return None
         if not header.record_count:
@@ -294,7 +300,7 @@ class BatchFilter:
             base_sequence=header.base_sequence,
         )
 
-    def _rebuilt(
+    def _rebuild_batch(
         self,
         header: BatchHeader,
         data: bytes,
@@ -328,7 +334,7 @@ class BatchFilter:
             base_sequence=header.base_sequence,
             record_count=len(spans),
         )
-        if not _reads_back(rebuilt, header, data, spans):
+        if not _matches_original(rebuilt, header, data, spans):
             raise RewriteError(
                 f"the compacted batch at offset {header.base_offset} differs from the original; "
                 "check the machine's memory, and report this as a bug"
@@ -336,27 +342,27 @@ class BatchFilter:
         return rebuilt
 
 
-def records_of(packed: Buffer, attributes: int) -> bytes:
+def decompress_records(packed: Buffer, attributes: int) -> bytes:
     """Decompress the records of a batch with these attributes. Raises DecodeError."""
     codec = _CODECS.get(attributes & COMPRESSION_MASK)
     if codec is None:
         raise DecodeError(f"compression type {attributes & COMPRESSION_MASK} does not exist")
-    expected = min(len(packed) * _RATIO_EXPECTED, _EXPECTED_BYTES_MAX)
+    expected = min(len(packed) * _EXPECTED_COMPRESSION_RATIO, _EXPECTED_BYTES_MAX)
     return bytes(decompress_to_view(packed, codec, DECOMPRESSED_BYTES_MAX, expected_bytes=expected))
 
 
-def spans_of(batch: Buffer, header: BatchHeader) -> tuple[bytes, list[RecordSpan]]:
+def read_record_spans(batch: Buffer, header: BatchHeader) -> tuple[bytes, list[RecordSpan]]:
     """Return the decompressed records and their spans. An unreadable batch has no spans."""
     if not header.record_count:
         return b"", []
     try:
-        data = records_of(memoryview(batch)[HEADER_SIZE:], header.attributes)
+        data = decompress_records(memoryview(batch)[HEADER_SIZE:], header.attributes)
         return data, list(iter_spans(data, header))
     except DecodeError:
         return b"", []
 
 
-def _reads_back(
+def _matches_original(
     rebuilt: Buffer, header: BatchHeader, data: bytes, spans: Sequence[RecordSpan]
 ) -> bool:
     """Whether `rebuilt` has exactly the records at `spans` in `data`.
@@ -365,7 +371,7 @@ def _reads_back(
     """
     try:
         new_header = read_header(rebuilt)
-        new_data, new_spans = spans_of(rebuilt, new_header)
+        new_data, new_spans = read_record_spans(rebuilt, new_header)
     except DecodeError:
         return False
     if new_header.base_offset != header.base_offset or len(new_spans) != len(spans):
@@ -374,21 +380,21 @@ def _reads_back(
     if shift_ms := new_header.base_timestamp - header.base_timestamp:
         return all(
             old[3] == new[3] + shift_ms
-            and _after_timestamp(data, old) == _after_timestamp(new_data, new)
+            and _bytes_after_timestamp(data, old) == _bytes_after_timestamp(new_data, new)
             for old, new in pairs
         )
     return all(data[old[0] : old[1]] == new_data[new[0] : new[1]] for old, new in pairs)
 
 
-def _after_timestamp(data: bytes, span: RecordSpan) -> bytes:
+def _bytes_after_timestamp(data: bytes, span: RecordSpan) -> bytes:
     """Return the bytes of a record's offset delta, key, value and headers."""
     _, body = read_varint(data, span[0])
     return data[read_varint(data, body + 1)[1] : span[1]]
 
 
-def usual_marker_type(batch: bytes, header: BatchHeader) -> ControlRecordType | None:
+def standard_marker_type(batch: bytes, header: BatchHeader) -> ControlRecordType | None:
     """Return the type of a transaction marker, or None if it lacks the coordinators' usual form."""
-    match = _USUAL_MARKER.fullmatch(batch, _RECORD_COUNT_POSITION)
+    match = _STANDARD_MARKER.fullmatch(batch, _RECORD_COUNT_POSITION)
     if match is None or header.attributes & COMPRESSION_MASK:
         return None
     has_right_length = batch[HEADER_SIZE] == 2 * (len(batch) - HEADER_SIZE - 1)
@@ -397,7 +403,7 @@ def usual_marker_type(batch: bytes, header: BatchHeader) -> ControlRecordType | 
 
 def control_type_of(batch: bytes, header: BatchHeader) -> ControlRecordType | None:
     """Return the type of a control batch, or None if it is unknown or unreadable."""
-    if (control_type := usual_marker_type(batch, header)) is not None:
+    if (control_type := standard_marker_type(batch, header)) is not None:
         return control_type
     try:
         for record in iter_records(batch, 0, header):

@@ -9,8 +9,8 @@ from typing import TypeAlias
 
 from ottla.core.errors import DecodeError
 from storage.config import NEVER
-from storage.manifest.deletions import ALONE, Limits, Pending
-from storage.segments.entries import Content, SegmentEntry, TransactionSum
+from storage.manifest.deletions import NO_REPLICA_LIMITS, DeletionLimits, PendingDeletions
+from storage.segments.entries import SegmentContent, SegmentEntry, TransactionIndexChecksum
 from storage.segments.transaction_index import AbortedTransaction
 
 
@@ -59,7 +59,7 @@ class CompactionJob:
     segment_index_bytes: int
     index_interval_bytes: int
     keys_max: int
-    limits: Limits = ALONE
+    limits: DeletionLimits = NO_REPLICA_LIMITS
     end_offset: int = NEVER
     """Keys from this offset on are left to a later pass."""
     epochs: tuple[tuple[int, int], ...] = ()
@@ -85,7 +85,7 @@ class CompactionJob:
                 int(producer_id): LastBatch(**last)
                 for producer_id, last in fields["producers"].items()
             }
-            fields["limits"] = Limits(*fields["limits"])
+            fields["limits"] = DeletionLimits(*fields["limits"])
             fields["epochs"] = tuple(map(tuple, fields["epochs"]))
             return cls(**fields)
         except (ValueError, TypeError, KeyError, AttributeError) as error:
@@ -98,8 +98,8 @@ class CleanedSegment:
 
     base_offset: int
     next_offset: int
-    content: Content
-    transactions: TransactionSum
+    content: SegmentContent
+    transactions: TransactionIndexChecksum
     removed_offset: int = 0
     """The offset after the last expired tombstone or marker that the segment has lost, or 0."""
 
@@ -117,7 +117,7 @@ class Finished:
     bytes_after: int
     records_before: int
     records_after: int
-    pending: Pending = field(default_factory=Pending)
+    pending: PendingDeletions = field(default_factory=PendingDeletions)
     unreadable_offset: int | None = None
     """The base offset of the last batch that stays because its records cannot be read."""
 
@@ -156,10 +156,10 @@ def decode_outcome(line: str | bytes) -> Outcome:
     try:
         fields = json.loads(line)
         if "pending" in fields:
-            fields["pending"] = Pending(*fields["pending"])
+            fields["pending"] = PendingDeletions(*fields["pending"])
         if "content" in fields:
-            fields["content"] = Content(*fields["content"])
-            fields["transactions"] = TransactionSum(*fields["transactions"])
+            fields["content"] = SegmentContent(*fields["content"])
+            fields["transactions"] = TransactionIndexChecksum(*fields["transactions"])
         return _OUTCOMES[fields.pop("kind")](**fields)
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         raise DecodeError(f"cannot read the result of a compaction: {error}") from error

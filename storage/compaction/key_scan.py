@@ -1,6 +1,6 @@
 """Finds the keys in chunks of checked batches, without an object for each batch. Pure.
 
-The loop over the records only recognizes usual ones. Any other batch is left to `spans_of`, so
+The loop over the records only recognizes usual ones. Any other batch is left to `read_record_spans`, so
 that the scan and the filter always agree on which batches are readable. The loop decodes varints
 of one or two bytes itself, since a call for each would double its time.
 """
@@ -23,16 +23,18 @@ from ottla.record.batch import (
     read_varint,
 )
 from ottla.record.control import ControlRecordType
-from storage.compaction.filter import TransactionFilter, records_of, spans_of
-from storage.compaction.latest_offsets import Mark, mark_of
+from storage.compaction.filter import TransactionFilter, decompress_records, read_record_spans
+from storage.compaction.latest_offsets import RecordMark, record_mark
 from storage.compaction.unreadable import UnreadableBatches
 
 # base offset, length, attributes, last offset delta, producer id, record count
 _FIELDS: Final = Struct(">qi9xhi16xq6xi")
-_UNUSUAL_BITS: Final = COMPRESSION_MASK | TRANSACTIONAL_BIT | CONTROL_BIT
+_SLOW_PATH_BITS: Final = COMPRESSION_MASK | TRANSACTIONAL_BIT | CONTROL_BIT
 _DECOMPRESSED_BYTES_MAX: Final = 256 << 10  # for the batches whose keys are yielded together
-_NULL: Final = 1  # the varint -1
-_LOW_BITS: Final = tuple(-(1 << 40) if byte & 1 else (byte & 0x7F) >> 1 for byte in range(256))
+_NULL_LENGTH: Final = 1  # the varint -1
+_VARINT_FIRST_BYTE_VALUES: Final = tuple(
+    -(1 << 40) if byte & 1 else (byte & 0x7F) >> 1 for byte in range(256)
+)
 """The share of a varint's first byte in its value. A negative value fails every later check."""
 
 
@@ -58,11 +60,11 @@ class KeyScan:
         """The offset after the last batch that was scanned."""
         self.unreadable = UnreadableBatches()
 
-    def keys_in(self, chunk: bytes) -> Iterator[tuple[list[bytes], list[Mark]]]:
+    def keys_in(self, chunk: bytes) -> Iterator[tuple[list[bytes], list[RecordMark]]]:
         """Yield keys and the marks of their records. Raises as `control_type_of` does."""
         unpack, first_offset, end_offset = _FIELDS.unpack_from, self._first_offset, self._end_offset
         keys: list[bytes] = []
-        marks: list[Mark] = []
+        marks: list[RecordMark] = []
         end = decompressed_bytes = 0
         chunk_size, last_offset = len(chunk), self.next_offset - 1
         while end < chunk_size:
@@ -75,7 +77,7 @@ class KeyScan:
                 break
             last_offset = base_offset + last_delta
             data, at, stop = chunk, start + HEADER_SIZE, end
-            if attributes & _UNUSUAL_BITS:
+            if attributes & _SLOW_PATH_BITS:
                 if attributes & CONTROL_BIT:
                     self._note_marker(chunk[start:end])
                     continue
@@ -88,9 +90,9 @@ class KeyScan:
                         yield keys, marks
                         keys, marks, decompressed_bytes = [], [], 0
                     try:
-                        data = records_of(chunk[at:end], attributes)
+                        data = decompress_records(chunk[at:end], attributes)
                     except DecodeError:  # the second attempt decides
-                        self._add_unusual(chunk[start:end], keys, marks)
+                        self._add_keys_slow_path(chunk[start:end], keys, marks)
                         continue
                     at, stop = 0, len(data)
                     decompressed_bytes += stop
@@ -100,10 +102,10 @@ class KeyScan:
                     byte = data[at]  # the record's length
                     if byte < 0x80:
                         at += 1
-                        record_end = at + _LOW_BITS[byte]
+                        record_end = at + _VARINT_FIRST_BYTE_VALUES[byte]
                     elif (high := data[at + 1]) < 0x80:
                         at += 2
-                        record_end = at + _LOW_BITS[byte] + high * 64
+                        record_end = at + _VARINT_FIRST_BYTE_VALUES[byte] + high * 64
                     else:
                         length, at = read_varint(data, at)
                         record_end = at + length
@@ -115,17 +117,17 @@ class KeyScan:
                         _, at = read_varint(data, at + 1)
                     byte = data[at]  # the offset delta
                     if byte < 0x80:
-                        delta = _LOW_BITS[byte]
+                        delta = _VARINT_FIRST_BYTE_VALUES[byte]
                         at += 1
                     elif (high := data[at + 1]) < 0x80:
-                        delta = _LOW_BITS[byte] + high * 64
+                        delta = _VARINT_FIRST_BYTE_VALUES[byte] + high * 64
                         at += 2
                     else:
                         delta, at = read_varint(data, at)
                     byte = data[at]  # the key's length
                     if byte < 0x80:
                         at += 1
-                        key_end = at + _LOW_BITS[byte]
+                        key_end = at + _VARINT_FIRST_BYTE_VALUES[byte]
                     else:
                         length, at = read_varint(data, at)
                         key_end = at + length
@@ -133,13 +135,13 @@ class KeyScan:
                         break
                     mark = (base_offset + delta) * 2
                     byte = data[key_end]  # the value's length
-                    if byte == _NULL:
+                    if byte == _NULL_LENGTH:
                         mark += 1
                         value_end = key_end + 1
                     elif byte < 0x80:
-                        value_end = key_end + 1 + _LOW_BITS[byte]
+                        value_end = key_end + 1 + _VARINT_FIRST_BYTE_VALUES[byte]
                     elif (high := data[key_end + 1]) < 0x80:
-                        value_end = key_end + 2 + _LOW_BITS[byte] + high * 64
+                        value_end = key_end + 2 + _VARINT_FIRST_BYTE_VALUES[byte] + high * 64
                     else:
                         length, value_start = read_varint(data, key_end)
                         value_end = value_start + length if length >= 0 else -1
@@ -157,21 +159,21 @@ class KeyScan:
                 pass
             before = len(keys) - (count - left)
             del keys[before:], marks[before:]
-            self._add_unusual(chunk[start:end], keys, marks)
+            self._add_keys_slow_path(chunk[start:end], keys, marks)
         self.next_offset = last_offset + 1
         yield keys, marks
 
     def _note_marker(self, batch: bytes) -> None:
         header = read_header(batch)
-        self._transactions.has_served(header, self._control_type_of(batch, header))
+        self._transactions.is_marker_obsolete(header, self._control_type_of(batch, header))
 
-    def _add_unusual(self, batch: bytes, keys: list[bytes], marks: list[Mark]) -> None:
+    def _add_keys_slow_path(self, batch: bytes, keys: list[bytes], marks: list[RecordMark]) -> None:
         header = read_header(batch)
-        _, spans = spans_of(batch, header)
+        _, spans = read_record_spans(batch, header)
         if header.record_count and not spans:
             self.unreadable.add(header)
         for _, _, offset_delta, _, key, has_value in spans:
             offset = header.base_offset + offset_delta
             if key is not None and offset >= self._first_offset:
                 keys.append(key)
-                marks.append(mark_of(offset, is_tombstone=not has_value))
+                marks.append(record_mark(offset, is_tombstone=not has_value))

@@ -23,7 +23,7 @@ from crc32c import crc32c
 
 from storage.vfs import VfsFile, write_all
 
-KEY_BYTES: Final = 208
+MEMORY_BYTES_PER_KEY: Final = 208
 """The peak memory of one entry: 64 for the key, 32 or 48 for the mark, and 90 while the table
 grows. The sorted marks need less than the table has freed by then."""
 _LONG_KEY_SIZE = 31  # the most that fits into 64 bytes
@@ -34,10 +34,10 @@ _BLOCK_ENTRIES = 64
 _RUN_BYTES = 3 << 10  # the memory of one run during a merge: a block, and its iterator
 _RUNS_MIN = 16
 
-Mark: TypeAlias = int
+RecordMark: TypeAlias = int
 
 
-def mark_of(offset: int, *, is_tombstone: bool = False) -> Mark:
+def record_mark(offset: int, *, is_tombstone: bool = False) -> RecordMark:
     """Encode a record as one integer that sorts like its offset and has a bit for tombstones."""
     return offset * 2 + is_tombstone
 
@@ -45,11 +45,11 @@ def mark_of(offset: int, *, is_tombstone: bool = False) -> Mark:
 class LatestOffsets(Protocol):
     """Finds the last record of each key. It receives the keys of a pass in offset order."""
 
-    def put(self, keys: Sequence[bytes], marks: Sequence[Mark]) -> int:
+    def put(self, keys: Sequence[bytes], marks: Sequence[RecordMark]) -> int:
         """Store later marks of some keys, in order. Returns how many of them fit."""
         ...
 
-    def latest_marks(self) -> Iterator[Mark]:
+    def latest_marks(self) -> Iterator[RecordMark]:
         """Return the last mark of each key, ascending. Call this once, after the last `put`."""
         ...
 
@@ -60,11 +60,11 @@ class KeyMap:
     __slots__ = ("_keys_max", "_marks")
 
     def __init__(self, keys_max: int) -> None:
-        self._marks: dict[bytes, Mark] = {}
+        self._marks: dict[bytes, RecordMark] = {}
         self._keys_max = keys_max
 
-    def put(self, keys: Sequence[bytes], marks: Sequence[Mark]) -> int:
-        known, entries = self._marks, zip(_shortened(keys), marks, strict=True)
+    def put(self, keys: Sequence[bytes], marks: Sequence[RecordMark]) -> int:
+        known, entries = self._marks, zip(_hash_long_keys(keys), marks, strict=True)
         if len(known) + len(keys) <= self._keys_max:
             known.update(entries)
             return len(keys)
@@ -74,16 +74,16 @@ class KeyMap:
             known[key] = mark
         return len(keys)
 
-    def latest_marks(self) -> Iterator[Mark]:
+    def latest_marks(self) -> Iterator[RecordMark]:
         return iter(sorted(self._marks.values()))
 
-    def latest_among(self, keys: Sequence[bytes], marks: Sequence[Mark]) -> list[Mark]:
+    def latest_among(self, keys: Sequence[bytes], marks: Sequence[RecordMark]) -> list[RecordMark]:
         """Return the marks of the records whose keys have no later mark in the map."""
-        last_mark, entries = self._marks.get, zip(_shortened(keys), marks, strict=True)
+        last_mark, entries = self._marks.get, zip(_hash_long_keys(keys), marks, strict=True)
         return [mark for key, mark in entries if last_mark(key, 0) <= mark]
 
 
-def _shortened(keys: Sequence[bytes]) -> Sequence[bytes]:
+def _hash_long_keys(keys: Sequence[bytes]) -> Sequence[bytes]:
     size = _LONG_KEY_SIZE
     if max(map(len, keys), default=0) < size:
         return keys
@@ -103,13 +103,13 @@ class SortedKeys:
         self._keys_max = keys_max
         self._runs_max = min(
             file_bytes_max // (keys_max * (_ENTRY_SIZE + _MARK_SIZE + 1)),
-            max(_RUNS_MIN, keys_max * KEY_BYTES // 2 // _RUN_BYTES),
+            max(_RUNS_MIN, keys_max * MEMORY_BYTES_PER_KEY // 2 // _RUN_BYTES),
         )
         self._marks: dict[bytes, int] = {}
         self._runs: list[Iterator[bytes]] = []
         self._latest_runs: list[Iterator[bytes]] = []
 
-    def put(self, keys: Sequence[bytes], marks: Sequence[Mark]) -> int:
+    def put(self, keys: Sequence[bytes], marks: Sequence[RecordMark]) -> int:
         count = 0
         while count < len(keys):
             if len(self._marks) >= self._keys_max:
@@ -134,7 +134,7 @@ class SortedKeys:
             self._latest_runs.append(self._write_run(marks, _MARK_SIZE))
             marks.clear()
 
-    def latest_marks(self) -> Iterator[Mark]:
+    def latest_marks(self) -> Iterator[RecordMark]:
         return map(int.from_bytes, heapq.merge(*self._latest_runs))
 
     def _write_keys(self) -> None:

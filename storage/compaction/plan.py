@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from storage.compaction.job import Source
 from storage.config import NEVER, LogConfig
-from storage.manifest.deletions import Limits, Pending
+from storage.manifest.deletions import DeletionLimits, PendingDeletions
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +90,7 @@ def plan_compaction(
 
 
 def offset_for_deletions(
-    pending: Pending, limits: Limits, *, clean_offset: int, timestamp_ms: int
+    pending: PendingDeletions, limits: DeletionLimits, *, clean_offset: int, timestamp_ms: int
 ) -> int:
     """Return how far a pass must reach so that a replica can remove deletions, or 0."""
     if limits.wanted_offset > clean_offset:

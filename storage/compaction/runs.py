@@ -16,7 +16,7 @@ from ottla.record.compression import Buffer
 from storage.compaction.chunks import Chunk
 from storage.compaction.filter import BatchFilter
 from storage.compaction.job import LastBatch
-from storage.compaction.latest_offsets import Mark
+from storage.compaction.latest_offsets import RecordMark
 
 # base offset, length, leader epoch, attributes, last offset delta, producer id, record count
 _FIELDS: Final = Struct(">qii5xhi16xq6xi")
@@ -32,7 +32,7 @@ class RunFilter:
         self._batches = batches
         self._keys_end = keys_end
         self._last_offsets = {last.last_offset for last in producers.values()}
-        self._marks: Iterator[Mark] = iter(())
+        self._marks: Iterator[RecordMark] = iter(())
         self._mark = _NO_MARK
         self._leader_epoch: int | None = None
         self._segment_end = 0
@@ -44,7 +44,7 @@ class RunFilter:
         """
         self._segment_end, self._leader_epoch = next_offset, leader_epoch
 
-    def use_marks(self, marks: Iterator[Mark]) -> None:
+    def use_marks(self, marks: Iterator[RecordMark]) -> None:
         """Set the ascending marks of the latest records, from the next chunk on."""
         self._marks, self._mark = marks, next(marks, _NO_MARK)
 
@@ -87,7 +87,7 @@ class RunFilter:
                 mark = next(marks, _NO_MARK)
             if (is_usual and values == count) or base_offset >= keys_end:
                 if attributes & TRANSACTIONAL_BIT:
-                    batches.with_batches.add(producer_id)
+                    batches.producers_with_kept_batches.add(producer_id)
                 kept += count
                 continue
             batch = data[start:end]

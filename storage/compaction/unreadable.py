@@ -17,32 +17,32 @@ class UnreadableBatches:
     would then find records that are not known as the latest of their keys, and remove them.
     """
 
-    __slots__ = ("_base_offsets", "_further", "_offsets")
+    __slots__ = ("_base_offsets", "_offsets", "_overflow_range")
 
     def __init__(self) -> None:
         self._base_offsets: set[int] = set()
-        self._further = range(0)
+        self._overflow_range = range(0)
         self._offsets = range(0)  # from the first to the last batch
 
     def __bool__(self) -> bool:
         return bool(self._offsets)
 
     def __contains__(self, base_offset: object) -> bool:
-        return base_offset in self._base_offsets or base_offset in self._further
+        return base_offset in self._base_offsets or base_offset in self._overflow_range
 
     def add(self, header: BatchHeader) -> None:
-        self._offsets = _extended(self._offsets, header)
+        self._offsets = _extend_range(self._offsets, header)
         if len(self._base_offsets) < BATCHES_MAX:
             self._base_offsets.add(header.base_offset)
         else:
-            self._further = _extended(self._further, header)
+            self._overflow_range = _extend_range(self._overflow_range, header)
 
     def may_overlap(self, base_offset: int, next_offset: int) -> bool:
         """Whether one of the batches may lie in [`base_offset`, `next_offset`)."""
         return self._offsets.start < next_offset and base_offset < self._offsets.stop
 
 
-def _extended(offsets: range, header: BatchHeader) -> range:
+def _extend_range(offsets: range, header: BatchHeader) -> range:
     if not offsets:
         return range(header.base_offset, header.next_offset)
     return range(min(offsets.start, header.base_offset), max(offsets.stop, header.next_offset))

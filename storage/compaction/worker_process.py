@@ -28,22 +28,22 @@ class WorkerProcess:
     """
 
     def __init__(self) -> None:
-        self._idle: Process | None = None
-        self._is_kept = False
+        self._idle_process: Process | None = None
+        self._keeps_process = False
 
     async def __aenter__(self) -> None:
-        self._is_kept = True
+        self._keeps_process = True
 
     async def __aexit__(self, *_: object) -> None:
-        self._is_kept = False
-        process, self._idle = self._idle, None
+        self._keeps_process = False
+        process, self._idle_process = self._idle_process, None
         if process is not None:
-            await _end(process)
+            await _kill(process)
 
     async def run(self, job: CompactionJob) -> AsyncGenerator[Outcome, None]:
         """Yield the outcomes of `job`. Raises OSError if it fails."""
         encoded = await asyncio.to_thread(job.encode)
-        process, self._idle = self._idle, None
+        process, self._idle_process = self._idle_process, None
         if process is None or process.returncode is not None:
             command = python_command(_START_WORKER, str(os.getpid()))
             process = await asyncio.create_subprocess_exec(
@@ -62,10 +62,10 @@ class WorkerProcess:
                 is_done = not isinstance(outcome, CleanedSegment)
                 yield outcome
         finally:
-            if is_done and self._is_kept:
-                self._idle = process
+            if is_done and self._keeps_process:
+                self._idle_process = process
             else:
-                await _end(process)
+                await _kill(process)
 
 
 async def _send(process: Process, job: str) -> None:
@@ -91,7 +91,7 @@ async def _receive(process: Process) -> Outcome:
     )
 
 
-async def _end(process: Process) -> None:
+async def _kill(process: Process) -> None:
     with contextlib.suppress(ProcessLookupError):
         process.kill()
     await process.wait()

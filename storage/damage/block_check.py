@@ -11,28 +11,32 @@ from struct import Struct
 from typing import Final, NamedTuple
 
 from ottla.record.batch import LENGTH_OVERHEAD, BatchHeader
-from storage.segments.blocks import Blocks, Boundary, checksum
-from storage.segments.checked_batches import Batches, Damage
-from storage.segments.checksums import Sums
+from storage.segments.blocks import BlockBoundary, BlockChecksums, checksum
+from storage.segments.checked_batches import BatchWalker, Damage
+from storage.segments.checksums import RunningChecksums
 from storage.segments.segment import Segment
 
 # Base offset, length, last offset delta, largest timestamp.
 _HEADER: Final = Struct(">qI11xi8xq")
-RUN_BYTES_MAX: Final = 8 << 20
+DIFFERING_BYTES_MAX: Final = 8 << 20
 """If more adjacent bytes than these differ although their batches are intact, the file is foreign.
 """
-TRIED_BYTES_MAX: Final = 512 << 20
+FLIP_SEARCH_BYTES_MAX: Final = 512 << 20
 """The search for a flipped offset ends after checksums of so many bytes, about 0.1 s."""
 
 
 class MatchingBlocks(NamedTuple):
-    start: Boundary
-    end: Boundary
+    start: BlockBoundary
+    end: BlockBoundary
     data: memoryview
 
 
-def read_matching(
-    batches: Batches, blocks: Blocks, offset: int, size: int, sums: Sums | None
+def read_matching_blocks(
+    batches: BatchWalker,
+    blocks: BlockChecksums,
+    offset: int,
+    size: int,
+    sums: RunningChecksums | None,
 ) -> MatchingBlocks | None:
     """Read about `size` bytes from the block with `offset` on. Returns None if they need a walk.
 
@@ -56,9 +60,13 @@ def read_matching(
     return MatchingBlocks(start, end, data)
 
 
-def first_difference(
-    batches: Batches, blocks: Blocks, offset: int, end_offset: int, known: Sequence[Damage]
-) -> tuple[Boundary, Boundary] | None:
+def first_differing_block(
+    batches: BatchWalker,
+    blocks: BlockChecksums,
+    offset: int,
+    end_offset: int,
+    known: Sequence[Damage],
+) -> tuple[BlockBoundary, BlockBoundary] | None:
     """Return the start and end of the first block in [`offset`, `end_offset`) that differs from its
     checksum although it has no `known` damage, or None.
     """
@@ -67,13 +75,13 @@ def first_difference(
         end = blocks.ceiling(start.position + 1)
         if end is None or end.position > batches.size:
             break
-        if not (has_damage(start, end, known) or _matches(batches, start, end)):
+        if not (has_damage(start, end, known) or _matches_checksum(batches, start, end)):
             return start, end
         start = end
     return None
 
 
-def has_damage(start: Boundary, end: Boundary, ranges: Sequence[Damage]) -> bool:
+def has_damage(start: BlockBoundary, end: BlockBoundary, ranges: Sequence[Damage]) -> bool:
     """Whether one of the ranges has bytes between the boundaries, or lacks bytes there."""
     return any(
         damage.position < end.position and start.position < damage.position + max(damage.size, 1)
@@ -81,16 +89,16 @@ def has_damage(start: Boundary, end: Boundary, ranges: Sequence[Damage]) -> bool
     )
 
 
-def _matches(batches: Batches, start: Boundary, end: Boundary) -> bool:
+def _matches_checksum(batches: BatchWalker, start: BlockBoundary, end: BlockBoundary) -> bool:
     return (
         end.position <= batches.size
         and batches.crc_of(start.position, end.position, start.crc) == end.crc
     )
 
 
-def among_matching(
-    batches: Batches, blocks: Blocks, start: Boundary, end: Boundary
-) -> tuple[Boundary, Boundary] | None:
+def find_differing_range(
+    batches: BatchWalker, blocks: BlockChecksums, start: BlockBoundary, end: BlockBoundary
+) -> tuple[BlockBoundary, BlockBoundary] | None:
     """Return the start and end of the differing blocks around the block from `start` to `end`.
 
     Returns None if the file may be another log's or an older copy: no block matches, or the file
@@ -99,28 +107,31 @@ def among_matching(
     if batches.size < blocks.last.position:
         return None
     block = start, end
-    while start.position and end.position - start.position <= RUN_BYTES_MAX:
-        if _matches(batches, before := blocks.floor(start.position - 1), start):
+    while start.position and end.position - start.position <= DIFFERING_BYTES_MAX:
+        if _matches_checksum(batches, before := blocks.floor(start.position - 1), start):
             break
         start = before
-    while end.position - start.position <= RUN_BYTES_MAX:
+    while end.position - start.position <= DIFFERING_BYTES_MAX:
         if (after := blocks.ceiling(end.position + 1)) is None:
             return block if start.position and (start, end) == block else None
-        if _matches(batches, end, after):
+        if _matches_checksum(batches, end, after):
             return start, end
         end = after
     return None
 
 
-def flipped_offset(
-    batches: Batches, start: Boundary, end: Boundary, headers: Sequence[tuple[int, BatchHeader]]
+def find_flipped_offset(
+    batches: BatchWalker,
+    start: BlockBoundary,
+    end: BlockBoundary,
+    headers: Sequence[tuple[int, BatchHeader]],
 ) -> dict[int, int]:
     """Return the position and the right base offset of a batch that one flipped bit has moved.
 
     `headers` are the batches of a block that differs, with their positions. The result is empty
     unless that one change makes the block match its checksum.
     """
-    if end.position - start.position > RUN_BYTES_MAX:
+    if end.position - start.position > DIFFERING_BYTES_MAX:
         return {}
     data = batches.read(start.position, end.position - start.position)
     lowest = [start.offset, *(header.next_offset for _, header in headers)]
@@ -130,7 +141,7 @@ def flipped_offset(
         at = position - start.position
         for offset in (header.base_offset ^ 1 << bit for bit in range(63)):
             if low <= offset < limit - header.last_offset_delta:
-                if (tried_bytes := tried_bytes + len(data) - at) > TRIED_BYTES_MAX:
+                if (tried_bytes := tried_bytes + len(data) - at) > FLIP_SEARCH_BYTES_MAX:
                     return {}
                 if checksum(data[at + 8 :], checksum(offset.to_bytes(8), crc)) == end.crc:
                     return {position: offset}
@@ -138,7 +149,9 @@ def flipped_offset(
     return {}
 
 
-def matches_with(batches: Batches, blocks: Blocks, position: int, data: bytes) -> bool | None:
+def matches_after_write(
+    batches: BatchWalker, blocks: BlockChecksums, position: int, data: bytes
+) -> bool | None:
     """Whether the blocks match their checksums once `data` is written at `position`.
 
     Returns None if the checksums cannot decide, because these blocks have further damage.
@@ -168,12 +181,12 @@ def indexes_agree(segment: Segment, found: MatchingBlocks) -> bool:
     for timestamp, offset in reversed(segment.indexes.times.between(start.offset, end.offset)):
         while indexed[-1][0] > offset:
             indexed.pop()
-        if _batch_of(data, indexed[-1][1], offset) != (offset, timestamp):
+        if _find_batch(data, indexed[-1][1], offset) != (offset, timestamp):
             return False
     return end.max_timestamp <= segment.max_timestamp
 
 
-def _batch_of(data: memoryview, at: int, offset: int) -> tuple[int, int] | None:
+def _find_batch(data: memoryview, at: int, offset: int) -> tuple[int, int] | None:
     """Return the last offset and largest timestamp of the first batch that reaches `offset`.
 
     The search begins at byte `at`. Returns None if `data` has no such batch.

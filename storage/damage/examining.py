@@ -21,25 +21,25 @@ from ottla.record.batch import BatchHeader
 from storage import names
 from storage.damage import replaying
 from storage.damage.block_check import (
-    among_matching,
-    first_difference,
-    flipped_offset,
+    find_differing_range,
+    find_flipped_offset,
+    first_differing_block,
     indexes_agree,
-    read_matching,
+    read_matching_blocks,
 )
 from storage.damage.log_damage import DamagedLog, DamageWork, close_surplus_files
-from storage.lookups import when_cached
+from storage.lookups import run_lookup
 from storage.producers.markers import is_abort
 from storage.producers.replayer import marker_at
-from storage.segments.blocks import Blocks, Boundary
-from storage.segments.checked_batches import CHUNK_BYTES, Batches, Damage, NoFile
-from storage.segments.checksums import Sums, has_lost_blocks
-from storage.segments.entries import Content
+from storage.segments.blocks import BlockBoundary, BlockChecksums
+from storage.segments.checked_batches import CHUNK_BYTES, BatchWalker, Damage, MissingFile
+from storage.segments.checksums import RunningChecksums, has_lost_blocks
+from storage.segments.entries import SegmentContent
 from storage.segments.indexes import OffsetIndex, TimeIndex
-from storage.segments.indexing import check_index_files, index_anew, install_indexes
-from storage.segments.locating import start_for
+from storage.segments.indexing import build_indexes, check_index_files, install_indexes
+from storage.segments.locating import find_walk_start
 from storage.segments.saved_offsets import SavedOffsets
-from storage.segments.segment import Scrubbed, Segment
+from storage.segments.segment import ScrubProgress, Segment
 from storage.vfs import VfsFile
 
 logger = logging.getLogger(__name__)
@@ -50,7 +50,7 @@ _PIECE_BYTES: Final = 8 << 20
 
 
 @dataclass(slots=True)
-class _Piece:
+class _PieceResult:
     """The result of checking one piece of a segment."""
 
     next_offset: int
@@ -65,15 +65,15 @@ class _Piece:
     """The offsets of the abort markers whose records are in the piece too."""
     moved: dict[int, int] = field(default_factory=dict)
     """The right base offsets of batches that have moved within a gap, by position."""
-    proven: set[int] = field(default_factory=set)
+    confirmed_positions: set[int] = field(default_factory=set)
     """The positions in `moved` whose offsets the checksum of their block confirms."""
 
 
-class _Written(NamedTuple):
+class _ExpectedContent(NamedTuple):
     """The checksums and offsets that were recorded when a segment was written, if known."""
 
-    content: Content | None
-    blocks: Blocks | None
+    content: SegmentContent | None
+    blocks: BlockChecksums | None
     saved_offsets: Callable[[], SavedOffsets]
     """Creates a SavedOffsets, since each walk needs its own."""
     may_change_file: bool
@@ -81,8 +81,8 @@ class _Written(NamedTuple):
 
     @classmethod
     def of(
-        cls, log: DamagedLog, segment: Segment, batches: Batches, blocks: Blocks | None
-    ) -> _Written:
+        cls, log: DamagedLog, segment: Segment, batches: BatchWalker, blocks: BlockChecksums | None
+    ) -> _ExpectedContent:
         """Describe the segment. This ends its last block, so that all batches have a checksum."""
         segment.checksums.end_block()
         content = None if segment.damage else segment.content
@@ -96,38 +96,42 @@ async def examine(log: DamagedLog, offset: int, end_offset: int) -> None:
         end_offset, log.log_end_offset
     ):
         segment = log.segment_at(offset)
-        blocks = await _blocks_of(log, segment)
+        blocks = await _load_blocks(log, segment)
         if segment is not log.segment_at(offset):
             continue
         changes, batches = segment.changes, segment.batches()
-        written = _Written.of(log, segment, batches, blocks)
+        written = _ExpectedContent.of(log, segment, batches, blocks)
         read = partial(_read_and_compare, segment, batches, written, offset, end_offset)
         piece = await log.damage.in_thread(read)
-        if not _note(log, segment, changes, piece):
+        if not _record_damage(log, segment, changes, piece):
             continue
         if piece.moved and not segment.damage:
             await _restore_offsets(log, segment, piece)
         offset = piece.next_offset
 
 
-async def _blocks_of(log: DamagedLog, segment: Segment) -> Blocks | None:
+async def _load_blocks(log: DamagedLog, segment: Segment) -> BlockChecksums | None:
     """Load the segment's blocks. A start does not read a whole segment whose blocks are lost."""
     if log.damage.is_busy:  # otherwise the work runs without an event loop
-        return await when_cached(lambda: segment.checksums.blocks)
+        return await run_lookup(lambda: segment.checksums.blocks)
     blocks = segment.checksums.blocks
     return None if blocks and log.damage.is_opening and has_lost_blocks(blocks) else blocks
 
 
 def _read_and_compare(
-    segment: Segment, batches: Batches, written: _Written, offset: int, end_offset: int
-) -> _Piece:
-    piece = _read(segment, batches, offset, end_offset, _PIECE_BYTES)
+    segment: Segment, batches: BatchWalker, written: _ExpectedContent, offset: int, end_offset: int
+) -> _PieceResult:
+    piece = _walk_piece(segment, batches, offset, end_offset, _PIECE_BYTES)
     _compare_walk(segment, batches, written, offset, piece)
     return piece
 
 
 def _compare_walk(
-    segment: Segment, batches: Batches, written: _Written, offset: int, piece: _Piece
+    segment: Segment,
+    batches: BatchWalker,
+    written: _ExpectedContent,
+    offset: int,
+    piece: _PieceResult,
 ) -> None:
     """Check that the intact batches of a walk from `offset` on are the batches that were written.
 
@@ -139,41 +143,41 @@ def _compare_walk(
     if content is not None and content.size:
         is_at_end = piece.next_offset == batches.end_offset
         piece.is_foreign = is_at_end and 0 < piece.end_position < content.size and not piece.damage
-        if not piece.is_foreign and _begins_otherwise(batches, content):
+        if not piece.is_foreign and _first_batch_differs(batches, content):
             first_end = blocks.ceiling(1) if blocks is not None else None
             piece.is_foreign = not (
                 blocks
                 and first_end
-                and _mark_blocks(batches, blocks, blocks.floor(0), first_end, piece)
+                and _mark_blocks_damaged(batches, blocks, blocks.floor(0), first_end, piece)
             )
     if piece.is_foreign or blocks is None:
         return
     if piece.damage:  # an older copy may differ only near its end
         offset = min(offset, blocks.floor_offset(piece.damage[0].base_offset).offset - 1)
     while not piece.is_foreign and (
-        difference := first_difference(
+        difference := first_differing_block(
             batches, blocks, offset, piece.next_offset, [*batches.known, *piece.damage]
         )
     ):
         start, end = difference
-        if not _explain_by_batches(segment, batches, written, start, end, piece):
-            is_marked = _mark_blocks(batches, blocks, start, end, piece)
+        if not _find_faulty_batches(segment, batches, written, start, end, piece):
+            is_marked = _mark_blocks_damaged(batches, blocks, start, end, piece)
             if not (is_marked or written.may_change_file):
                 return
             piece.is_foreign = not is_marked
         offset = end.offset
 
 
-def _explain_by_batches(
+def _find_faulty_batches(
     segment: Segment,
-    batches: Batches,
-    written: _Written,
-    start: Boundary,
-    end: Boundary,
-    piece: _Piece,
+    batches: BatchWalker,
+    written: _ExpectedContent,
+    start: BlockBoundary,
+    end: BlockBoundary,
+    piece: _PieceResult,
 ) -> bool:
     """Find the damaged or moved batches of a block that differs. Returns False if it has none."""
-    entries = _Entries(segment, batches, written.saved_offsets(), None)
+    entries = _IndexEntryCollector(segment, batches, written.saved_offsets(), None)
     headers: list[tuple[int, BatchHeader]] = []
 
     def visit(position: int, item: BatchHeader | Damage) -> None:
@@ -181,22 +185,26 @@ def _explain_by_batches(
         if isinstance(item, BatchHeader) and start.position <= position < end.position:
             headers.append((position, item))
 
-    block = _read(segment, batches, start.offset, end.offset, batches.size, visit)
+    block = _walk_piece(segment, batches, start.offset, end.offset, batches.size, visit)
     new = [damage for damage in block.damage if damage not in (*batches.known, *piece.damage)]
     piece.damage += new
     # Only a log that was compacted here has saved offsets. A copy of it has the checksums.
-    proven = {} if new else flipped_offset(batches, start, end, headers)
+    proven = {} if new else find_flipped_offset(batches, start, end, headers)
     if written.may_change_file:
         piece.moved |= entries.moved | proven
-        piece.proven.update(proven)
+        piece.confirmed_positions.update(proven)
     return bool(new or entries.moved or proven)
 
 
-def _mark_blocks(
-    batches: Batches, blocks: Blocks, start: Boundary, end: Boundary, piece: _Piece
+def _mark_blocks_damaged(
+    batches: BatchWalker,
+    blocks: BlockChecksums,
+    start: BlockBoundary,
+    end: BlockBoundary,
+    piece: _PieceResult,
 ) -> bool:
     """Mark a block that differs as damaged. Returns False if the whole file may be foreign."""
-    if (differing := among_matching(batches, blocks, start, end)) is None:
+    if (differing := find_differing_range(batches, blocks, start, end)) is None:
         return False
     start, end = differing
     size, path = end.position - start.position, names.final_path(batches.file.path)
@@ -205,9 +213,9 @@ def _mark_blocks(
     return True
 
 
-def _begins_otherwise(batches: Batches, content: Content) -> bool:
+def _first_batch_differs(batches: BatchWalker, content: SegmentContent) -> bool:
     """Whether the file's first batch is intact, but differs from the batch that was written."""
-    fields = batches.fields_at(0)
+    fields = batches.unchecked_header_at(0)
     if fields is None or fields.crc == content.first_crc:
         return False
     return any(isinstance(item, BatchHeader) for _, item in islice(batches.walk(resolves=True), 1))
@@ -230,7 +238,7 @@ async def rebuild_indexes(log: DamagedLog, segment: Segment) -> None:
     while not segment.removed:
         log.seal(segment)
         changes, interval = segment.changes, log.config.index_interval_bytes
-        build = partial(index_anew, segment, segment.batches(CHUNK_BYTES), interval)
+        build = partial(build_indexes, segment, segment.batches(CHUNK_BYTES), interval)
         built = await log.damage.in_thread(build)
         if segment.is_unchanged(changes):
             install_indexes(segment, built)
@@ -260,17 +268,19 @@ async def check_piece(
         return offset, 0
     reopen = reopen or (lambda file: file)
     try:
-        blocks = await when_cached(lambda: segment.checksums.blocks)
+        blocks = await run_lookup(lambda: segment.checksums.blocks)
         batches, recorded = segment.batches(min(bytes_max // 4, CHUNK_BYTES)), segment.content
-        written = _Written.of(log, segment, batches, blocks)
+        written = _ExpectedContent.of(log, segment, batches, blocks)
         # An index of aborted transactions without a checksum needs the markers.
-        must_walk = bool(segment.damage) or not _has_summed_aborts(segment)
+        must_walk = bool(segment.damage) or not _has_aborted_index_checksum(segment)
         if segment.next_offset > log.written_end_offset or log.writes.has_slow_steps:
             await log.damage.in_thread(log.write_queued)
-        scrubbed = _continued(segment, offset)
-        check = partial(_check, segment, batches, written, scrubbed, offset, bytes_max, reopen)
+        scrubbed = _resume_scrub_sums(segment, offset)
+        check = partial(
+            _check_blocks_or_walk, segment, batches, written, scrubbed, offset, bytes_max, reopen
+        )
         piece = await in_thread(partial(check, must_walk=must_walk))
-        if not _note(log, segment, changes, piece):
+        if not _record_damage(log, segment, changes, piece):
             return offset, piece.size
         if piece.damage and segment.sealed:
             segment.has_unchecked_entries = True
@@ -284,7 +294,7 @@ async def check_piece(
         if scrubbed and is_whole and not segment.damage and segment.is_unchanged(changes):
             _compare_content(log, segment, recorded, blocks, scrubbed)
         if blocks is not None and offset == segment.base_offset:
-            await _check_checksums(log, segment, blocks, reopen)
+            await _check_checksum_file(log, segment, blocks, reopen)
         if not segment.removed and (piece.aborted or offset == segment.base_offset):
             await _check_transactions(log, segment, piece, reopen)
     except OSError as error:
@@ -295,16 +305,16 @@ async def check_piece(
     return piece.next_offset, piece.size
 
 
-def _continued(segment: Segment, offset: int) -> Scrubbed | None:
+def _resume_scrub_sums(segment: Segment, offset: int) -> ScrubProgress | None:
     """Return the running checksums to which the piece at `offset` is added.
 
     Returns None if the earlier pieces of the segment were not read.
     """
     if offset == segment.base_offset:
         headers, blocks = (
-            Sums.empty(offset, has_blocks=has_blocks) for has_blocks in (False, True)
+            RunningChecksums.empty(offset, has_blocks=has_blocks) for has_blocks in (False, True)
         )
-        return Scrubbed(headers, blocks, segment.changes)
+        return ScrubProgress(headers, blocks, segment.changes)
     before = segment.scrubbed
     if before is None or before.changes != segment.changes:
         return None
@@ -312,7 +322,7 @@ def _continued(segment: Segment, offset: int) -> Scrubbed | None:
     return replace(before, headers=before.headers.copy(), blocks=before.blocks.copy())
 
 
-def _has_summed_aborts(segment: Segment) -> bool:
+def _has_aborted_index_checksum(segment: Segment) -> bool:
     index = segment.transactions
     return index.is_checked and index.checksum is not None
 
@@ -320,9 +330,9 @@ def _has_summed_aborts(segment: Segment) -> bool:
 def _compare_content(
     log: DamagedLog,
     segment: Segment,
-    recorded: Content | None,
-    blocks: Blocks | None,
-    scrubbed: Scrubbed,
+    recorded: SegmentContent | None,
+    blocks: BlockChecksums | None,
+    scrubbed: ScrubProgress,
 ) -> None:
     """Compare the checksums of a completely scrubbed segment with its recorded content.
 
@@ -330,12 +340,12 @@ def _compare_content(
     existed at that moment are checked.
     """
     if recorded not in (None, scrubbed.headers.content, scrubbed.blocks.content):
-        _set_aside(log, segment)
+        _set_segment_aside(log, segment)
         return
     if not segment.expected.has_blocks:
         _note_content(log, segment, scrubbed.headers)
     elif (blocks is None or has_lost_blocks(blocks)) and segment.content == recorded:
-        _adopt(log, segment, scrubbed.blocks)
+        _adopt_checksums(log, segment, scrubbed.blocks)
     if segment.transactions.is_unknown and scrubbed.has_abort_marker:
         log.damage.rebuild_transactions(segment)
     elif segment.transactions.is_unknown and segment.size == scrubbed.blocks.size:
@@ -343,12 +353,12 @@ def _compare_content(
         log.on_change(log)
 
 
-def _note_content(log: DamagedLog, segment: Segment, sums: Sums) -> None:
+def _note_content(log: DamagedLog, segment: Segment, sums: RunningChecksums) -> None:
     if segment.content is None:
-        _adopt(log, segment, sums)
+        _adopt_checksums(log, segment, sums)
 
 
-def _adopt(log: DamagedLog, segment: Segment, sums: Sums) -> None:
+def _adopt_checksums(log: DamagedLog, segment: Segment, sums: RunningChecksums) -> None:
     """Use `sums` as the segment's checksums, unless the segment has grown meanwhile."""
     if segment.size == sums.size:
         sums.end_block()
@@ -357,7 +367,7 @@ def _adopt(log: DamagedLog, segment: Segment, sums: Sums) -> None:
         log.on_change(log)
 
 
-async def learn_contents(log: DamagedLog) -> None:
+async def compute_missing_checksums(log: DamagedLog) -> None:
     """Compute the missing checksums of the segments of a small log.
 
     A scrub does this for large logs.
@@ -368,13 +378,13 @@ async def learn_contents(log: DamagedLog) -> None:
         if segment.content is None and not segment.damage:
             changes, interval = segment.changes, log.config.index_interval_bytes
             built = await log.damage.in_thread(
-                partial(index_anew, segment, segment.batches(), interval)
+                partial(build_indexes, segment, segment.batches(), interval)
             )
             if (sums := built.checksums.sums) is not None and segment.is_unchanged(changes):
                 _note_content(log, segment, sums)
 
 
-async def _restore_offsets(log: DamagedLog, segment: Segment, piece: _Piece) -> None:
+async def _restore_offsets(log: DamagedLog, segment: Segment, piece: _PieceResult) -> None:
     file, path = segment.file, segment.file_path(names.LOG_SUFFIX)
 
     def write() -> None:
@@ -387,8 +397,8 @@ async def _restore_offsets(log: DamagedLog, segment: Segment, piece: _Piece) -> 
         segment.dirty = True
 
     log.directory.damage_count += 1
-    if piece.moved.keys() != piece.proven:
-        log.facts.forget_content(segment)  # it may have been read with the wrong offsets
+    if piece.moved.keys() != piece.confirmed_positions:
+        log.facts.forget_checksums(segment)  # it may have been read with the wrong offsets
     log.queue_change(write)  # a truncation must not overtake it
     try:
         await log.damage.in_thread(log.flush)
@@ -398,8 +408,8 @@ async def _restore_offsets(log: DamagedLog, segment: Segment, piece: _Piece) -> 
         log.damage.rebuild_indexes(segment)  # an earlier rebuild may have used the wrong offsets
 
 
-async def _check_checksums(
-    log: DamagedLog, segment: Segment, blocks: Blocks, reopen: Reopen
+async def _check_checksum_file(
+    log: DamagedLog, segment: Segment, blocks: BlockChecksums, reopen: Reopen
 ) -> None:
     """Save the segment's checksum file again if it differs from `blocks`.
 
@@ -413,7 +423,7 @@ async def _check_checksums(
 
 
 async def _check_transactions(
-    log: DamagedLog, segment: Segment, piece: _Piece, reopen: Reopen
+    log: DamagedLog, segment: Segment, piece: _PieceResult, reopen: Reopen
 ) -> None:
     index, changes = segment.transactions, segment.changes
     is_intact = await log.damage.in_thread(partial(index.is_file_intact, reopen))
@@ -432,7 +442,7 @@ async def _check_transactions(
         log.damage.rebuild_transactions(segment)
 
 
-def _note(log: DamagedLog, segment: Segment, changes: int, piece: _Piece) -> bool:
+def _record_damage(log: DamagedLog, segment: Segment, changes: int, piece: _PieceResult) -> bool:
     """Mark the damage in a piece.
 
     Returns False if the segment has changed and must be read again.
@@ -442,27 +452,27 @@ def _note(log: DamagedLog, segment: Segment, changes: int, piece: _Piece) -> boo
     if not segment.is_unchanged(changes):
         return False
     if piece.is_foreign:
-        _set_aside(log, segment)
+        _set_segment_aside(log, segment)
         return False
     if segment.add_damage(piece.damage):
         log.damage.refresh()
     return True
 
 
-def _set_aside(log: DamagedLog, segment: Segment) -> None:
+def _set_segment_aside(log: DamagedLog, segment: Segment) -> None:
     log.rewrites.set_aside(segment, f"{segment.path}.log has other batches than were written")
 
 
-def _read(
+def _walk_piece(
     segment: Segment,
-    batches: Batches,
+    batches: BatchWalker,
     offset: int,
     end_offset: int,
     bytes_max: int,
     visit: Callable[[int, BatchHeader | Damage], None] | None = None,
-) -> _Piece:
-    piece = _Piece(end_offset)
-    for position, item in batches.walk(*start_for(segment, batches, offset), resolves=True):
+) -> _PieceResult:
+    piece = _PieceResult(end_offset)
+    for position, item in batches.walk(*find_walk_start(segment, batches, offset), resolves=True):
         if isinstance(item, Damage):
             piece.damage.append(item)
         if visit is not None:
@@ -475,36 +485,36 @@ def _read(
     return piece
 
 
-def _check(
+def _check_blocks_or_walk(
     segment: Segment,
-    batches: Batches,
-    written: _Written,
-    scrubbed: Scrubbed | None,
+    batches: BatchWalker,
+    written: _ExpectedContent,
+    scrubbed: ScrubProgress | None,
     offset: int,
     size: int,
     reopen: Reopen,
     *,
     must_walk: bool,
-) -> _Piece:
+) -> _PieceResult:
     """Check a piece by its blocks, or else by a walk. This adds to `scrubbed`."""
-    if not isinstance(batches.file, NoFile):
+    if not isinstance(batches.file, MissingFile):
         batches.file = reopen(batches.file)
     blocks, sums = written.blocks, None if scrubbed is None else scrubbed.blocks
     if (
         blocks
         and not must_walk
-        and (matching := read_matching(batches, blocks, offset, size, sums))
+        and (matching := read_matching_blocks(batches, blocks, offset, size, sums))
     ):
-        piece = _Piece(matching.end.offset, len(matching.data))
+        piece = _PieceResult(matching.end.offset, len(matching.data))
         agree = partial(indexes_agree, segment, matching)
     else:
-        entries = _Entries(segment, batches, written.saved_offsets(), scrubbed)
-        piece = _read(segment, batches, offset, batches.end_offset or 0, size, entries.visit)
+        entries = _IndexEntryCollector(segment, batches, written.saved_offsets(), scrubbed)
+        piece = _walk_piece(segment, batches, offset, batches.end_offset or 0, size, entries.visit)
         piece.aborted, piece.moved = entries.aborted, entries.moved
         if blocks is not None and has_lost_blocks(blocks):  # `_compare_content` reads them once
             written = written._replace(blocks=None)
         _compare_walk(segment, batches, written, offset, piece)
-        agree = partial(entries.agree, piece.damage, offset, piece.next_offset)
+        agree = partial(entries.match_segment_indexes, piece.damage, offset, piece.next_offset)
     try:
         if offset == segment.base_offset:
             check_index_files(segment, reopen)
@@ -514,11 +524,15 @@ def _check(
     return piece
 
 
-class _Entries:
+class _IndexEntryCollector:
     """Collects every index entry that would be valid for the batches of a piece."""
 
     def __init__(
-        self, segment: Segment, batches: Batches, saved: SavedOffsets, scrubbed: Scrubbed | None
+        self,
+        segment: Segment,
+        batches: BatchWalker,
+        saved: SavedOffsets,
+        scrubbed: ScrubProgress | None,
     ) -> None:
         self.aborted: set[int] = set()
         self.moved: dict[int, int] = {}
@@ -528,11 +542,11 @@ class _Entries:
         self._batches = batches
         self._offsets = OffsetIndex(segment.base_offset)
         self._times = TimeIndex(segment.base_offset)
-        self._open: set[int] = set()
+        self._open_producer_ids: set[int] = set()
 
     def visit(self, position: int, item: BatchHeader | Damage) -> None:
         if isinstance(item, Damage):
-            self._open.clear()
+            self._open_producer_ids.clear()
             return
         scrubbed = self._scrubbed
         is_next = scrubbed is not None and position == scrubbed.blocks.size
@@ -550,13 +564,13 @@ class _Entries:
         if item.is_transactional:
             if not item.is_control:
                 if item.record_count:
-                    self._open.add(item.producer_id)
-            elif item.producer_id in self._open:
-                self._open.remove(item.producer_id)
+                    self._open_producer_ids.add(item.producer_id)
+            elif item.producer_id in self._open_producer_ids:
+                self._open_producer_ids.remove(item.producer_id)
                 if aborts:
                     self.aborted.add(last_offset)
 
-    def agree(self, damage: list[Damage], offset: int, end_offset: int) -> bool:
+    def match_segment_indexes(self, damage: list[Damage], offset: int, end_offset: int) -> bool:
         """Whether the segment's index entries in [`offset`, `end_offset`) are among the collected
         entries.
         """
@@ -582,12 +596,12 @@ class _Entries:
         return all(map(is_damaged, wrong))
 
 
-WORK: Final = DamageWork(
+DAMAGE_WORK: Final = DamageWork(
     examine=examine,
     examine_look_up=examine_look_up,
     rebuild_indexes=rebuild_indexes,
     rebuild_transactions=replaying.rebuild_transactions,
     rebuild_at_start=replaying.rebuild_at_start,
-    learn_contents=learn_contents,
+    compute_missing_checksums=compute_missing_checksums,
     replay=replaying.replay,
 )

@@ -31,23 +31,23 @@ from storage.config import LogConfig
 from storage.directories.directory import LogDirectory
 from storage.lookups import NotDownloaded, Waiters, wake
 from storage.manifest.manifest import Manifest
-from storage.manifest.recorder import Edit, Recorder
-from storage.producers.replayer import Replayer, Unreplayed
+from storage.manifest.recorder import ManifestEdit, ManifestRecorder
+from storage.producers.replayer import Replayer, UnreplayedRange
 from storage.producers.state import ProducerState
 from storage.segments.checked_batches import Damage
 from storage.segments.segment import Segment
 from storage.segments.write_queue import WriteQueue
-from storage.vfs import Vfs, waiting_for_disk
+from storage.vfs import Vfs, allow_disk_reads
 
 __all__ = ["Damage", "LogDamage", "NotRepaired"]
 
 logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
-_Work: TypeAlias = Coroutine[Any, Any, object]
-_Job: TypeAlias = Callable[[], _Work]
+_Coroutine: TypeAlias = Coroutine[Any, Any, object]
+_Job: TypeAlias = Callable[[], _Coroutine]
 
-WAIT_MS: Final = 5_000
+READER_WAIT_MS: Final = 5_000
 """How long readers wait for a repair after damage was found. Later they fail at once."""
 PRODUCER_WAIT_MS: Final = 15_000
 """How long a batch of unknown age waits. This exceeds the pause between repair attempts."""
@@ -59,9 +59,9 @@ CLOCK_LEAD_MS_MAX: Final = 1_000
 SUSPICIONS_MAX: Final = 64
 """The most queued suspicions. Further suspicions are dropped, and the next read raises them again.
 """
-REMEMBERED_MAX: Final = 64
+MANIFEST_RANGES_MAX: Final = 64
 RETRY_MS: Final = 1_000
-_SETTLED_MS: Final = 10
+_IDLE_WAKE_DELAY_MS: Final = 10
 
 
 class NotRepaired(NotDownloaded):
@@ -88,8 +88,8 @@ class _Reader(Protocol):
 
 
 class _Facts(Protocol):
-    def record(self, edit: Edit, *, is_hint: bool = False) -> None: ...
-    def forget_content(self, segment: Segment) -> None: ...
+    def record(self, edit: ManifestEdit, *, is_hint: bool = False) -> None: ...
+    def forget_checksums(self, segment: Segment) -> None: ...
 
 
 class _Snapshots(Protocol):
@@ -114,7 +114,7 @@ class DamagedLog(Protocol):
     config: LogConfig
     directory: LogDirectory
     writes: WriteQueue
-    recorder: Recorder
+    recorder: ManifestRecorder
     damage: LogDamage
     producers: ProducerState
     log_end_offset: int
@@ -150,13 +150,13 @@ class DamagedLog(Protocol):
 class DamageWork:
     """The jobs that `LogDamage` queues. examining.py and replaying.py implement them."""
 
-    examine: Callable[[DamagedLog, int, int], _Work]
-    examine_look_up: Callable[[DamagedLog, Segment, int, int], _Work]
-    rebuild_indexes: Callable[[DamagedLog, Segment], _Work]
-    rebuild_transactions: Callable[[DamagedLog, Segment], _Work]
-    rebuild_at_start: Callable[[DamagedLog], _Work]
-    learn_contents: Callable[[DamagedLog], _Work]
-    replay: Callable[[DamagedLog], _Work]
+    examine: Callable[[DamagedLog, int, int], _Coroutine]
+    examine_look_up: Callable[[DamagedLog, Segment, int, int], _Coroutine]
+    rebuild_indexes: Callable[[DamagedLog, Segment], _Coroutine]
+    rebuild_transactions: Callable[[DamagedLog, Segment], _Coroutine]
+    rebuild_at_start: Callable[[DamagedLog], _Coroutine]
+    compute_missing_checksums: Callable[[DamagedLog], _Coroutine]
+    replay: Callable[[DamagedLog], _Coroutine]
 
 
 class LogDamage:
@@ -166,15 +166,15 @@ class LogDamage:
         self.ranges: list[Damage] = []
         """The damaged ranges, in the order of their offsets."""
         self.on_change: Callable[[], object] = lambda: None
-        self.unreplayed: list[Unreplayed] = []
+        self.unreplayed: list[UnreplayedRange] = []
         self.replay_offset: int | None = None
         """Producers and transactions are provisional from this offset on."""
-        self.knows_producers = False
+        self.has_snapshot_producers = False
         """Whether a snapshot has supplied the producers of first segments that were removed.
 
         A replay would forget those producers, so it derives only the aborted transactions.
         """
-        self.uncertain_offset: int | None = None
+        self.aborted_unknown_offset: int | None = None
         """From this offset on, it is unknown which records are aborted."""
         self.reported: dict[tuple[int, int], None] = {}
         """(base offset, end offset) of failed reads that are not examined yet."""
@@ -182,8 +182,8 @@ class LogDamage:
         self._log: DamagedLog | None = log
         self._name = f"{log.topic}-{log.partition}"
         self.clock = clock
-        self._do = work
-        self._recorded = manifest.damaged_offsets, manifest.replay_offset
+        self._implementation = work
+        self._saved_in_manifest = manifest.damaged_offsets, manifest.replay_offset
         self._found_ms = 0
         self._producers_wait_since_ms: int | None = None
         self._unreplayed_timestamp_ms = client_timestamp_ms(clock)  # all ranges are older
@@ -193,25 +193,25 @@ class LogDamage:
         self._is_inline = self.is_opening = True
 
     def open(
-        self, unreplayed: list[Unreplayed], replay_offset: int | None, suspects: list[int]
+        self, unreplayed: list[UnreplayedRange], replay_offset: int | None, suspects: list[int]
     ) -> None:
         """Complete the opening of the log. Blocks. Raises OSError."""
         log = self._log
         assert log is not None
         for offset in suspects:
-            _run_now(self._do.examine(log, offset, offset + 1))
+            _run_now(self._implementation.examine(log, offset, offset + 1))
         self.note_unreplayed(unreplayed)
         if replay_offset is not None:
             self.replay_offset = min(
                 [replay_offset, *(skipped.base_offset for skipped in unreplayed)]
             )
-            _run_now(self._do.replay(log))
-        _run_now(self._do.rebuild_at_start(log))
+            _run_now(self._implementation.replay(log))
+        _run_now(self._implementation.rebuild_at_start(log))
         for segment in log.segments:
             segment.has_unindexed_damage = bool(segment.damage)
         self._jobs.clear()
         if log.directory.has_manifests:
-            _run_now(self._do.learn_contents(log))
+            _run_now(self._implementation.compute_missing_checksums(log))
         self._save(partial(log.recorder.try_change, is_durable=False))
         self._is_inline = self.is_opening = False
 
@@ -233,9 +233,9 @@ class LogDamage:
     @property
     def wait_ms(self) -> int:
         """How much longer readers wait for a repair."""
-        return max(0, WAIT_MS - self.age_ms) if self.ranges else 0
+        return max(0, READER_WAIT_MS - self.age_ms) if self.ranges else 0
 
-    def delay_producer(self, max_timestamp: int | None) -> bool:
+    def should_delay_producer(self, max_timestamp: int | None) -> bool:
         """Whether a batch with this timestamp has to wait for the repair of the unreplayed ranges.
 
         A retry has the timestamps of its first attempt, so a batch that is newer than the ranges
@@ -259,14 +259,16 @@ class LogDamage:
         return self._task is not None
 
     def error(self, what: object, damage: Damage | None = None) -> NotRepaired:
-        wait_ms = WAIT_MS if damage is None else self.wait_ms
+        wait_ms = READER_WAIT_MS if damage is None else self.wait_ms
         if damage is None and not self.is_busy and (loop := _running_loop()):
-            loop.call_later(_SETTLED_MS / 1000, wake, self._waiters)  # the work has already ended
+            loop.call_later(
+                _IDLE_WAKE_DELAY_MS / 1000, wake, self._waiters
+            )  # the work has already ended
         return NotRepaired(f"{self._name}: {what}", self._waiters, wait_ms, damage)
 
-    def check_certain(self, end_offset: int) -> None:
+    def check_aborted_known(self, end_offset: int) -> None:
         """Raise NotRepaired unless the aborted transactions below `end_offset` are known."""
-        offset = self.uncertain_offset
+        offset = self.aborted_unknown_offset
         if offset is None or end_offset <= offset:
             return
         cause = None
@@ -279,11 +281,11 @@ class LogDamage:
 
     def suspect(self, base_offset: int, end_offset: int) -> None:
         """Examine these offsets, and mark what is damaged."""
-        self._on_loop(partial(self._examine, base_offset, end_offset))
+        self._call_on_loop(partial(self._examine, base_offset, end_offset))
 
     def report(self, base_offset: int, end_offset: int) -> None:
         """Examine these offsets after a read has failed. Their readers wait for the result."""
-        self._on_loop(partial(self._examine, base_offset, end_offset, is_reported=True))
+        self._call_on_loop(partial(self._examine, base_offset, end_offset, is_reported=True))
 
     def _examine(self, base_offset: int, end_offset: int, *, is_reported: bool = False) -> None:
         log, key = self._log, (base_offset, end_offset)
@@ -292,34 +294,43 @@ class LogDamage:
 
         async def examine() -> None:
             try:
-                await self._do.examine(log, base_offset, end_offset)
+                await self._implementation.examine(log, base_offset, end_offset)
             finally:
                 self.reported.pop(key, None)
 
         if is_reported:
             self.reported[key] = None
-        self._add(key, examine)
+        self._queue_job(key, examine)
 
-    def suspect_look_up(self, offset: int) -> None:
+    def suspect_failed_lookup(self, offset: int) -> None:
         """Queue an examination after a batch or an index has made a look-up near `offset` fail."""
         if (log := self._log) is not None:
             segment = log.segment_at(offset)
-            job = partial(self._do.examine_look_up, log, segment, segment.changes, offset)
-            self._add(("look-up", segment), job)
+            job = partial(
+                self._implementation.examine_look_up, log, segment, segment.changes, offset
+            )
+            self._queue_job(("look-up", segment), job)
 
     def rebuild_indexes(self, segment: Segment) -> None:
         if (log := self._log) is not None:
-            self._add(("indexes", segment), partial(self._do.rebuild_indexes, log, segment))
+            self._queue_job(
+                ("indexes", segment), partial(self._implementation.rebuild_indexes, log, segment)
+            )
 
     def rebuild_transactions(self, segment: Segment) -> None:
         if (log := self._log) is not None:
-            self._add(("aborted", segment), partial(self._do.rebuild_transactions, log, segment))
+            self._queue_job(
+                ("aborted", segment),
+                partial(self._implementation.rebuild_transactions, log, segment),
+            )
 
-    def learn_contents(self) -> None:
+    def compute_missing_checksums(self) -> None:
         if (log := self._log) is not None and any(
             segment.content is None for segment in log.segments
         ):
-            self._add("contents", partial(self._do.learn_contents, log))
+            self._queue_job(
+                "contents", partial(self._implementation.compute_missing_checksums, log)
+            )
 
     # Changes
 
@@ -328,7 +339,7 @@ class LogDamage:
         if self._log is not None:
             self._log.directory.damage_count += 1
 
-    def note_unreplayed(self, found: Iterable[Unreplayed], *, is_local: bool = True) -> None:
+    def note_unreplayed(self, found: Iterable[UnreplayedRange], *, is_local: bool = True) -> None:
         for skipped in found:
             if skipped not in self.unreplayed:
                 self.unreplayed.append(skipped)
@@ -356,18 +367,20 @@ class LogDamage:
             )
             self._found_ms = self.clock.now_ms()
             self._producers_wait_since_ms = None
-            log.directory.damage_count += is_local and new.base_offset not in self._recorded[0]
+            log.directory.damage_count += (
+                is_local and new.base_offset not in self._saved_in_manifest[0]
+            )
         self.ranges = ranges
         is_due = self._is_replay_due
         offsets = [skipped.open_offset for skipped in self.unreplayed]
         offsets.append(self.replay_offset if is_due and self.unreplayed else None)
-        self.uncertain_offset = min(
+        self.aborted_unknown_offset = min(
             (offset for offset in offsets if offset is not None), default=None
         )
         if not self.is_opening:
             self._save(partial(log.facts.record, is_hint=True))
         if is_due and self.unreplayed:
-            self._add("replay", partial(self._do.replay, log))
+            self._queue_job("replay", partial(self._implementation.replay, log))
         if ranges != before:
             self.on_change()
         if self._waiters:  # not in the middle of the caller's change
@@ -390,10 +403,10 @@ class LogDamage:
                 return True
         return False
 
-    def _save(self, record: Callable[[Edit], None]) -> None:
-        offsets = tuple(damage.base_offset for damage in self.ranges[:REMEMBERED_MAX])
-        if (offsets, self.replay_offset) != self._recorded:
-            self._recorded = offsets, self.replay_offset
+    def _save(self, record: Callable[[ManifestEdit], None]) -> None:
+        offsets = tuple(damage.base_offset for damage in self.ranges[:MANIFEST_RANGES_MAX])
+        if (offsets, self.replay_offset) != self._saved_in_manifest:
+            self._saved_in_manifest = offsets, self.replay_offset
             record(
                 partial(Manifest.changed, damaged_offsets=offsets, replay_offset=self.replay_offset)
             )
@@ -409,28 +422,28 @@ class LogDamage:
     async def in_thread(self, work: Callable[[], T]) -> T:
         return work() if self._is_inline else await asyncio.to_thread(work)
 
-    def note_loop(self) -> None:
+    def remember_loop(self) -> None:
         """Remember the running event loop, so that other threads can report damage to it."""
         self.loop = _running_loop()
 
-    def _on_loop(self, call: Callable[[], None]) -> None:
+    def _call_on_loop(self, call: Callable[[], None]) -> None:
         if _running_loop() or self.loop is None or self.loop.is_closed():
             call()
         else:
             self.loop.call_soon_threadsafe(call)
 
-    def _add(self, key: Hashable, job: _Job) -> None:
+    def _queue_job(self, key: Hashable, job: _Job) -> None:
         self._jobs[key] = job
         if self._is_inline or self._task is not None:
             return
         if (loop := _running_loop()) is not None:
-            self._task = loop.create_task(self._work())
+            self._task = loop.create_task(self._run_jobs())
             self._task.add_done_callback(self._note_done)
             return
         self._is_inline = True
         try:
-            with waiting_for_disk():
-                _run_now(self._work())
+            with allow_disk_reads():
+                _run_now(self._run_jobs())
         finally:
             self._is_inline = False
 
@@ -438,7 +451,7 @@ class LogDamage:
         if self._task is task:  # it was cancelled
             self._task = None
 
-    async def _work(self) -> None:
+    async def _run_jobs(self) -> None:
         while self._jobs and (log := self._log) is not None:
             job = self._jobs.pop(key := next(iter(self._jobs)))
             try:
@@ -476,7 +489,7 @@ def _running_loop() -> asyncio.AbstractEventLoop | None:
         return None
 
 
-def _run_now(work: _Work) -> None:
+def _run_now(work: _Coroutine) -> None:
     """Run a coroutine that never waits."""
     with contextlib.suppress(StopIteration):
         work.send(None)

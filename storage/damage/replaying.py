@@ -20,11 +20,11 @@ SMALL_LOG_BYTES: Final = 1 << 20
 MARGIN_BYTES: Final = 64 << 20
 """The check of such an index begins this many bytes before the first record that the index names.
 """
-_BRIEF_BYTES: Final = 128 << 10
+_FINAL_READ_BYTES_MAX: Final = 128 << 10
 _CATCH_UPS_MAX: Final = 32
 
 
-async def advance(replayer: Replayer, log: DamagedLog, end_offset: int) -> bool:
+async def replay_up_to(replayer: Replayer, log: DamagedLog, end_offset: int) -> bool:
     """Apply the batches below `end_offset` in a thread. Returns False if they changed meanwhile."""
     rewrites = log.rewrites.count
     while replayer.offset < end_offset:
@@ -54,7 +54,7 @@ async def replay(log: DamagedLog) -> None:
                 segment.replace_aborted(first, segment.next_offset, aborted)
         oldest = log.segments[0]
         lacks_start = offset == oldest.base_offset and bool(oldest.damage) and not oldest.size
-        if not (damage.knows_producers or lacks_start):  # otherwise the snapshot has more
+        if not (damage.has_snapshot_producers or lacks_start):  # otherwise the snapshot has more
             log.producers = replayer.producers
         log.on_rewritten()  # the last stable offset may have changed
         log.on_change(log)
@@ -62,15 +62,17 @@ async def replay(log: DamagedLog) -> None:
         damage.note_unreplayed(replayer.unreplayed)
         if not damage.unreplayed:
             # The result must be durable before the next start relies on it.
-            await damage.in_thread(partial(_save, log) if damage.is_opening else log.flush)
+            await damage.in_thread(
+                partial(_save_transaction_indexes, log) if damage.is_opening else log.flush
+            )
             if not damage.unreplayed:
-                damage.replay_offset, damage.knows_producers = None, False
+                damage.replay_offset, damage.has_snapshot_producers = None, False
                 damage.refresh()
                 log.snapshots.request_snapshot()
         return
 
 
-def _save(log: DamagedLog) -> None:
+def _save_transaction_indexes(log: DamagedLog) -> None:
     for segment in log.segments:
         segment.transactions.save()
     log.vfs.fsync_dir(log.folder)
@@ -80,9 +82,9 @@ async def _catch_up(log: DamagedLog, replayer: Replayer) -> bool:
     """Replay up to the end of a growing log. The last batches are read without a pause."""
     for _ in range(_CATCH_UPS_MAX):
         appended_bytes = log.writes.appended_bytes
-        if not await advance(replayer, log, log.log_end_offset):
+        if not await replay_up_to(replayer, log, log.log_end_offset):
             return False
-        if log.writes.appended_bytes - appended_bytes <= _BRIEF_BYTES:
+        if log.writes.appended_bytes - appended_bytes <= _FINAL_READ_BYTES_MAX:
             break
     for segment in log.segments:
         replayer.replay_segment(segment)
@@ -124,8 +126,8 @@ async def rebuild_transactions(log: DamagedLog, segment: Segment) -> None:
     if index.is_unknown and await _has_no_abort_marker(log, segment):
         return
     while not segment.removed and not index.is_checked:
-        replayer, end_offset = transactions_before(log, segment), segment.next_offset
-        if await advance(replayer, log, end_offset):
+        replayer, end_offset = replayer_before_segment(log, segment), segment.next_offset
+        if await replay_up_to(replayer, log, end_offset):
             aborted, unreplayed = replayer.aborted.get(segment, []), replayer.unreplayed
             if unreplayed and index.unchecked_entries():  # the index has more than the batches show
                 aborted, unreplayed = index.unchecked_entries(), []
@@ -156,7 +158,7 @@ async def _has_no_abort_marker(log: DamagedLog, segment: Segment) -> bool:
     return True
 
 
-def transactions_before(log: DamagedLog, segment: Segment) -> Replayer:
+def replayer_before_segment(log: DamagedLog, segment: Segment) -> Replayer:
     """Return a replayer that begins before every transaction that reaches into `segment`."""
     index, offset = segment.transactions, segment.base_offset
     entries = [] if index.is_checked or index.is_damaged else index.unchecked_entries()

@@ -29,9 +29,9 @@ from storage.checkpoints.lmdb_store import LmdbStore
 from storage.directories import marks
 from storage.directories.directory import LogDirectory, StopState
 from storage.directories.marks import MarkState
-from storage.directories.startup import take_directories
+from storage.directories.startup import open_directories
 from storage.errors import DISK_FULL, is_shortage
-from storage.vfs import OpenMode, Vfs, VfsLock, count_freed_space
+from storage.vfs import OpenMode, Vfs, VfsLock, commit_freed_space
 
 _log = logging.getLogger(__name__)
 
@@ -53,7 +53,7 @@ class Directories:
         self.all = tuple(directories)
         self.checkpoints = checkpoints
         self._locks = tuple(locks)
-        self._home = home  # holds the checkpoints; None once it has failed
+        self._checkpoints_directory = home  # holds the checkpoints; None once it has failed
         self._vfs = vfs
         self._store = store
         self._owner = owner  # cluster id, node id
@@ -61,12 +61,12 @@ class Directories:
         self._checkpoints_error: str | None = None
         self.tracks_used_logs = False
         """Whether the cluster has finalized the level of `used-logs` and of resume offsets."""
-        self.wants_manifests = self.wants_blocks = False
+        self.wants_manifests = self.wants_block_checksums = False
         """Whether the cluster has finalized the levels at which logs have manifests and block
         checksums.
         """
         self._meta_lock = threading.Lock()
-        self._copy_counts: Counter[LogDirectory] = Counter()  # what `for_copy` has chosen
+        self._copy_counts: Counter[LogDirectory] = Counter()  # what `choose_for_copy` has chosen
         self._broker_epoch = -1
         self._mark_lock = threading.Lock()  # one mark at a time, whichever thread writes it
 
@@ -83,7 +83,7 @@ class Directories:
         min_free_bytes: int,
     ) -> Directories:
         """Lock and open the directories and the checkpoints. See `LogManager.open`."""
-        directories, locks = take_directories(
+        directories, locks = open_directories(
             paths,
             cluster_id=cluster_id,
             node_id=node_id,
@@ -96,7 +96,7 @@ class Directories:
             if checkpoints is None:
                 home, store = _open_store(directories)
                 checkpoints = Checkpoints(store)
-            _forget_what_is_stale(directories, checkpoints)
+            _drop_stale_checkpoints(directories, checkpoints)
         except BaseException:
             for lock in locks:
                 lock.release()
@@ -123,7 +123,7 @@ class Directories:
             else:
                 directory.running = True
                 self.checkpoints.note_running_epoch(directory.directory_id, broker_epoch)
-        self.checkpoints.disown = self._disown_checkpoints
+        self.checkpoints.on_store_failed = self._remove_checkpoints_from_marks
 
     def mark_failed(self) -> None:
         """Mark failed directories, so that the next start does not trust their page cache."""
@@ -131,9 +131,9 @@ class Directories:
             if directory.offline and directory.running:
                 directory.running = False
                 self.mark(directory, MarkState.FAILED)
-        home = self._home
+        home = self._checkpoints_directory
         if home is not None and home.offline:
-            self._home = None
+            self._checkpoints_directory = None
             self.checkpoints.abandon(OSError(errno.EIO, home.failure, home.path))
 
     def note_stop(self, timestamp_ms: int) -> None:
@@ -170,11 +170,11 @@ class Directories:
             mark = self._running_marks.get(directory)
             if mark is not None and marks.repair(self._vfs, mark_path, mark):
                 damaged.append(mark_path)
-        if directory is self._home and self._store is not None:
+        if directory is self._checkpoints_directory and self._store is not None:
             self._store.rewrite()
         return damaged
 
-    def use_manifests(self, directory: LogDirectory) -> None:
+    def enable_manifests(self, directory: LogDirectory) -> None:
         """Record durably that a directory's logs have log manifests, and block checksums if wanted.
 
         Blocks. If the disk is full, the logs continue without them, and the next call tries again.
@@ -186,7 +186,7 @@ class Directories:
                 *self._owner,
                 directory.directory_id,
                 has_manifests=True,
-                has_blocks=self.wants_blocks,
+                has_blocks=self.wants_block_checksums,
             )
             try:
                 marks.write_meta(self._vfs, directory.path, meta)
@@ -206,7 +206,7 @@ class Directories:
     def is_upgraded(self, directory: LogDirectory) -> bool:
         """Whether the directory uses all formats that the cluster has finalized."""
         return directory.has_manifests >= self.wants_manifests and (
-            directory.has_blocks >= self.wants_blocks
+            directory.has_blocks >= self.wants_block_checksums
         )
 
     def release(self) -> None:
@@ -234,7 +234,7 @@ class Directories:
                 restart_step(self._owner[1]),
             )
 
-    def _disown_checkpoints(self, error: OSError) -> None:
+    def _remove_checkpoints_from_marks(self, error: OSError) -> None:
         """Remove the failed environment from all marks, so that no later start uses it."""
         _log.error("the checkpoints cannot be written (%s): the next start scans the logs", error)
         self._checkpoints_error = str(error)
@@ -261,7 +261,7 @@ class Directories:
                     directory.fail(error)
         return measured
 
-    def tend_free_space(self, directory: LogDirectory) -> None:
+    def maintain_free_space(self, directory: LogDirectory) -> None:
         """Refill the ballast files. On a full disk, make the file system count freed space instead.
 
         Blocks. A directory gets no ballast if it has no reserve, or if it was removed.
@@ -270,7 +270,7 @@ class Directories:
         meta_path = os.path.join(directory.path, names.META_PROPERTIES)
         if space.full:
             with suppress(OSError), closing(self._vfs.open(meta_path, OpenMode.READ)) as file:
-                count_freed_space(file.fileno)
+                commit_freed_space(file.fileno)
         elif space.reserve and directory.appendable and self._vfs.exists(meta_path):
             fill_ballast(self._vfs, directory.path, reserve_bytes=space.reserve)
 
@@ -285,7 +285,7 @@ class Directories:
 
     # Choosing
 
-    def for_new(self, counts: Counter[LogDirectory]) -> LogDirectory:
+    def choose_for_new_log(self, counts: Counter[LogDirectory]) -> LogDirectory:
         """Choose the directory for a new log: the one with the fewest logs.
 
         A full or hanging directory is chosen only if all are. `counts` holds the number of logs in
@@ -300,7 +300,7 @@ class Directories:
             ),
         )
 
-    def for_copy(self, planned_id: Uuid | None) -> LogDirectory:
+    def choose_for_copy(self, planned_id: Uuid | None) -> LogDirectory:
         """Choose the directory for a copy of another broker's log, preferably the planned one.
 
         Without a plan the size is unknown, so each directory receives copies in proportion to its
@@ -361,13 +361,13 @@ def _open_store(directories: Sequence[LogDirectory]) -> tuple[LogDirectory, Lmdb
     )
 
 
-def _forget_what_is_stale(directories: Sequence[LogDirectory], checkpoints: Checkpoints) -> None:
+def _drop_stale_checkpoints(directories: Sequence[LogDirectory], checkpoints: Checkpoints) -> None:
     """Drop the checkpoints of each directory that last used another environment.
 
     Their recovery point may date from before a truncation, and would be above what is synced.
     """
     try:
-        identity = checkpoints.identify()
+        identity = checkpoints.ensure_identity()
     except OSError as error:
         _log.error("the checkpoints have no identity, since it could not be written: %s", error)
         identity = ""
@@ -385,7 +385,7 @@ def _forget_what_is_stale(directories: Sequence[LogDirectory], checkpoints: Chec
             directory.stop_state = StopState.UNCLEAN
         if directory.has_manifests and directory.stop_state is StopState.CLEAN:
             stop_epoch = checkpoints.stop_epoch(directory.directory_id)
-            directory.checkpoints_older = stop_epoch != directory.last_broker_epoch
+            directory.has_older_checkpoints = stop_epoch != directory.last_broker_epoch
         if identity and directory.checkpoints_id in (None, identity):
             continue
         _log.warning("%s last used other checkpoints: its logs will be scanned", directory.path)

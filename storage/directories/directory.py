@@ -11,7 +11,7 @@ from weakref import WeakKeyDictionary
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.directories.free_space import FreeSpace
-from storage.directories.headroom import Incoming
+from storage.directories.headroom import IncomingCopies
 from storage.directories.used_logs import UsedLogs
 from storage.directories.writer import DirectoryWriter
 from storage.errors import DiskFull
@@ -31,7 +31,7 @@ class StopState(Enum):
 
 
 class DependentLog(Protocol):
-    def resolve_health(self) -> None: ...
+    def update_usable(self) -> None: ...
 
 
 class LogDirectory:
@@ -40,7 +40,7 @@ class LogDirectory:
     A disk fault takes the directory offline until the process restarts. A full disk only prevents
     appends (`free_space`).
 
-    Each append reads `appendable` and `is_unable`, so they are fields. Every change of their causes
+    Each append reads `appendable` and `is_full_or_stuck`, so they are fields. Every change of their causes
     computes them again, in any thread, under `health_lock`.
     """
 
@@ -51,7 +51,6 @@ class LogDirectory:
         "appendable",
         "checkpoints_id",
         "checkpoints_lost",
-        "checkpoints_older",
         "cut_paths",
         "damage_count",
         "delay_ms",
@@ -63,11 +62,12 @@ class LogDirectory:
         "free_space",
         "has_blocks",
         "has_manifests",
+        "has_older_checkpoints",
         "health_lock",
         "incoming",
         "is_cordoned",
+        "is_full_or_stuck",
         "is_hanging",
-        "is_unable",
         "is_unmounted",
         "last_broker_epoch",
         "losses",
@@ -99,7 +99,7 @@ class LogDirectory:
         self._logs: WeakKeyDictionary[DependentLog, None] = WeakKeyDictionary()
         self.appendable = False
         """Whether logs may change: the directory is online, and its mark says `running`."""
-        self.is_unable = False
+        self.is_full_or_stuck = False
         """Whether the directory keeps its records, but is unable to store more at present."""
         # The broker epoch of the previous process that used the directory. The controller compares
         # it.
@@ -112,7 +112,7 @@ class LogDirectory:
         # Whether the checkpoints of the directory's logs are missing or out of date.
         self.checkpoints_lost = False
         # Whether the checkpoints were written before the clean stop that the mark records.
-        self.checkpoints_older = False
+        self.has_older_checkpoints = False
         self.has_manifests = False  # whether meta.properties says that the logs use manifests
         self.has_blocks = False  # whether it says that they use block checksums
         self.used_logs: UsedLogs | None = None  # None if the start could not read the directory
@@ -121,7 +121,7 @@ class LogDirectory:
         self.failure_errno: int | None = None
         self.failed_path = ""  # the file or folder that `failure` concerns, if the error names it
         self.failing_work = FailingWork()
-        self.incoming = Incoming()
+        self.incoming = IncomingCopies()
         self.losses = RecentLosses()
         self.open_segments = OpenSegments()
         self.cut_paths: dict[str, None] = {}  # the `*.cut` files of logs; the scrubber prunes it
@@ -133,12 +133,12 @@ class LogDirectory:
         self._is_stuck = False
         self.is_cordoned = False  # cordoned.log.dirs names it, so it receives no new logs
         self.is_hanging = False  # a write just before the opening of logs did not end in time
-        self.use_free_space(free_space or FreeSpace(path))
+        self.set_free_space(free_space or FreeSpace(path))
 
     @property
-    def knows_log_ends(self) -> bool:
+    def can_detect_short_logs(self) -> bool:
         """Whether a start notices every log that is shorter than at the last stop."""
-        has_checkpoints = not (self.checkpoints_lost or self.checkpoints_older)
+        has_checkpoints = not (self.checkpoints_lost or self.has_older_checkpoints)
         return self.stop_state is StopState.CLEAN and has_checkpoints
 
     @property
@@ -162,12 +162,12 @@ class LogDirectory:
             self._is_stuck = is_stuck
             self._resolve_health()
 
-    def forget_used(self, key: tuple[Uuid, int], *, is_durable: bool = False) -> None:
+    def remove_from_used_logs(self, key: tuple[Uuid, int], *, is_durable: bool = False) -> None:
         """Erase a removed log from `used_logs`, if the directory is online. Blocks."""
         if self.used_logs is not None and not self.offline:
             self.used_logs.forget(key, is_durable=is_durable)
 
-    def use_free_space(self, free_space: FreeSpace) -> None:
+    def set_free_space(self, free_space: FreeSpace) -> None:
         self.free_space = free_space
         free_space.on_change = self._resolve_health
         self._resolve_health()
@@ -176,17 +176,17 @@ class LogDirectory:
         """Register `log`, so that its health is updated whenever `appendable` changes."""
         with self.health_lock:
             self._logs[log] = None
-            log.resolve_health()
+            log.update_usable()
 
     def _resolve_health(self) -> None:
         with self.health_lock:
-            self.is_unable = self.free_space.full or self._is_stuck
+            self.is_full_or_stuck = self.free_space.full or self._is_stuck
             appendable = self._running and self.failure is None
             if appendable != self.appendable:
                 # Other threads treat an unusable log in an appendable directory as damaged.
                 self.appendable = False
                 for log in [*self._logs]:
-                    log.resolve_health()
+                    log.update_usable()
                 self.appendable = appendable
 
     @property

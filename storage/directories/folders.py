@@ -39,12 +39,12 @@ class Folders:
         self._vfs = vfs
         self._random = random.SystemRandom()
 
-    def all_in(self, directory: LogDirectory) -> list[tuple[str, int]]:
+    def list_partitions(self, directory: LogDirectory) -> list[tuple[str, int]]:
         """Return (topic, partition) of each folder that is named like a log."""
         parsed = (names.parse_folder(name) for name in self._vfs.listdir(directory.path))
         return [topic_partition for topic_partition in parsed if topic_partition is not None]
 
-    def deleted_in(self, directory: LogDirectory) -> list[str]:
+    def list_deleted(self, directory: LogDirectory) -> list[str]:
         """Return the paths of the folders whose deletion has begun."""
         entries = self._vfs.listdir(directory.path)
         return [
@@ -76,7 +76,7 @@ class Folders:
         for directory in directories:
             folder = self.path(directory, topic, partition)
             if directory.offline:
-                if self._may_hold(folder, topic_id):
+                if self._may_belong_to_topic(folder, topic_id):
                     return directory
                 continue
             if not self._vfs.is_dir(folder):
@@ -87,7 +87,7 @@ class Folders:
             self._check_case(directory, topic, partition)
             if stored_topic_id is None and self._is_in_manifest(folder, topic_id, partition):
                 logger.warning("%s has lost its topic id, which its manifest repeats", folder)
-                self.write_identity_again(directory, topic, partition, topic_id)
+                self.rewrite_partition_metadata(directory, topic, partition, topic_id)
                 return directory
             if stored_topic_id is None and not self.has_records(folder):
                 self._vfs.rmtree(folder)  # a crash or a full disk interrupted its creation
@@ -95,7 +95,7 @@ class Folders:
             if stored_topic_id is not None and displace is not None:
                 displace(directory, topic, partition, stored_topic_id)
                 continue
-            path = self.rename_away(directory, topic, partition, names.STRAY_ENDING)
+            path = self.rename_with_ending(directory, topic, partition, names.STRAY_ENDING)
             why = "has no topic id" if stored_topic_id is None else "belongs to another topic"
             logger.warning("%s %s: renamed to %s", folder, why, path)
         return None
@@ -137,15 +137,17 @@ class Folders:
             and not directory.offline
             and self._vfs.is_dir(folder := self.path(directory, topic, partition))
             and self.topic_id(directory, topic, partition) == topic_id
-            and not self._vfs.exists(os.path.join(folder, names.MOVING))
+            and not self._vfs.exists(os.path.join(folder, names.MOVING_MARKER))
         ]
 
-    def some_topic_ids(self, directories: Sequence[LogDirectory], most: int) -> tuple[Uuid, ...]:
+    def sample_topic_ids(self, directories: Sequence[LogDirectory], most: int) -> tuple[Uuid, ...]:
         """Return the ids of up to `most` topics that have folders. Skips directories that fail."""
         ids_by_topic: dict[str, Uuid] = {}
         for directory in directories:
             with contextlib.suppress(OSError, NewerFormat):
-                for topic, partition in [] if directory.offline else self.all_in(directory):
+                for topic, partition in (
+                    [] if directory.offline else self.list_partitions(directory)
+                ):
                     is_wanted = topic not in ids_by_topic and len(ids_by_topic) < most
                     if is_wanted and (topic_id := self.topic_id(directory, topic, partition)):
                         ids_by_topic[topic] = topic_id
@@ -164,7 +166,7 @@ class Folders:
         if self.topic_id(directory, topic, partition) is None and not self.has_records(folder):
             self._vfs.rmtree(folder)
             return
-        path = self.rename_away(directory, topic, partition, names.STRAY_ENDING)
+        path = self.rename_with_ending(directory, topic, partition, names.STRAY_ENDING)
         logger.warning("%s is in the way of a log that is moved: renamed to %s", folder, path)
 
     def _check_case(self, directory: LogDirectory, topic: str, partition: int) -> None:
@@ -180,7 +182,7 @@ class Folders:
                 f"this name in another case; delete the topic {topic} and choose another name",
             )
 
-    def _may_hold(self, folder: str, topic_id: Uuid) -> bool:
+    def _may_belong_to_topic(self, folder: str, topic_id: Uuid) -> bool:
         """Whether a folder on a failed disk belongs, or may belong, to the topic."""
         try:
             if not self._vfs.is_dir(folder):
@@ -210,14 +212,16 @@ class Folders:
                     self._vfs.rmtree(folder)
             raise
 
-    def write_identity_again(
+    def rewrite_partition_metadata(
         self, directory: LogDirectory, topic: str, partition: int, topic_id: Uuid
     ) -> None:
         folder = self.path(directory, topic, partition)
         path = os.path.join(folder, names.PARTITION_METADATA)
         replace_file(self._vfs, path, marks.partition_metadata_text(topic_id))
 
-    def rename_away(self, directory: LogDirectory, topic: str, partition: int, ending: str) -> str:
+    def rename_with_ending(
+        self, directory: LogDirectory, topic: str, partition: int, ending: str
+    ) -> str:
         return self.rename(self.path(directory, topic, partition), topic, partition, ending)
 
     def rename(self, source: str, topic: str, partition: int, ending: str) -> str:
@@ -292,10 +296,10 @@ class DivergedFolders:
             yield Problem.with_steps(
                 ProblemKind.LOG_SET_ASIDE,
                 f"{paths[0]} may have committed records that its partition lacks{more}",
-                *self._steps(paths[0]),
+                *self._operator_steps(paths[0]),
             )
 
-    def _steps(self, path: str) -> list[Step]:
+    def _operator_steps(self, path: str) -> list[Step]:
         topic, index = names.parse_set_aside(os.path.basename(path)) or ("records", 0)
         steps = saving_steps(path, topic)
         replicas = (

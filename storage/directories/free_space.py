@@ -27,7 +27,7 @@ _log = logging.getLogger(__name__)
 
 UNLIMITED: Final = 1 << 62
 RESUME_BYTES_MIN: Final = 1 << 20
-HOLD_MS: Final = 5_000
+REFUSAL_BACKOFF_MS: Final = 5_000
 """How long appends stay refused after a failed write. Free space does not show a quota, so only a
 retry can find out whether there is room."""
 
@@ -40,9 +40,9 @@ class FreeSpace:
 
     __slots__ = (
         "_clock",
-        "_held_until_ms",
         "_measure",
         "_path",
+        "_refuse_until_ms",
         "capacity",
         "free",
         "full",
@@ -76,7 +76,7 @@ class FreeSpace:
         self._path = path
         self._measure = measure
         self._clock = clock
-        self._held_until_ms = 0
+        self._refuse_until_ms = 0
 
     @property
     def lacking_bytes(self) -> int:
@@ -94,7 +94,7 @@ class FreeSpace:
         self.free = free
         available = free - self.reserve if self.reserve else UNLIMITED
         if self.full:
-            if self.lacking_bytes or self._now_ms() < self._held_until_ms:
+            if self.lacking_bytes or self._now_ms() < self._refuse_until_ms:
                 return True
             self.left = available
             self._set_full(False, "accepts appends again")
@@ -104,7 +104,7 @@ class FreeSpace:
                 self._set_full(True, "accepts no appends")
         return self.full
 
-    def look_again(self, size: int) -> None:
+    def recheck(self, size: int) -> None:
         """Measure again before an append of `size` bytes that exceeds what was left.
 
         Raises DiskFull if there is no room for it, and OSError if the disk fails.
@@ -122,7 +122,7 @@ class FreeSpace:
         if self._measure is not None:
             with contextlib.suppress(OSError):
                 self.free = self._measure()
-            self._held_until_ms = self._now_ms() + HOLD_MS
+            self._refuse_until_ms = self._now_ms() + REFUSAL_BACKOFF_MS
             self._set_full(True, "refused a write and accepts no appends")
         return self.error()
 
@@ -131,7 +131,7 @@ class FreeSpace:
 
         Raises OSError if the disk fails.
         """
-        self._held_until_ms = 0
+        self._refuse_until_ms = 0
         self.note(self.measure())
 
     def error(self) -> DiskFull:

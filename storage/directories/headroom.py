@@ -45,13 +45,15 @@ class Headroom:
     def lacking_bytes(self) -> int:
         """How many bytes must be freed before the disk is not low."""
         usable_bytes = max(self.capacity.size_bytes - self.reserve_bytes, 0)
-        return max(0, _limit(usable_bytes, LOW_BYTES) - self.left_bytes)
+        return max(0, _low_threshold(usable_bytes, LOW_BYTES) - self.left_bytes)
 
     @property
     def lacking_inodes(self) -> int:
         """How many inodes must be freed before the disk is not low."""
         inodes = self.capacity.inodes
-        return 0 if inodes is None else max(0, _limit(inodes.total, LOW_INODES) - inodes.free)
+        return (
+            0 if inodes is None else max(0, _low_threshold(inodes.total, LOW_INODES) - inodes.free)
+        )
 
     @property
     def is_low(self) -> bool:
@@ -71,11 +73,11 @@ class Headroom:
         return " and ".join(parts)
 
 
-def _limit(total: int, amount: int) -> int:
+def _low_threshold(total: int, amount: int) -> int:
     return min(total // 10, max(amount, total // 100))
 
 
-class Incoming:
+class IncomingCopies:
     """The sizes that the unfinished copies in one log directory will reach.
 
     Only the event loop's thread uses it.

@@ -39,9 +39,9 @@ from storage.vfs import OpenMode, Vfs, read_file, read_uncached, replace_file
 FORMAT_VERSION = 1
 PARTITION_METADATA_VERSION = 0
 """The version of partition.metadata, which is the same as in Apache Kafka."""
-MOVING_VERSION = 0
+MOVING_FILE_VERSION = 0
 """In the first release, the file `moving` has no version. Later formats begin with `version=1`."""
-_DIGITS_MAX = 9
+_VERSION_DIGITS_MAX = 9
 MARK_BYTES = 512
 """The size of a mark: one sector, which a disk writes completely or not at all."""
 
@@ -65,7 +65,7 @@ def read_meta(vfs: Vfs, directory: str) -> MetaProperties | None:
     path = os.path.join(directory, names.META_PROPERTIES)
     if not vfs.exists(path):
         return None
-    values = _parse(read_file(vfs, path))
+    values = _parse_properties(read_file(vfs, path))
     version = values.get("version", "")
     _refuse_newer(path, version, FORMAT_VERSION)
     try:
@@ -99,7 +99,7 @@ def meta_text(meta: MetaProperties) -> bytes:
         values["log.manifests"] = "1"
     if meta.has_blocks:
         values["log.checksums"] = "1"
-    return _lines(values)
+    return _format_properties(values)
 
 
 def is_foreign(vfs: Vfs, directory: str, directory_id: Uuid) -> bool:
@@ -108,7 +108,7 @@ def is_foreign(vfs: Vfs, directory: str, directory_id: Uuid) -> bool:
     An id that differs in a few bytes is damaged. Another directory's id differs in nearly all.
     """
     try:
-        values = _parse(read_file(vfs, os.path.join(directory, names.META_PROPERTIES)))
+        values = _parse_properties(read_file(vfs, os.path.join(directory, names.META_PROPERTIES)))
         stored_id = uuid_from_text(values.get("directory.id", ""))
     except FileNotFoundError:
         return True
@@ -129,8 +129,8 @@ def repair(vfs: Vfs, path: str, content: bytes, is_ours: Callable[[], bool] = la
     except FileNotFoundError:
         return False
     with closing(file):
-        stored = _parse(read_uncached(file, file.size(), 0), equals)
-        if _parse(content, equals).items() <= stored.items() or not is_ours():
+        stored = _parse_properties(read_uncached(file, file.size(), 0), equals)
+        if _parse_properties(content, equals).items() <= stored.items() or not is_ours():
             return False
         if file.pwrite(content, 0) != len(content):
             raise OSError(errno.ENOSPC, "the file was only partly written", path)
@@ -182,7 +182,7 @@ def _read_mark(vfs: Vfs, directory: str) -> dict[str, str]:
     path = os.path.join(directory, names.STOP_MARK)
     if not vfs.exists(path):
         return {}
-    values = _parse(read_file(vfs, path))
+    values = _parse_properties(read_file(vfs, path))
     _refuse_newer(path, values.get("version", ""), FORMAT_VERSION)
     return values
 
@@ -202,13 +202,13 @@ def write_mark(
         "mount.identity": vfs.mount_identity(directory),
         "checkpoints.id": checkpoints_id,
     }
-    data = _lines(values).ljust(MARK_BYTES, b"\n")
+    data = _format_properties(values).ljust(MARK_BYTES, b"\n")
     try:
         replace_file(vfs, path, data)
     except OSError as error:
         if error.errno not in DISK_FULL or not vfs.exists(path):
             raise
-        with_ballast(vfs, directory, partial(_write_over, vfs, path, data))
+        with_ballast(vfs, directory, partial(_overwrite_in_place, vfs, path, data))
     return data
 
 
@@ -217,7 +217,7 @@ def read_partition_metadata(vfs: Vfs, folder: str) -> Uuid | None:
     path = os.path.join(folder, names.PARTITION_METADATA)
     if not vfs.exists(path):
         return None
-    values = _parse(read_file(vfs, path), ":")
+    values = _parse_properties(read_file(vfs, path), ":")
     _refuse_newer(path, values.get("version", ""), PARTITION_METADATA_VERSION)
     try:
         return uuid_from_text(values.get("topic_id", ""))
@@ -231,7 +231,7 @@ def partition_metadata_text(topic_id: Uuid) -> bytes:
     return text.encode("ascii")
 
 
-def refuse_newer(vfs: Vfs, directory: str) -> None:
+def refuse_newer_format(vfs: Vfs, directory: str) -> None:
     """Raise NewerFormat if a newer release wrote a file of the directory or its logs.
 
     This only reads.
@@ -243,10 +243,10 @@ def refuse_newer(vfs: Vfs, directory: str) -> None:
             continue
         folder = os.path.join(directory, name)
         read_partition_metadata(vfs, folder)
-        moving = os.path.join(folder, names.MOVING)
+        moving = os.path.join(folder, names.MOVING_MARKER)
         if vfs.exists(moving):
-            values = _parse(read_file(vfs, moving))
-            _refuse_newer(moving, values.get("version", ""), MOVING_VERSION)
+            values = _parse_properties(read_file(vfs, moving))
+            _refuse_newer(moving, values.get("version", ""), MOVING_FILE_VERSION)
 
 
 def _refuse_newer(path: str, version: str, known: int) -> None:
@@ -254,11 +254,11 @@ def _refuse_newer(path: str, version: str, known: int) -> None:
 
     A version that is no number means a damaged file, which the caller handles.
     """
-    if version.isdecimal() and len(version) <= _DIGITS_MAX and int(version) > known:
+    if version.isdecimal() and len(version) <= _VERSION_DIGITS_MAX and int(version) > known:
         raise NewerFormat(path, version, known)
 
 
-def _write_over(vfs: Vfs, path: str, data: bytes) -> None:
+def _overwrite_in_place(vfs: Vfs, path: str, data: bytes) -> None:
     """Overwrite a file in place with content of the same size."""
     file = vfs.open(path, OpenMode.WRITE)
     try:
@@ -269,11 +269,11 @@ def _write_over(vfs: Vfs, path: str, data: bytes) -> None:
         file.close()
 
 
-def _lines(values: dict[str, str]) -> bytes:
+def _format_properties(values: dict[str, str]) -> bytes:
     return "".join(f"{key}={value}\n" for key, value in values.items()).encode("utf-8")
 
 
-def _parse(data: bytes, equals: str = "=") -> dict[str, str]:
+def _parse_properties(data: bytes, equals: str = "=") -> dict[str, str]:
     values = {}
     for line in data.decode("utf-8", "replace").splitlines():
         if line and not line.startswith("#"):

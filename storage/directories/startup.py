@@ -24,7 +24,7 @@ from storage.directories.used_logs import UsedLogs
 from storage.vfs import Vfs, VfsLock
 
 
-def take_directories(
+def open_directories(
     paths: Sequence[str],
     *,
     cluster_id: str,
@@ -64,14 +64,14 @@ def take_directories(
             try:
                 if path in failures:
                     raise failures[path]
-                directory = _take(vfs, path, cluster_id, node_id)
+                directory = _open_directory(vfs, path, cluster_id, node_id)
                 free_space = FreeSpace(
                     path,
                     measure=partial(_free_bytes, vfs, directory),
                     reserve=min_free_bytes,
                     clock=clock,
                 )
-                directory.use_free_space(free_space)
+                directory.set_free_space(free_space)
                 free_space.note(free_space.measure())
             except OSError as error:
                 directory = LogDirectory(path, NIL_UUID, StopState.UNCLEAN)
@@ -104,7 +104,7 @@ def _check_owner(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> Uuid | N
 
     Raises ConfigError if the directory belongs to another cluster or node.
     """
-    marks.refuse_newer(vfs, path)
+    marks.refuse_newer_format(vfs, path)
     meta = marks.read_meta(vfs, path)
     if meta is None:
         return None
@@ -121,7 +121,7 @@ def _check_owner(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> Uuid | N
     return meta.directory_id
 
 
-def _take(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> LogDirectory:
+def _open_directory(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> LogDirectory:
     """Read the identity of a locked directory. A new directory gets an identity."""
     meta = marks.read_meta(vfs, path)
     is_new = meta is None

@@ -36,8 +36,13 @@ from ottla.core.system.operating_system import (
     move_to_this_core,
     open_semaphore,
 )
-from storage.process.memory import Use, budget
-from storage.segments.write_queue import BRIEF_BYTES_MAX, WRITE_BACK_BYTES, QueuedFile, WriteQueue
+from storage.process.memory import BufferKind, budget
+from storage.segments.write_queue import (
+    INLINE_WRITE_BYTES_MAX,
+    WRITE_BACK_BYTES,
+    QueuedFile,
+    WriteQueue,
+)
 
 logger = logging.getLogger(__name__)
 
@@ -45,9 +50,9 @@ T = TypeVar("T")
 
 _Job: TypeAlias = tuple[Callable[[], object], Callable[[], object], list[bool]]
 
-SMALL: Final = "log-small"
+SMALL_WRITES_THREAD: Final = "log-small"
 YIELDS_MAX: Final = 3
-GATHER_TURNS: Final = 4
+GATHER_LOOP_TURNS: Final = 4
 GATHER_MS: Final = 4
 """The longest time for which a round gathers small appends.
 
@@ -55,8 +60,8 @@ While many small appends arrive together, a round waits for further turns of the
 adds nothing, within GATHER_TURNS and this time. The loop never sleeps for that. A round and its
 replication cost several times as much as an append.
 """
-CROWDED_ROUNDS: Final = 4
-_ONE: Final = (1).to_bytes(8, sys.byteorder)
+ROUNDS_UNTIL_UNCROWDED: Final = 4
+_SEMAPHORE_INCREMENT: Final = (1).to_bytes(8, sys.byteorder)
 ROUND_BYTES_MAX: Final = 1024 * 1024
 BEHIND_BYTES: Final = 16 * 1024 * 1024
 """With more unwritten bytes, a producer's request waits before it is appended."""
@@ -73,7 +78,7 @@ TICK_MS: Final = 1_000
 """How often an idle disk is probed, and how often a step is retried after a shortage."""
 
 
-class Written(Protocol):
+class WritableLog(Protocol):
     """The part of a log that a `DirectoryWriter` needs."""
 
     on_written: Callable[[bool], object]
@@ -113,20 +118,20 @@ class WorkerThread:
         self._thread = threading.Thread(target=self._serve, name=name, daemon=True)
         self._is_started = False
         self._semaphore: FileIO | None = None
-        self._this_core = core_getter()
+        self._current_core = core_getter()
         self._core: int | None = None
 
     def start(self, job: Callable[[], object], done: Callable[[], object]) -> None:
         if (semaphore := self._semaphore or self._start_thread()) is None:
             self._jobs.put((job, done, []))
             return
-        if self._this_core is not None and self._this_core() != self._core:
+        if self._current_core is not None and self._current_core() != self._core:
             self._core = move_to_this_core(self._thread, self._core)
         # If the thread removes this item, it has finished while the loop yields, and the loop calls
         # `done` directly. If the loop removes it first, the thread schedules `done`.
         yielding = [True]
         self._jobs.put((job, done, yielding))
-        semaphore.write(_ONE)
+        semaphore.write(_SEMAPHORE_INCREMENT)
         if not yielding or self._yield_to_thread(yielding):
             done()
 
@@ -134,7 +139,7 @@ class WorkerThread:
         """Start the thread unless it runs, and return its semaphore."""
         if not self._is_started:
             self._is_started = True
-            self._semaphore = open_semaphore() if self._thread.name == SMALL else None
+            self._semaphore = open_semaphore() if self._thread.name == SMALL_WRITES_THREAD else None
             self._thread.start()
         return self._semaphore
 
@@ -144,16 +149,18 @@ class WorkerThread:
             os.sched_yield()
             if not yielding:
                 return True
-        return not _take(yielding)
+        return not _pop_flag(yielding)
 
     def close(self) -> None:
         self._jobs.put(None)
         if self._semaphore is not None:
-            self._semaphore.write(_ONE)
+            self._semaphore.write(_SEMAPHORE_INCREMENT)
 
     def _serve(self) -> None:
         with self._semaphore or contextlib.nullcontext() as semaphore:
-            while (semaphore is None or semaphore.read(len(_ONE))) and (job := self._jobs.get()):
+            while (semaphore is None or semaphore.read(len(_SEMAPHORE_INCREMENT))) and (
+                job := self._jobs.get()
+            ):
                 self._run(*job)
                 del job  # it would keep its logs open during the wait
 
@@ -161,12 +168,12 @@ class WorkerThread:
         self, job: Callable[[], object], done: Callable[[], object], yielding: list[bool]
     ) -> None:
         job()
-        if not _take(yielding):
+        if not _pop_flag(yielding):
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(done)
 
 
-def _take(items: list[bool]) -> bool:
+def _pop_flag(items: list[bool]) -> bool:
     """Empty a list of at most one item in one step, and return whether it had the item."""
     try:
         return items.pop()
@@ -177,25 +184,25 @@ def _take(items: list[bool]) -> bool:
 class DelayMeter:
     """Measures how long the operations on a disk take. One operation runs at a time."""
 
-    __slots__ = ("_began", "_longest_ms")
+    __slots__ = ("_longest_ms", "_start")
 
     def __init__(self) -> None:
-        self._began: tuple[Clock, int] | None = None
+        self._start: tuple[Clock, int] | None = None
         self._longest_ms = 0
 
     def begin(self, clock: Clock) -> None:
-        self._began = (clock, clock.now_ms())
+        self._start = (clock, clock.now_ms())
 
     def end(self) -> None:
         """Note the end of the operation. Any thread may call this."""
-        if (began := self._began) and (took_ms := began[0].now_ms() - began[1]) > self._longest_ms:
+        if (began := self._start) and (took_ms := began[0].now_ms() - began[1]) > self._longest_ms:
             self._longest_ms = took_ms
-        self._began = None
+        self._start = None
 
     @property
     def running_ms(self) -> int:
         """The age of the operation that is under way."""
-        began = self._began
+        began = self._start
         return 0 if began is None else began[0].now_ms() - began[1]
 
     def take_sample(self) -> tuple[int, int]:
@@ -204,7 +211,7 @@ class DelayMeter:
         return longest_ms, self.running_ms
 
 
-class _Rounds(Generic[T]):
+class _RoundRunner(Generic[T]):
     """Passes items to `work` in a thread, and afterwards to `done` on the event loop."""
 
     def __init__(
@@ -228,7 +235,7 @@ class _Rounds(Generic[T]):
         self._crashed = crashed
         self._error: Exception | None = None
         self.waiting: dict[T, None] = {}
-        self._added = 0
+        self._add_count = 0
         """Calls of `add` for the round that is gathering."""
         self._gather_turns = gather_turns
         self._crowded_rounds = 0
@@ -236,35 +243,35 @@ class _Rounds(Generic[T]):
 
     def add(self, item: T) -> None:
         self.waiting[item] = None
-        if not self._added:
+        if not self._add_count:
             self._loop.call_soon(self._end_turn)  # the rest of this turn may add more
-        self._added += 1
+        self._add_count += 1
 
     def start_if_alone(self) -> bool:
         """Begin the round at once, unless more items are likely to come in this turn."""
-        if self._added != 1 or self._crowded_rounds or self.is_busy or not self.waiting:
+        if self._add_count != 1 or self._crowded_rounds or self.is_busy or not self.waiting:
             return False
         self.start()
         return True
 
     def _end_turn(self) -> None:
-        if self._added > 1 or self._crowded_rounds or self.waiting:
+        if self._add_count > 1 or self._crowded_rounds or self.waiting:
             self._gather()
         else:  # a lone item, whose round has begun
-            self._added = 0
+            self._add_count = 0
 
     def _gather(self, added_before: int = 0, turns: int = 0, ends_ms: int = 0) -> None:
-        if self._added > 1:
-            self._crowded_rounds = CROWDED_ROUNDS
-        if self._crowded_rounds and self._added > added_before and turns < self._gather_turns:
+        if self._add_count > 1:
+            self._crowded_rounds = ROUNDS_UNTIL_UNCROWDED
+        if self._crowded_rounds and self._add_count > added_before and turns < self._gather_turns:
             now_ms = self._clock.now_ms()
             ends_ms = ends_ms if turns else now_ms + GATHER_MS
             if now_ms < ends_ms:
-                self._loop.call_soon(self._gather, self._added, turns + 1, ends_ms)
+                self._loop.call_soon(self._gather, self._add_count, turns + 1, ends_ms)
                 return
-        if self._added == 1 and self._crowded_rounds:
+        if self._add_count == 1 and self._crowded_rounds:
             self._crowded_rounds -= 1
-        self._added = 0
+        self._add_count = 0
         self._start_waiting()
 
     def _start_waiting(self) -> None:
@@ -311,7 +318,7 @@ class _WriteBack:
     """
 
     def __init__(self, worker: Worker, clock: Clock, crashed: asyncio.Future[None]) -> None:
-        self._rounds = _Rounds(worker, clock, _write_back, self._finished, crashed)
+        self._rounds = _RoundRunner(worker, clock, _write_back, self._on_round_finished, crashed)
         self._clock = clock
         self._files: dict[QueuedFile, None] = {}
         self._burst_ends_ms = clock.now_ms()
@@ -324,14 +331,14 @@ class _WriteBack:
         if file not in self._files:
             self._files[file] = None
             if self._timer is None and not self._rounds.is_busy:
-                self._decide()
+                self._schedule_next()
 
-    def _finished(self, files: Sequence[QueuedFile]) -> None:
+    def _on_round_finished(self, files: Sequence[QueuedFile]) -> None:
         for file in files:  # move them behind the other files
             self._files[file] = self._files.pop(file, None)
-        self._decide()
+        self._schedule_next()
 
-    def _decide(self) -> None:
+    def _schedule_next(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -340,9 +347,9 @@ class _WriteBack:
         left_ms = self._burst_ends_ms - self._clock.now_ms()
         # Dirty pages count against a container's limit, and cannot be freed.
         size_bytes = WRITE_BACK_BYTES * budget.log_directories
-        due_max = budget.count_for(Use.WRITE_BACK, size_bytes, BURST_WRITE_BACKS_MAX)
+        due_max = budget.count_for(BufferKind.WRITE_BACK, size_bytes, BURST_WRITE_BACKS_MAX)
         if left_ms > 0 and 0 < due <= due_max:
-            self._timer = asyncio.get_running_loop().call_later(left_ms / 1000, self._decide)
+            self._timer = asyncio.get_running_loop().call_later(left_ms / 1000, self._schedule_next)
         elif due:
             self._rounds.add(next(iter(self._files)))
 
@@ -357,19 +364,19 @@ class DirectoryWriter:
         self.is_behind = False
         self.is_overloaded = False
         # Each directory has its own part, so that a disk that hangs does not stop the others.
-        share_bytes = budget.bytes_for(Use.UNWRITTEN) // budget.log_directories
+        share_bytes = budget.bytes_for(BufferKind.UNWRITTEN) // budget.log_directories
         self._share_bytes = max(share_bytes, 2 * BEHIND_BYTES)
         self._meters = (DelayMeter(), DelayMeter())
         self.syncs = DelayMeter()
         """Measures the syncs that producers wait for. The caller of those syncs uses it."""
-        self._repeated: dict[Written, None] = {}
+        self._logs_to_retry: dict[WritableLog, None] = {}
         self._progress = asyncio.Event()
-        self._small: _Rounds[Written]
-        self._large: _Rounds[Written]
-        self._changes: _Rounds[Written]
+        self._small: _RoundRunner[WritableLog]
+        self._large: _RoundRunner[WritableLog]
+        self._changes: _RoundRunner[WritableLog]
         self._write_back: _WriteBack
 
-    def _resolve_backlog(self) -> None:
+    def _update_backlog_flags(self) -> None:
         """Update `is_behind` and `is_overloaded`.
 
         Call this when `unwritten_bytes` changes above BEHIND_BYTES, or crosses that limit.
@@ -418,16 +425,24 @@ class DirectoryWriter:
     ) -> None:
         """Write until cancelled. `probe` makes one small write, which measures an idle disk."""
         crashed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        threads = [*map(workers, (SMALL, "log-large", "log-changes", "log-write-back"))]
+        threads = [
+            *map(workers, (SMALL_WRITES_THREAD, "log-large", "log-changes", "log-write-back"))
+        ]
         small = partial(_append_small, probe)
-        self._small = _Rounds(threads[0], clock, small, self._finished, crashed, GATHER_TURNS)
-        self._large = _Rounds(threads[1], clock, _append_large, self._large_finished, crashed)
-        self._changes = _Rounds(threads[2], clock, _change, self._finished, crashed)
+        self._small = _RoundRunner(
+            threads[0], clock, small, self._on_round_finished, crashed, GATHER_LOOP_TURNS
+        )
+        self._large = _RoundRunner(
+            threads[1], clock, _append_large, self._on_large_round_finished, crashed
+        )
+        self._changes = _RoundRunner(
+            threads[2], clock, _run_slow_steps, self._on_round_finished, crashed
+        )
         self._write_back = _WriteBack(threads[3], clock, crashed)
         self._meters, self.is_running = (self._small.meter, self._large.meter), True
         try:
             while not (await asyncio.wait([crashed], timeout=TICK_MS / 1000))[0]:
-                repeated, self._repeated = self._repeated, {}
+                repeated, self._logs_to_retry = self._logs_to_retry, {}
                 for log in repeated:
                     self.submit(log)
                 if not self._small.is_busy:
@@ -436,36 +451,39 @@ class DirectoryWriter:
         finally:
             self.is_running = False
             self.unwritten_bytes = 0
-            self._resolve_backlog()
+            self._update_backlog_flags()
             crashed.cancel()
             for thread in threads:
                 thread.close()
 
-    def submit_append(self, log: Written, size: int) -> None:
+    def submit_append(self, log: WritableLog, size: int) -> None:
         """Run the queue of a log soon, to which `size` bytes were just added."""
         self.append_count += 1
         log.writes.counted_bytes += size
         self.unwritten_bytes += size
-        if log.writes.counted_bytes <= BRIEF_BYTES_MAX and self.unwritten_bytes <= BEHIND_BYTES:
-            self._small.add(log)  # `_finished` passes on what that thread leaves
+        if (
+            log.writes.counted_bytes <= INLINE_WRITE_BYTES_MAX
+            and self.unwritten_bytes <= BEHIND_BYTES
+        ):
+            self._small.add(log)  # `_on_round_finished` passes on what that thread leaves
         else:
             self.submit(log)
 
-    def submit(self, log: Written) -> None:
+    def submit(self, log: WritableLog) -> None:
         """Run the queue of a log soon, in the thread that suits its next step."""
         writes = log.writes
-        self._count(writes)
-        if writes.is_next_slow:
+        self._update_unwritten_bytes(writes)
+        if writes.is_next_step_slow:
             self._changes.add(log)
         else:
-            (self._small if writes.is_brief else self._large).add(log)
+            (self._small if writes.can_run_inline else self._large).add(log)
 
-    def _count(self, writes: WriteQueue) -> None:
+    def _update_unwritten_bytes(self, writes: WriteQueue) -> None:
         left = writes.appended_bytes - writes.done_bytes
         self.unwritten_bytes += left - writes.counted_bytes
         writes.counted_bytes = left
         if self.is_behind or self.unwritten_bytes > BEHIND_BYTES:
-            self._resolve_backlog()
+            self._update_backlog_flags()
 
     def write_if_alone(self) -> bool:
         """Write a lone small append at once, instead of in the next turn of the loop.
@@ -475,48 +493,48 @@ class DirectoryWriter:
         """
         return self.is_running and self._small.start_if_alone()
 
-    def _large_finished(self, logs: Sequence[Written]) -> None:
+    def _on_large_round_finished(self, logs: Sequence[WritableLog]) -> None:
         if self._large.waiting:
             self._write_back.note_burst()
-        self._finished(logs)
+        self._on_round_finished(logs)
 
-    def _finished(self, logs: Sequence[Written]) -> None:
+    def _on_round_finished(self, logs: Sequence[WritableLog]) -> None:
         for log in logs:
             writes = log.writes
             if writes.steps or writes.refusal or writes.write_back_file or self.is_behind:
-                self._follow_up(log)
+                self._finish_with_pending_work(log)
             else:
                 self.unwritten_bytes -= writes.counted_bytes
                 writes.counted_bytes = 0
                 log.on_written(False)
 
-    def _follow_up(self, log: Written) -> None:
+    def _finish_with_pending_work(self, log: WritableLog) -> None:
         """Finish a round for a log with queued steps, a refused write or a due write-back."""
         writes = log.writes
-        self._count(writes)
+        self._update_unwritten_bytes(writes)
         log.note_written()
         if (file := writes.write_back_file) is not None:
             writes.write_back_file = None  # it would keep the file open
             self._write_back.add(file)
         if writes.shortage is not None:
-            self._repeated[log] = None
+            self._logs_to_retry[log] = None
         elif writes.steps or writes.counted_bytes:  # another thread may have run the rest just now
             self.submit(log)
 
 
-def _append_small(probe: Callable[[], object], logs: Sequence[Written]) -> None:
+def _append_small(probe: Callable[[], object], logs: Sequence[WritableLog]) -> None:
     if not logs:
         probe()
     for log in logs:
-        log.writes.run_if_brief()
+        log.writes.run_inline_if_short()
 
 
-def _append_large(logs: Sequence[Written]) -> None:
+def _append_large(logs: Sequence[WritableLog]) -> None:
     for log in logs:
         log.writes.run(ROUND_BYTES_MAX)
 
 
-def _change(logs: Sequence[Written]) -> None:
+def _run_slow_steps(logs: Sequence[WritableLog]) -> None:
     for log in logs:
         log.writes.run()
 

@@ -19,7 +19,11 @@ from storage.generated.archive_pb2 import Extent, Head, Manifest, Member, Partit
 from storage.inspection.batches import StoredBatch
 from storage.inspection.dump import DumpError, Row, batch_rows
 
-_MESSAGES: Final[dict[str, type[Message]]] = {"manifests": Manifest, "heads": Head, "pins": Pin}
+_MESSAGE_TYPES: Final[dict[str, type[Message]]] = {
+    "manifests": Manifest,
+    "heads": Head,
+    "pins": Pin,
+}
 
 
 def dump_archive(
@@ -38,17 +42,23 @@ def dump_archive(
     with asyncio.Runner() as runner:
         if "/" in name:
             data = runner.run(store.get(name))
-            kind = Member if name.startswith(layout.MEMBERS) else _MESSAGES.get(name.split("/")[1])
+            kind = (
+                Member
+                if name.startswith(layout.MEMBERS)
+                else _MESSAGE_TYPES.get(name.split("/")[1])
+            )
             if kind is None:
-                yield from batch_rows(name, _batches(name, data, 0), from_offset, records=records)
+                yield from batch_rows(
+                    name, _iter_batches(name, data, 0), from_offset, records=records
+                )
             else:
                 content = MessageToDict(
                     layout.decode(kind, name, data), preserving_proto_field_name=True
                 )
                 yield {"type": "object", "key": name, "content": content}
             return
-        manifest = runner.run(_manifest(store, cluster_id, point))
-        for topic, index, partition in _partitions(manifest, name):
+        manifest = runner.run(_read_manifest(store, cluster_id, point))
+        for topic, index, partition in _select_partitions(manifest, name):
             first = max(from_offset, partition.start_offset)
             yield {
                 "type": "partition",
@@ -57,9 +67,9 @@ def dump_archive(
                 "start_offset": partition.start_offset,
                 "end_offset": partition.end_offset,
             }
-            for extent in _extents(runner, store, partition, first):
+            for extent in _iter_extents(runner, store, partition, first):
                 location = extent.location
-                batches = _batches(
+                batches = _iter_batches(
                     location.key, runner.run(read_location(store, location)), location.position
                 )
                 yield {
@@ -71,7 +81,7 @@ def dump_archive(
                 yield from batch_rows(location.key, batches, first, records=records)
 
 
-async def _manifest(store: Store, cluster_id: str | None, point: str | None) -> Manifest:
+async def _read_manifest(store: Store, cluster_id: str | None, point: str | None) -> Manifest:
     clusters = await chosen_clusters(store, cluster_id)
     if len(clusters) > 1:
         raise ArchiveError(f"{store.url} has {', '.join(clusters)}; choose one with --cluster-id")
@@ -86,7 +96,7 @@ async def _manifest(store: Store, cluster_id: str | None, point: str | None) -> 
     return await read_message(store, Manifest, restore_point.manifest_key)
 
 
-def _partitions(manifest: Manifest, name: str) -> list[tuple[str, int, Partition]]:
+def _select_partitions(manifest: Manifest, name: str) -> list[tuple[str, int, Partition]]:
     """Return the partitions that `name` selects.
 
     If `name` could mean a topic or a partition, it means the topic.
@@ -108,7 +118,7 @@ def _partitions(manifest: Manifest, name: str) -> list[tuple[str, int, Partition
     return selected
 
 
-def _extents(
+def _iter_extents(
     runner: asyncio.Runner, store: Store, partition: Partition, first: int
 ) -> Iterator[Extent]:
     for entry in partition.extents:
@@ -117,7 +127,7 @@ def _extents(
             yield from (extent for extent in inner if extent.end_offset > first)
 
 
-def _batches(key: str, data: bytes, start: int) -> Iterator[StoredBatch]:
+def _iter_batches(key: str, data: bytes, start: int) -> Iterator[StoredBatch]:
     """Yield the batches in `data`, which begins at byte `start` of its object."""
     end = 0
     try:

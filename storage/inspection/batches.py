@@ -19,7 +19,7 @@ from ottla.record.batch import (
 from storage.vfs import Buffer, VfsFile
 
 CHUNK_BYTES = 1 << 20
-HELD_BYTES_MAX = 64 << 20
+IN_MEMORY_BATCH_BYTES_MAX = 64 << 20
 """The largest batch that is held in memory. A larger batch is read in pieces, and its records are
 not checked.
 """
@@ -66,17 +66,17 @@ def walk_batches(file: VfsFile, position: int, end: int) -> Iterator[StoredBatch
         start = position - chunk_start
         if len(chunk) - start < min(HEADER_SIZE, end - position):
             chunk, chunk_start, start = _read(file, position, end, CHUNK_BYTES), position, 0
-        header = _header(chunk, start, position)
+        header = _parse_header(chunk, start, position)
         if header.size > end - position:
             raise Damage(
                 position,
                 f"a batch of {header.size} bytes is cut off: the file has {end - position} left",
             )
-        if header.size <= HELD_BYTES_MAX and start + header.size > len(chunk):
+        if header.size <= IN_MEMORY_BATCH_BYTES_MAX and start + header.size > len(chunk):
             size = max(CHUNK_BYTES, header.size)
             chunk, chunk_start, start = _read(file, position, end, size), position, 0
         data: memoryview | None = None
-        if header.size <= HELD_BYTES_MAX:
+        if header.size <= IN_MEMORY_BATCH_BYTES_MAX:
             data = memoryview(chunk)[start : start + header.size]
             crc_ok = crc_matches(data, 0, header)
         else:
@@ -84,7 +84,7 @@ def walk_batches(file: VfsFile, position: int, end: int) -> Iterator[StoredBatch
         following = position + header.size
         if not crc_ok and following < end:
             try:
-                _header(_read(file, following, end, HEADER_SIZE), 0, following)
+                _parse_header(_read(file, following, end, HEADER_SIZE), 0, following)
             except Damage:
                 raise Damage(position, "a batch has a wrong CRC and no batch follows it") from None
         yield StoredBatch(position, header, crc_ok, data)
@@ -95,7 +95,7 @@ def _read(file: VfsFile, position: int, end: int, size: int) -> bytes:
     return file.pread(min(size, end - position), position)
 
 
-def _header(data: bytes, start: int, position: int) -> BatchHeader:
+def _parse_header(data: bytes, start: int, position: int) -> BatchHeader:
     try:
         header = read_header(data, start)
     except DecodeError as error:

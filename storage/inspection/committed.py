@@ -20,16 +20,20 @@ def committed_records(vfs: Vfs, source: str, from_offset: int) -> Iterator[Recor
     `source` is a log's folder, or a `.cut` file. Raises ConfigError if the folder has no segments.
     If there is damage, raises DumpError after the last record before it.
     """
-    paths = [source] if source.endswith(names.CUT_SUFFIX) else _segments(vfs, source, from_offset)
-    uncommitted = _uncommitted(vfs, paths)
-    for path, batch in _batches(vfs, paths):
+    paths = (
+        [source] if source.endswith(names.CUT_SUFFIX) else _segment_paths(vfs, source, from_offset)
+    )
+    uncommitted = _uncommitted_base_offsets(vfs, paths)
+    for path, batch in _read_batches(vfs, paths):
         header = batch.header
         is_wanted = header.next_offset > from_offset and header.base_offset not in uncommitted
         if is_wanted and not header.is_control:
-            yield from (record for record in _records(path, batch) if record.offset >= from_offset)
+            yield from (
+                record for record in _read_records(path, batch) if record.offset >= from_offset
+            )
 
 
-def _segments(vfs: Vfs, folder: str, from_offset: int) -> list[str]:
+def _segment_paths(vfs: Vfs, folder: str, from_offset: int) -> list[str]:
     file_names = vfs.listdir(folder) if vfs.is_dir(folder) else []
     paths = [
         os.path.join(folder, n) for n in sorted(file_names) if names.base_offset_of(n) is not None
@@ -41,15 +45,15 @@ def _segments(vfs: Vfs, folder: str, from_offset: int) -> list[str]:
     return paths
 
 
-def _uncommitted(vfs: Vfs, paths: list[str]) -> set[int]:
+def _uncommitted_base_offsets(vfs: Vfs, paths: list[str]) -> set[int]:
     """Return the base offsets of the batches of aborted and unfinished transactions."""
     aborted: set[int] = set()
     undecided: dict[int, list[int]] = {}
     try:
-        for path, batch in _batches(vfs, paths):
+        for path, batch in _read_batches(vfs, paths):
             header = batch.header
             if header.is_control:
-                kinds = [control_record_type(record.key) for record in _records(path, batch)]
+                kinds = [control_record_type(record.key) for record in _read_records(path, batch)]
                 offsets = undecided.pop(header.producer_id, [])
                 if ControlRecordType.COMMIT not in kinds:
                     aborted.update(offsets)
@@ -60,7 +64,7 @@ def _uncommitted(vfs: Vfs, paths: list[str]) -> set[int]:
     return aborted.union(*undecided.values())
 
 
-def _batches(vfs: Vfs, paths: list[str]) -> Iterator[tuple[str, StoredBatch]]:
+def _read_batches(vfs: Vfs, paths: list[str]) -> Iterator[tuple[str, StoredBatch]]:
     for path in paths:
         file = vfs.open(path, OpenMode.READ)
         try:
@@ -74,7 +78,7 @@ def _batches(vfs: Vfs, paths: list[str]) -> Iterator[tuple[str, StoredBatch]]:
             file.close()
 
 
-def _records(path: str, batch: StoredBatch) -> Iterator[Record]:
+def _read_records(path: str, batch: StoredBatch) -> Iterator[Record]:
     where = f"{path}, byte {batch.position}"
     if batch.data is None:
         raise DumpError(f"{where}: a batch of {batch.header.size} bytes is too large")

@@ -23,8 +23,8 @@ from storage.inspection.last_values import first_disagreement
 from storage.inspection.report import DirectoryReport, LogReport
 from storage.vfs import OpenMode, Vfs
 
-_TRIES = 3
-_FIELDS = (
+_ATTEMPTS_MAX = 3
+_COMPARED_HEADER_FIELDS = (
     "base_offset",
     "last_offset_delta",
     "leader_epoch",
@@ -85,7 +85,7 @@ class Difference:
 class Comparison:
     """The result for two replicas from `start_offset` to `end_offset` (exclusive).
 
-    `harmless` is the reason why the difference is not a fault, or None if it is a fault.
+    `harmless_reason` is the reason why the difference is not a fault, or None if it is a fault.
     """
 
     name: str
@@ -93,11 +93,11 @@ class Comparison:
     start_offset: int
     end_offset: int
     difference: Difference | None = None
-    harmless: str | None = None
+    harmless_reason: str | None = None
 
     @property
     def differs(self) -> bool:
-        return self.difference is not None and self.harmless is None
+        return self.difference is not None and self.harmless_reason is None
 
     def sentence(self) -> str:
         first, other = self.folders
@@ -110,7 +110,7 @@ class Comparison:
         difference = self.difference
         places = " and ".join(f"{path}, byte {position}" for path, position in difference.places)
         text = f"{both} differ first at offset {difference.offset} ({places}): {difference.what}"
-        return f"{text}; {self.harmless}" if self.harmless else f"error: {text}"
+        return f"{text}; {self.harmless_reason}" if self.harmless_reason else f"error: {text}"
 
     def as_json(self) -> dict[str, Any]:
         difference = self.difference
@@ -128,26 +128,26 @@ class Comparison:
                 "places": [
                     {"path": path, "position": position} for path, position in difference.places
                 ],
-                "harmless": self.harmless,
+                "harmless": self.harmless_reason,
             },
         }
 
 
-GroupOf: TypeAlias = Callable[[LogReport], tuple[str, int] | None]
+GroupKeyFunction: TypeAlias = Callable[[LogReport], tuple[str, int] | None]
 """Returns the partition that a log is compared as, or None to leave the log out."""
 
 
-def by_topic_id(log: LogReport) -> tuple[str, int] | None:
+def group_by_topic_id(log: LogReport) -> tuple[str, int] | None:
     """Group logs by topic id and partition, as the cluster identifies them."""
     return None if log.topic_id is None else (log.topic_id, log.partition)
 
 
-def by_name(log: LogReport) -> tuple[str, int] | None:
+def group_by_name(log: LogReport) -> tuple[str, int] | None:
     """Group logs by the names of their folders, even if their topic ids differ."""
     return log.topic, log.partition
 
 
-def all_together(log: LogReport) -> tuple[str, int] | None:
+def group_all_together(log: LogReport) -> tuple[str, int] | None:
     """Put all logs into one group, so that they are compared with each other."""
     return "", 0
 
@@ -156,7 +156,7 @@ def compare_replicas(
     vfs: Vfs,
     directories: Sequence[DirectoryReport],
     *,
-    group_of: GroupOf = by_topic_id,
+    group_of: GroupKeyFunction = group_by_topic_id,
     on_log: Callable[[str], None] = lambda name: None,
 ) -> list[Comparison]:
     """Compare the replicas of each partition: every other replica with the first one.
@@ -181,7 +181,7 @@ def compare_replicas(
 def _compare(vfs: Vfs, name: str, first: LogReport, other: LogReport) -> Comparison:
     """Compare two replicas. Start again if a broker removes or replaces segments meanwhile."""
     folders = (first.folder, other.folder)
-    for _ in range(_TRIES):
+    for _ in range(_ATTEMPTS_MAX):
         try:
             segments = [segment_offsets(vfs, folder) for folder in folders]
             first_offsets = [base_offsets[0] for base_offsets in segments if base_offsets]
@@ -207,7 +207,7 @@ def _compare_once(vfs: Vfs, name: str, logs: tuple[LogReport, LogReport], start:
     harmless: str | None = None
     watermarks = [log.high_watermark for log in (first, other) if log.high_watermark is not None]
     if first.compacted or other.compacted or difference.thinned:
-        difference, harmless = _by_keys(vfs, folders, start, end, difference)
+        difference, harmless = _compare_by_keys(vfs, folders, start, end, difference)
     if harmless is None and len(watermarks) == 2 and difference.offset >= max(watermarks):
         harmless = (
             f"it lies above the high watermark {max(watermarks)}, and a replica truncates it "
@@ -216,7 +216,7 @@ def _compare_once(vfs: Vfs, name: str, logs: tuple[LogReport, LogReport], start:
     return Comparison(name, folders, start, end, difference, harmless)
 
 
-def _by_keys(
+def _compare_by_keys(
     vfs: Vfs, folders: tuple[str, str], start: int, end: int, difference: Difference
 ) -> tuple[Difference, str | None]:
     def batches(folder: str) -> Iterator[StoredBatch]:
@@ -238,7 +238,7 @@ def _by_keys(
 def _first_difference(
     vfs: Vfs, folders: tuple[str, str], start: int, end: int
 ) -> Difference | None:
-    first, other = (_until(vfs, folder, start, end) for folder in folders)
+    first, other = (_batches_in_range(vfs, folder, start, end) for folder in folders)
     last = [(folder, 0) for folder in folders]
     for left, right in zip_longest(first, other):
         if left is None or right is None:
@@ -247,7 +247,7 @@ def _first_difference(
             place = (path, batch.position)
             places = (place, last[1]) if right is None else (last[0], place)
             return Difference(batch.header.base_offset, what, places)
-        differs = _what_differs(left[1], right[1])
+        differs = _describe_difference(left[1], right[1])
         places = ((left[0], left[1].position), (right[0], right[1].position))
         if differs is not None:
             headers = (left[1].header, right[1].header)
@@ -257,7 +257,9 @@ def _first_difference(
     return None
 
 
-def _until(vfs: Vfs, folder: str, start: int, end: int) -> Iterator[tuple[str, StoredBatch]]:
+def _batches_in_range(
+    vfs: Vfs, folder: str, start: int, end: int
+) -> Iterator[tuple[str, StoredBatch]]:
     """Yield the batches of a replica that begin in [`start`, `end`), up to the first damage.
 
     The check of the log itself reports the damage."""
@@ -270,10 +272,10 @@ def _until(vfs: Vfs, folder: str, start: int, end: int) -> Iterator[tuple[str, S
         return
 
 
-def _what_differs(first: StoredBatch, other: StoredBatch) -> str | None:
+def _describe_difference(first: StoredBatch, other: StoredBatch) -> str | None:
     differing = [
         f"{field.replace('_', ' ')} {left} and {right}"
-        for field in _FIELDS
+        for field in _COMPARED_HEADER_FIELDS
         if (left := getattr(first.header, field)) != (right := getattr(other.header, field))
     ]
     if differing:

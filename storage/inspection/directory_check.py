@@ -19,13 +19,13 @@ from storage.inspection.leftovers import leftovers_of_directory
 from storage.inspection.log_check import LogCheck
 from storage.inspection.report import DirectoryReport, LogReport, Severity
 from storage.inspection.selection import LogFolder, Selection
-from storage.inspection.stored import StoredLog, open_checkpoints
+from storage.inspection.stored import StoredCheckpoints, open_checkpoints
 from storage.vfs import OpenMode, Vfs
 
 OpenCheckpoints = Callable[[str], Checkpoints | None]
 
-_TRIES = 3
-_STOPS = {
+_ATTEMPTS_MAX = 3
+_STOP_STATE_NAMES = {
     StopState.CLEAN: "clean",
     StopState.PROCESS_CRASH: "killed",
     StopState.UNCLEAN: "unclean",
@@ -86,10 +86,10 @@ def _check_directory(vfs: Vfs, selection: Selection, report: DirectoryReport) ->
     state = None
     if vfs.exists(os.path.join(path, names.STOP_MARK)):
         state, suspect = marks.read_stop_state(vfs, path)
-        report.stop = "failed" if suspect else _STOPS[state]
+        report.stop = "failed" if suspect else _STOP_STATE_NAMES[state]
     elif kafka is not None:
         state = StopState.CLEAN if kafka.stopped_cleanly else StopState.UNCLEAN
-        report.stop = _STOPS[state]
+        report.stop = _STOP_STATE_NAMES[state]
     if report.in_use:
         report.stop, state = "running", StopState.PROCESS_CRASH
         findings.add(Severity.INFO, path, "a broker uses it: the ends of its logs may change")
@@ -122,16 +122,20 @@ def _check_log(
     """
     stopped_cleanly = facts.stop is StopState.CLEAN
     try:
-        for tries_left in reversed(range(_TRIES)):
+        for tries_left in reversed(range(_ATTEMPTS_MAX)):
             sizes_before = {} if stopped_cleanly else _segment_sizes(vfs, log.path)
-            stored = _stored(vfs, log, directory, stores)
+            stored = _load_stored_log(vfs, log, directory, stores)
             try:
                 report = LogCheck(vfs, log, facts, stored, options, progress).run()
             except FileNotFoundError:  # an index has gone with its segment
                 if stopped_cleanly or not tries_left:
                     raise
                 continue
-            if report.is_sound or stopped_cleanly or _segment_sizes(vfs, log.path) == sizes_before:
+            if (
+                report.has_no_problems
+                or stopped_cleanly
+                or _segment_sizes(vfs, log.path) == sizes_before
+            ):
                 break
         return report
     except (OSError, NewerFormat) as error:
@@ -156,21 +160,21 @@ def _segment_sizes(vfs: Vfs, folder: str) -> dict[str, int]:
     return sizes
 
 
-def _stored(
+def _load_stored_log(
     vfs: Vfs, log: LogFolder, directory: DirectoryReport, stores: Sequence[Checkpoints]
-) -> StoredLog | None:
+) -> StoredCheckpoints | None:
     """Return what the checkpoints contain about a log, or None if there are no checkpoints."""
     topic_id = marks.read_partition_metadata(vfs, log.path)
     # A folder that was set aside has no topic. The checkpoints describe the log that replaced it.
     if not stores or directory.directory_id is None or not log.topic:
         return None
     if topic_id is None:
-        return StoredLog.unknown()
+        return StoredCheckpoints.unknown()
     key = LogKey(uuid_from_text(directory.directory_id), topic_id, log.partition)
-    stored: StoredLog | None = None
+    stored: StoredCheckpoints | None = None
     for checkpoints in stores:
         try:
-            stored = StoredLog.load(checkpoints, key)
+            stored = StoredCheckpoints.load(checkpoints, key)
         except DecodeError as error:
             directory.findings.add(Severity.WARNING, log.path, f"its checkpoint: {error}")
         else:

@@ -26,7 +26,7 @@ from storage.inspection.index_files import (
     TRANSACTION_ENTRY,
     read_entries,
 )
-from storage.inspection.stored import StoredLog
+from storage.inspection.stored import StoredCheckpoints
 from storage.manifest.file import ManifestFile
 from storage.vfs import OpenMode, Vfs
 
@@ -53,22 +53,22 @@ def dump_file(
         suffix = names.LOG_SUFFIX
     match suffix:
         case names.LOG_SUFFIX:
-            rows = _log(vfs, path, from_offset, records=records)
+            rows = _log_rows(vfs, path, from_offset, records=records)
         case names.INDEX_SUFFIX:
-            rows = _index(vfs, path, from_offset)
+            rows = _offset_index_rows(vfs, path, from_offset)
         case names.TIME_INDEX_SUFFIX:
-            rows = _time_index(vfs, path, from_offset)
+            rows = _time_index_rows(vfs, path, from_offset)
         case names.TRANSACTION_INDEX_SUFFIX:
-            rows = _transaction_index(vfs, path, from_offset)
+            rows = _transaction_index_rows(vfs, path, from_offset)
         case _ if os.path.basename(path) == names.MANIFEST:
-            rows = _manifest(vfs, path, from_offset)
+            rows = _manifest_rows(vfs, path, from_offset)
         case _:
             raise DumpError(f"{path}: neither a segment nor an index (.log, .index, …)")
     counted = "record" if records and suffix == names.LOG_SUFFIX else None
-    yield from limited(rows, max_rows, counted)
+    yield from limit_rows(rows, max_rows, counted)
 
 
-def limited(rows: Iterable[Row], max_rows: int | None, counted: str | None) -> Iterator[Row]:
+def limit_rows(rows: Iterable[Row], max_rows: int | None, counted: str | None) -> Iterator[Row]:
     """Yield at most `max_rows` rows. If `counted` is set, only rows of that type count."""
     left = max_rows
     for row in rows:
@@ -79,7 +79,7 @@ def limited(rows: Iterable[Row], max_rows: int | None, counted: str | None) -> I
         yield row
 
 
-def dump_checkpoint(folder: str, key: LogKey, stored: StoredLog) -> Row:
+def dump_checkpoint(folder: str, key: LogKey, stored: StoredCheckpoints) -> Row:
     """Return what the checkpoints contain about one log."""
     checkpoint = stored.checkpoint
     return {
@@ -118,7 +118,7 @@ def dump_checkpoint(folder: str, key: LogKey, stored: StoredLog) -> Row:
 # Files
 
 
-def _log(vfs: Vfs, path: str, from_offset: int, *, records: bool) -> Iterator[Row]:
+def _log_rows(vfs: Vfs, path: str, from_offset: int, *, records: bool) -> Iterator[Row]:
     file = vfs.open(path, OpenMode.READ)
     try:
         batches = walk_batches(file, 0, file.size())
@@ -193,8 +193,8 @@ def _record_row(header: BatchHeader, record: Record) -> Row:
     return row
 
 
-def _index(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
-    base_offset = _base_offset(path)
+def _offset_index_rows(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
+    base_offset = _base_offset_from_path(path)
     _check_size(vfs, path, OFFSET_ENTRY.size)
     for at, (relative, position) in read_entries(vfs, path, OFFSET_ENTRY):
         if base_offset + relative >= from_offset:
@@ -206,8 +206,8 @@ def _index(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
             }
 
 
-def _time_index(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
-    base_offset = _base_offset(path)
+def _time_index_rows(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
+    base_offset = _base_offset_from_path(path)
     _check_size(vfs, path, TIME_ENTRY.size)
     for at, (timestamp, relative) in read_entries(vfs, path, TIME_ENTRY):
         if base_offset + relative >= from_offset:
@@ -219,7 +219,7 @@ def _time_index(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
             }
 
 
-def _transaction_index(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
+def _transaction_index_rows(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
     _check_size(vfs, path, TRANSACTION_ENTRY.size)
     for at, (version, producer_id, first, last, stable) in read_entries(
         vfs, path, TRANSACTION_ENTRY
@@ -236,7 +236,7 @@ def _transaction_index(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
             }
 
 
-def _manifest(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
+def _manifest_rows(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
     vfs.open(path, OpenMode.READ).close()  # an absent file is not a damaged one
     manifest = ManifestFile(vfs, os.path.dirname(path)).read()
     if manifest is None:
@@ -270,7 +270,7 @@ def _manifest(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
             }
 
 
-def _base_offset(path: str) -> int:
+def _base_offset_from_path(path: str) -> int:
     match = _BASE_OFFSET.match(os.path.basename(path))
     if match is None:
         raise DumpError(f"{path}: its name does not begin with the 20 digits of a base offset")

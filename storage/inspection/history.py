@@ -37,9 +37,9 @@ def snapshot_faults(
                 f"producer {producer_id} has epoch {stored.producer_epoch}, but its last batch has "
                 f"{logged.producer_epoch}"
             )
-        elif not compacted and not _ends_alike(stored, logged, first_offset):
+        elif not compacted and not _last_batches_match(stored, logged, first_offset):
             yield f"the last batches of producer {producer_id} differ from those of the log"
-        elif not _open_alike(stored, logged, first_offset, compacted=compacted):
+        elif not _open_transactions_match(stored, logged, first_offset, compacted=compacted):
             yield (
                 f"the open transaction of producer {producer_id} begins at "
                 f"{stored.transaction_first_offset}, in the log at "
@@ -47,7 +47,9 @@ def snapshot_faults(
             )
 
 
-def _open_alike(stored: Producer, logged: Producer, first_offset: int, *, compacted: bool) -> bool:
+def _open_transactions_match(
+    stored: Producer, logged: Producer, first_offset: int, *, compacted: bool
+) -> bool:
     """Whether both have the same open transaction. In the log, it may begin later."""
     stored_offset, log_offset = stored.transaction_first_offset, logged.transaction_first_offset
     if stored_offset is None or stored_offset == log_offset:
@@ -57,19 +59,19 @@ def _open_alike(stored: Producer, logged: Producer, first_offset: int, *, compac
     )
 
 
-def _ends_alike(stored: Producer, logged: Producer, first_offset: int) -> bool:
+def _last_batches_match(stored: Producer, logged: Producer, first_offset: int) -> bool:
     """Whether the last batches match.
 
     A producer that expired and returned has fewer batches in the snapshot.
     """
-    stored_batches = _batches(stored, first_offset)
+    stored_batches = _batch_summaries(stored, first_offset)
     return (
-        stored_batches == _batches(logged, first_offset)[-len(stored_batches) :]
+        stored_batches == _batch_summaries(logged, first_offset)[-len(stored_batches) :]
         or not stored_batches
     )
 
 
-def _batches(producer: Producer, first_offset: int) -> list[tuple[int, int, int, int]]:
+def _batch_summaries(producer: Producer, first_offset: int) -> list[tuple[int, int, int, int]]:
     return [
         (batch.base_offset, batch.last_offset, batch.first_sequence, batch.last_sequence)
         for batch in producer.batches
@@ -77,7 +79,7 @@ def _batches(producer: Producer, first_offset: int) -> list[tuple[int, int, int,
     ]
 
 
-class History:
+class LogHistory:
     """Receives all batches of a log in order. The first segment begins at `first_offset`."""
 
     def __init__(self, first_offset: int, snapshots: Mapping[int, ProducerState | None]) -> None:

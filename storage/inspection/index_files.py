@@ -29,7 +29,7 @@ TRANSACTION_VERSION = 0
 _ENTRIES_AT_A_TIME = 4096
 _ZEROS = bytes(1 << 16)
 
-Report = Callable[[int, str], None]
+ReportFault = Callable[[int, str], None]
 """Receives a position in the index file and the fault there."""
 
 
@@ -69,13 +69,13 @@ def read_entries(
         file.close()
 
 
-class _RisingEntries:
+class _AscendingEntries:
     """The entries of an index in which both fields ascend. Others are reported and skipped.
 
     `next` is (position in the file, first field, second field), or None at the end.
     """
 
-    def __init__(self, vfs: Vfs, path: str, entry: Struct, report: Report) -> None:
+    def __init__(self, vfs: Vfs, path: str, entry: Struct, report: ReportFault) -> None:
         self._report = report
         self._entries = read_entries(vfs, path, entry)
         self.last = (-1, -1)
@@ -110,12 +110,12 @@ class OffsetIndexCheck:
     """
 
     def __init__(
-        self, vfs: Vfs, path: str, base_offset: int, report: Report, *, exact: bool
+        self, vfs: Vfs, path: str, base_offset: int, report: ReportFault, *, exact: bool
     ) -> None:
         self._exact = exact
         self._base_offset = base_offset
         self._report = report
-        self._entries = _RisingEntries(vfs, path, OFFSET_ENTRY, report)
+        self._entries = _AscendingEntries(vfs, path, OFFSET_ENTRY, report)
 
     def batch(self, position: int, header: BatchHeader) -> None:
         """Compare the next batch of the segment with the entries."""
@@ -152,12 +152,12 @@ class TimeIndexCheck:
     """
 
     def __init__(
-        self, vfs: Vfs, path: str, base_offset: int, report: Report, *, exact: bool
+        self, vfs: Vfs, path: str, base_offset: int, report: ReportFault, *, exact: bool
     ) -> None:
         self._exact = exact
         self._base_offset = base_offset
         self._report = report
-        self._entries = _RisingEntries(vfs, path, TIME_ENTRY, report)
+        self._entries = _AscendingEntries(vfs, path, TIME_ENTRY, report)
         self.largest = -1  # the largest timestamp of the batches so far
 
     @property
@@ -204,10 +204,10 @@ class TransactionIndexCheck:
     """
 
     def __init__(
-        self, vfs: Vfs, path: str, first_known: int, end_offset: int | None, report: Report
+        self, vfs: Vfs, path: str, first_known: int, end_offset: int | None, report: ReportFault
     ) -> None:
         self._report = report
-        self._first_known = first_known
+        self._first_known_offset = first_known
         self._end_offset = end_offset
         self._entries = read_entries(vfs, path, TRANSACTION_ENTRY)
         self._last_offset = -1
@@ -221,7 +221,7 @@ class TransactionIndexCheck:
         """
         if self._end_offset is not None and found.last_offset >= self._end_offset:
             return
-        entry = self._up_to(found.last_offset)
+        entry = self._advance_to_marker(found.last_offset)
         if entry is None:
             self._report(0, f"the transaction aborted at offset {found.last_offset} has no entry")
             return
@@ -229,31 +229,31 @@ class TransactionIndexCheck:
         # If the start of the log was deleted, transactions that were open there are only partly
         # known.
         is_match = stored == found
-        if compacted or self._first_known:
+        if compacted or self._first_known_offset:
             is_match = (
                 stored.producer_id == found.producer_id
                 and stored.first_offset <= found.first_offset
                 and stored.last_stable_offset <= found.last_stable_offset
             )
         if not is_match:
-            self._report(at, f"the entry {_shown(stored)} should be {_shown(found)}")
+            self._report(at, f"the entry {_format_entry(stored)} should be {_format_entry(found)}")
 
-    def aborted_unknown(self, producer_id: int, marker_offset: int) -> None:
+    def check_abort_without_records(self, producer_id: int, marker_offset: int) -> None:
         """Note an abort marker whose transaction has no records left. It may have an entry."""
-        entry = self._up_to(marker_offset)
+        entry = self._advance_to_marker(marker_offset)
         if entry is not None and entry[1].producer_id != producer_id:
             self._report(entry[0], f"the marker at offset {marker_offset} has another producer id")
 
     def finish(self) -> None:
-        self._up_to(None)
+        self._advance_to_marker(None)
 
     def close(self) -> None:
         self._entries.close()
 
-    def _believed(self, stored: AbortedTransaction) -> bool:
+    def _is_trusted(self, stored: AbortedTransaction) -> bool:
         return self._end_offset is None or stored.last_offset < self._end_offset
 
-    def _up_to(self, last_offset: int | None) -> tuple[int, AbortedTransaction] | None:
+    def _advance_to_marker(self, last_offset: int | None) -> tuple[int, AbortedTransaction] | None:
         """Return the entry of the marker at `last_offset`, and report entries before it."""
         while self._next is not None:
             at, stored = self._next
@@ -262,7 +262,7 @@ class TransactionIndexCheck:
             self._next = self._advance()
             if stored.last_offset == last_offset:
                 return at, stored
-            if stored.first_offset >= self._first_known and self._believed(stored):
+            if stored.first_offset >= self._first_known_offset and self._is_trusted(stored):
                 self._report(at, f"no marker at offset {stored.last_offset} aborts a transaction")
         return None
 
@@ -272,16 +272,18 @@ class TransactionIndexCheck:
             if version != TRANSACTION_VERSION:
                 self._report(at, f"the entry has version {version}")
             elif not 0 <= stored.first_offset <= stored.last_offset:
-                self._report(at, f"the entry {_shown(stored)} ends before it begins")
+                self._report(at, f"the entry {_format_entry(stored)} ends before it begins")
             elif stored.last_offset <= self._last_offset:
-                self._report(at, f"the entry {_shown(stored)} does not follow {self._last_offset}")
+                self._report(
+                    at, f"the entry {_format_entry(stored)} does not follow {self._last_offset}"
+                )
             else:
                 self._last_offset = stored.last_offset
                 return at, stored
         return None
 
 
-def _shown(entry: AbortedTransaction) -> str:
+def _format_entry(entry: AbortedTransaction) -> str:
     return (
         f"(producer {entry.producer_id}, offsets {entry.first_offset} to {entry.last_offset}, "
         f"stable {entry.last_stable_offset})"

@@ -31,20 +31,20 @@ KEYS_MAX = 500_000
 """The largest number of digests in memory for one replica, about 150 MB."""
 _DIGEST_SIZE = 16
 
-Batches = Callable[[], Iterator[StoredBatch]]
+BatchSource = Callable[[], Iterator[StoredBatch]]
 """Returns the batches of one replica, from the start at each call."""
 
 
 @dataclass(slots=True)
-class _Last:
+class _LastRecord:
     """The last record of a key below the end offset.
 
-    `later` means that the key also has a record at or above the end offset.
+    `has_later_record` means that the key also has a record at or above the end offset.
     """
 
     offset: int
     value: bytes | None  # digest; None for a tombstone
-    later: bool
+    has_later_record: bool
 
 
 class _TooManyKeys(Exception):
@@ -52,7 +52,7 @@ class _TooManyKeys(Exception):
 
 
 def first_disagreement(
-    first: Batches, other: Batches, end_offset: int, keys_max: int = KEYS_MAX
+    first: BatchSource, other: BatchSource, end_offset: int, keys_max: int = KEYS_MAX
 ) -> tuple[int, str] | None:
     """Return (offset, difference) of the lowest offset where last records differ, or None.
 
@@ -62,7 +62,7 @@ def first_disagreement(
     while True:
         try:
             disagreements = [
-                _disagreement(first, other, end_offset, part, parts, keys_max)
+                _disagreement_in_part(first, other, end_offset, part, parts, keys_max)
                 for part in range(parts)
             ]
         except _TooManyKeys:
@@ -71,26 +71,32 @@ def first_disagreement(
         return min((item for item in disagreements if item is not None), default=None)
 
 
-def _disagreement(
-    first: Batches, other: Batches, end_offset: int, part: int, parts: int, keys_max: int
+def _disagreement_in_part(
+    first: BatchSource, other: BatchSource, end_offset: int, part: int, parts: int, keys_max: int
 ) -> tuple[int, str] | None:
     left = _last_records(first, end_offset, part, parts, keys_max)
     right = _last_records(other, end_offset, part, parts, keys_max)
     lowest: tuple[int, str] | None = None
     for key in left.keys() | right.keys():
-        difference = _differ(left.get(key), right.get(key))
+        difference = _describe_difference(left.get(key), right.get(key))
         if difference is not None and (lowest is None or difference < lowest):
             lowest = difference
     return lowest
 
 
-def _differ(first: _Last | None, other: _Last | None) -> tuple[int, str] | None:
+def _describe_difference(
+    first: _LastRecord | None, other: _LastRecord | None
+) -> tuple[int, str] | None:
     if first is None or other is None:
         only = first or other
-        if only is None or only.value is None or only.later:
+        if only is None or only.value is None or only.has_later_record:
             return None
         return only.offset, "only one replica has the last record of its key"
-    if (first.offset, first.value) == (other.offset, other.value) or first.later or other.later:
+    if (
+        (first.offset, first.value) == (other.offset, other.value)
+        or first.has_later_record
+        or other.has_later_record
+    ):
         return None
     if first.offset == other.offset:
         return first.offset, "the last records of its key have different values"
@@ -99,10 +105,10 @@ def _differ(first: _Last | None, other: _Last | None) -> tuple[int, str] | None:
 
 
 def _last_records(
-    batches: Batches, end_offset: int, part: int, parts: int, keys_max: int
-) -> dict[bytes, _Last]:
-    aborted = _aborted(batches)
-    last_records: dict[bytes, _Last] = {}
+    batches: BatchSource, end_offset: int, part: int, parts: int, keys_max: int
+) -> dict[bytes, _LastRecord]:
+    aborted = _aborted_ranges(batches)
+    last_records: dict[bytes, _LastRecord] = {}
     for batch in batches():
         header = batch.header
         if header.is_control or not header.record_count:
@@ -122,15 +128,15 @@ def _last_records(
             previous = last_records.get(key)
             if record.offset >= end_offset:
                 if previous is not None:
-                    previous.later = True
+                    previous.has_later_record = True
                 else:
-                    last_records[key] = _Last(record.offset, None, True)
+                    last_records[key] = _LastRecord(record.offset, None, True)
             else:
                 value = record.value
                 digest = (
                     None if value is None else blake2b(value, digest_size=_DIGEST_SIZE).digest()
                 )
-                last_records[key] = _Last(record.offset, digest, False)
+                last_records[key] = _LastRecord(record.offset, digest, False)
             if len(last_records) > keys_max:
                 raise _TooManyKeys
     return last_records
@@ -142,7 +148,7 @@ def _is_aborted(ranges: Sequence[tuple[int, int]], offset: int) -> bool:
     return number >= 0 and offset <= ranges[number][1]
 
 
-def _aborted(batches: Batches) -> dict[int, list[tuple[int, int]]]:
+def _aborted_ranges(batches: BatchSource) -> dict[int, list[tuple[int, int]]]:
     """Return (first offset, offset of the marker) of the aborted transactions by producer id."""
     by_producer: dict[int, list[tuple[int, int]]] = {}
     producers = ProducerState()

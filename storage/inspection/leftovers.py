@@ -9,12 +9,16 @@ from storage import names
 from storage.directories import kafka_directory
 from storage.inspection.report import Severity
 from storage.manifest import marker_files
-from storage.scrubbing.state import STATE_NAME
+from storage.scrubbing.state import STATE_FILE_NAME
 
-_FOR_RECOVERY = ("metadata.copy", "metadata.copy.previous", "quorum.mark")  # broker/node/recovery
-_KAFKAS_LOG_FILES = ("leader-epoch-checkpoint", "quorum-state")
-_KAFKAS_SNAPSHOTS = (".snapshot", ".checkpoint")  # of producers, of the cluster's metadata
-_OF_DAMAGE = {
+_QUORUM_RECOVERY_FILES = (
+    "metadata.copy",
+    "metadata.copy.previous",
+    "quorum.mark",
+)  # broker/node/recovery
+_KAFKA_LOG_FILES = ("leader-epoch-checkpoint", "quorum-state")
+_KAFKA_SNAPSHOT_SUFFIXES = (".snapshot", ".checkpoint")  # of producers, of the cluster's metadata
+_DAMAGE_FILE_FINDINGS = {
     names.TORN_SUFFIX: (Severity.INFO, "an unfinished write that a start cut off; not used"),
     names.CUT_SUFFIX: (Severity.WARNING, "the end of a damaged log, which was cut off; not used"),
     names.GIVEN_UP_SUFFIX: (Severity.INFO, "damaged bytes that were given up; not used"),
@@ -40,9 +44,11 @@ def leftovers_of_log(
             continue
         if suffix == names.LOG_SUFFIX and stem in segments:
             continue
-        if marker_files.is_routine(name) or (suffix in names.DERIVED_SUFFIXES and stem in segments):
+        if marker_files.is_routine_marker(name) or (
+            suffix in names.DERIVED_SUFFIXES and stem in segments
+        ):
             continue
-        severity, message = _fate(name, suffix, found)
+        severity, message = _classify_file(name, suffix, found)
         if completes_swap and suffix in (names.CLEANED_SUFFIX, *names.SEGMENT_SUFFIXES):
             severity, message = Severity.INFO, "the next start completes an interrupted compaction"
         groups.setdefault((severity, message, suffix), []).append(name)
@@ -51,14 +57,14 @@ def leftovers_of_log(
         yield severity, shown, message if len(group) == 1 else f"{len(group)} times: {message}"
 
 
-def _fate(name: str, suffix: str, file_names: Collection[str]) -> tuple[Severity, str]:
-    if suffix in _OF_DAMAGE:
-        return _OF_DAMAGE[suffix]
+def _classify_file(name: str, suffix: str, file_names: Collection[str]) -> tuple[Severity, str]:
+    if suffix in _DAMAGE_FILE_FINDINGS:
+        return _DAMAGE_FILE_FINDINGS[suffix]
     if suffix in names.DERIVED_SUFFIXES:
         return Severity.WARNING, "an index without its segment; removed at the next start"
-    if (meaning := marker_files.explain(name, file_names)) is not None:
+    if (meaning := marker_files.explain_marker(name, file_names)) is not None:
         return Severity.INFO, meaning
-    if name == names.MOVING:
+    if name == names.MOVING_MARKER:
         what = "a copy that is to replace a log in another directory; the next start completes or"
         return Severity.INFO, f"{what} removes it"
     if suffix == names.DELETED_SUFFIX:
@@ -67,14 +73,14 @@ def _fate(name: str, suffix: str, file_names: Collection[str]) -> tuple[Severity
         return Severity.INFO, "an unfinished file; removed at the next start"
     if suffix == names.CLEANED_SUFFIX:
         return Severity.INFO, "an unfinished file of a compaction; removed at the next start"
-    if name in _KAFKAS_LOG_FILES or suffix in _KAFKAS_SNAPSHOTS:
+    if name in _KAFKA_LOG_FILES or suffix in _KAFKA_SNAPSHOT_SUFFIXES:
         return Severity.INFO, "a file of Apache Kafka; not used here"
     return Severity.INFO, "not a file of a log; left alone"
 
 
 def leftovers_of_directory(found: Collection[str]) -> Iterator[Leftover]:
     """Find leftovers among the names in a log directory."""
-    known = (names.META_PROPERTIES, names.STOP_MARK, names.LOCK, names.CHECKPOINTS, STATE_NAME)
+    known = (names.META_PROPERTIES, names.STOP_MARK, names.LOCK, names.CHECKPOINTS, STATE_FILE_NAME)
     optional = (names.BALLAST, names.USED_LOGS, names.PENDING_MOVES)
     for name in sorted(found):
         if name in (*known, *optional) or names.parse_folder(name) is not None:
@@ -96,7 +102,7 @@ def leftovers_of_directory(found: Collection[str]) -> Iterator[Leftover]:
             yield Severity.WARNING, name, "damaged checkpoints, moved aside; never opened again"
         elif name.endswith(names.TEMPORARY_SUFFIX):
             yield Severity.INFO, name, "an unfinished file; not used"
-        elif name in _FOR_RECOVERY:
+        elif name in _QUORUM_RECOVERY_FILES:
             yield Severity.INFO, name, "needed if the controller quorum is lost; keep it"
         elif name in kafka_directory.FILES:
             yield Severity.INFO, name, "a file of Apache Kafka; not used here"

@@ -18,12 +18,12 @@ from storage.inspection.leftovers import leftovers_of_log
 from storage.inspection.report import LogReport, Severity
 from storage.inspection.segment_scan import SegmentScan
 from storage.inspection.selection import LogFolder
-from storage.inspection.stored import StoredLog
-from storage.inspection.verdicts import Verdicts
+from storage.inspection.stored import StoredCheckpoints
+from storage.inspection.verdicts import VerdictPredictor
 from storage.manifest import marker_files
 from storage.manifest.file import ManifestFile
-from storage.manifest.standing import Standing
-from storage.recovery.survey import Circumstances, Source
+from storage.manifest.standing import LogTrust
+from storage.recovery.survey import ManifestSource, RecoveryContext
 from storage.recovery.verdict import Verdict
 from storage.vfs import Vfs
 
@@ -40,7 +40,7 @@ class LogCheck:
         vfs: Vfs,
         log: LogFolder,
         directory: DirectoryFacts,
-        stored: StoredLog | None,
+        stored: StoredCheckpoints | None,
         options: CheckOptions,
         progress: Progress,
     ) -> None:
@@ -55,26 +55,26 @@ class LogCheck:
         report = self._report = LogReport(log.path, log.topic, log.partition, topic_id_text)
         if directory.kafka is not None:
             report.recovery_point = directory.kafka.recovery_point(log.topic, log.partition)
-        circumstances = self._circumstances(log, topic_id)
-        self._verdicts = Verdicts(vfs, log.path, circumstances, report.recovery_point or 0)
+        circumstances = self._recovery_context(log, topic_id)
+        self._verdicts = VerdictPredictor(vfs, log.path, circumstances, report.recovery_point or 0)
         self._scan = SegmentScan(vfs, report, self._verdicts, directory, stored, options, progress)
 
-    def _circumstances(self, log: LogFolder, topic_id: Uuid | None) -> Circumstances:
+    def _recovery_context(self, log: LogFolder, topic_id: Uuid | None) -> RecoveryContext:
         """Return what recovery would know about the log at the next start, judging by the disk."""
-        directory, stored = self._directory, self._stored or StoredLog.unknown()
+        directory, stored = self._directory, self._stored or StoredCheckpoints.unknown()
         file_names, partition = self._vfs.listdir(log.path), log.partition
         manifest = ManifestFile(self._vfs, log.path).read()
         if manifest is not None and not (topic_id and log.topic):  # a copy, or a folder set aside
             topic_id, partition = manifest.topic_id, manifest.partition
         stop = directory.stop or StopState.UNCLEAN
         if stop is StopState.PROCESS_CRASH and (
-            stored.is_unclean or marker_files.says_unclean(file_names)
+            stored.is_unclean or marker_files.has_unclean_marker(file_names)
         ):
             stop = StopState.UNCLEAN
         # Only the checkpoints distinguish a lost manifest from a log that is not imported yet.
         is_known = self._stored is not None or directory.checkpoints_lost
         is_sealed = stop is StopState.CLEAN and directory.has_manifests
-        return Circumstances(
+        return RecoveryContext(
             topic_id or bytes(16),
             partition,
             stop,
@@ -83,9 +83,9 @@ class LogCheck:
             checkpoints_lost=directory.checkpoints_lost,
             expects_manifest=directory.has_manifests
             and is_known
-            and names.MOVING not in file_names,
+            and names.MOVING_MARKER not in file_names,
             compacts=bool(stored.clean_offset or (manifest and manifest.gap_offset)),
-            sealed_timestamp_ms=stored.stop_timestamp_ms if is_sealed else None,
+            clean_stop_timestamp_ms=stored.stop_timestamp_ms if is_sealed else None,
         )
 
     def run(self) -> LogReport:
@@ -109,7 +109,7 @@ class LogCheck:
                 "batches with unused offsets, which is normal after compaction"
             )
             self._report.note(Severity.INFO, self._folder, message)
-        self._check_points(has_segments=bool(readable_bases))
+        self._check_against_checkpoint(has_segments=bool(readable_bases))
         report.verdicts.sort(key=lambda verdict: verdict.base_offset)
         return report
 
@@ -119,7 +119,7 @@ class LogCheck:
         """Return the base offsets of the segments, ascending, and whether each is to be read."""
         report, verdicts, survey = self._report, self._verdicts, self._verdicts.survey
         bases = dict.fromkeys(survey.files, True)
-        for verdict in verdicts.of_files():
+        for verdict in verdicts.judge_files():
             is_before_first = verdict.path == self._folder and verdict.end_offset is not None
             if is_before_first and (self._checkpoint is None or self._scan.has_interrupted_swap):
                 continue  # nothing shows where the log should begin
@@ -154,10 +154,10 @@ class LogCheck:
             report.manifest_generation = survey.record.generation
         if self._verdicts.has_manifest or self._checkpoint or report.verdicts:
             report.standing = self._verdicts.judgement.manifest.standing
-        if survey.record.standing is not Standing.SOUND:
+        if survey.record.standing is not LogTrust.SOUND:
             message = "it may lack records, and has not been compared with a leader yet"
             self._report.note(Severity.INFO, self._folder, message)
-        if survey.source is Source.COPY:
+        if survey.source is ManifestSource.COPY:
             is_unclean = survey.circumstances.stop is StopState.UNCLEAN
             message = (
                 "missing, damaged, or older than its copy in the checkpoints: the next start uses "
@@ -165,14 +165,14 @@ class LogCheck:
             )
             path = os.path.join(self._folder, names.MANIFEST)
             self._report.note(Severity.WARNING if is_unclean else Severity.ERROR, path, message)
-        elif survey.source is Source.MARKERS:
+        elif survey.source is ManifestSource.MARKERS:
             for path in marker_files.unreadable_paths(self._folder, survey.record):
                 message = "its size or its CRC is wrong; the broker replaces it"
                 self._report.note(Severity.WARNING, path, message)
 
     # The checkpoint
 
-    def _check_points(self, *, has_segments: bool) -> None:
+    def _check_against_checkpoint(self, *, has_segments: bool) -> None:
         """Compare the checkpoint with the log."""
         report, checkpoint = self._report, self._checkpoint
         end = report.log_end_offset
@@ -209,7 +209,7 @@ class LogCheck:
             for earlier in report.verdicts
         ):
             return
-        verdict = self._verdicts.of_short_log(end)
+        verdict = self._verdicts.short_log_verdict(end)
         report.verdicts.append(verdict)
         message = f"the log ends at offset {end}, although everything below {synced} was synced"
         if not has_segments:

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
-from storage.manifest.standing import Standing
+from storage.manifest.standing import LogTrust
 from storage.recovery.verdict import Verdict
 
 FINDINGS_MAX = 100
@@ -158,12 +158,12 @@ class LogReport:
     gaps: int = 0  # places where offsets are missing between two batches
     thinned: int = 0  # batches with fewer records than offsets
     manifest_generation: int | None = None  # None without a manifest
-    standing: Standing = Standing.SOUND  # as the manifest and the whole files show
+    standing: LogTrust = LogTrust.SOUND  # as the manifest and the whole files show
     verdicts: list[LogVerdict] = field(default_factory=list)  # ascending
     findings: Findings = field(default_factory=Findings)
 
     @property
-    def is_sound(self) -> bool:
+    def has_no_problems(self) -> bool:
         """Whether there is neither an error nor a warning."""
         counts = self.findings.counts
         return not counts[Severity.ERROR] and not counts[Severity.WARNING]

@@ -11,7 +11,7 @@ from storage.checkpoints.cache import LogKey
 from storage.directories import marks
 from storage.inspection.dump import DumpError, Row, dump_checkpoint
 from storage.inspection.selection import select_logs
-from storage.inspection.stored import StoredLog, open_checkpoints
+from storage.inspection.stored import StoredCheckpoints, open_checkpoints
 from storage.vfs import Vfs
 
 SHOWN_CHARACTERS_MAX = 100
@@ -179,7 +179,7 @@ def bytes_text(data: bytes | None, *, full: bool) -> str:
         return "null"
     try:
         text = data.decode("utf-8")
-        shown = "".join(c if c.isprintable() else _escaped(c) for c in text)
+        shown = "".join(c if c.isprintable() else _escape_character(c) for c in text)
         shown = f"'{shown}'"
     except UnicodeDecodeError:
         shown = f"0x{data.hex()}"
@@ -188,7 +188,7 @@ def bytes_text(data: bytes | None, *, full: bool) -> str:
     return shown
 
 
-def _escaped(character: str) -> str:
+def _escape_character(character: str) -> str:
     return character.encode("unicode_escape").decode("ascii")
 
 
@@ -221,6 +221,6 @@ def dump_checkpoints(vfs: Vfs, path: str) -> Iterator[Row]:
                 if topic_id is None:
                     raise DumpError(f"{log.path} has no readable topic id")
                 key = LogKey(meta.directory_id, topic_id, log.partition)
-                yield dump_checkpoint(log.path, key, StoredLog.load(store, key))
+                yield dump_checkpoint(log.path, key, StoredCheckpoints.load(store, key))
         except DecodeError as error:
             raise DumpError(str(error)) from error

@@ -14,7 +14,7 @@ from storage.inspection.index_files import (
     TIME_ENTRY,
     TRANSACTION_ENTRY,
     OffsetIndexCheck,
-    Report,
+    ReportFault,
     TimeIndexCheck,
     TransactionIndexCheck,
     filled_size,
@@ -23,14 +23,14 @@ from storage.inspection.report import Findings, Severity
 from storage.segments.transaction_index import AbortedTransaction
 from storage.vfs import OpenMode, Vfs
 
-_MADE_AGAIN = "; the next start rebuilds it"
+_REBUILD_NOTE = "; the next start rebuilds it"
 
 
-class Trust(Enum):
+class IndexTrust(Enum):
     """Whether a start trusts the saved indexes of a segment."""
 
-    BELIEVED = "believed"  # the segment ends at or below the index point
-    MADE_AGAIN = "made again"  # the segment ends above the index point
+    TRUSTED = "believed"  # the segment ends at or below the index point
+    REBUILT = "made again"  # the segment ends above the index point
     UNKNOWN = "unknown"  # there is no checkpoint
 
 
@@ -59,7 +59,7 @@ class SegmentIndexes:
         findings: Findings,
         first_known: int,
         sealed: bool,
-        trust: Trust,
+        trust: IndexTrust,
         recovery_point: int | None,
         stopped_cleanly: bool,
     ) -> None:
@@ -72,23 +72,25 @@ class SegmentIndexes:
         self._offsets: OffsetIndexCheck | None = None
         self._times: TimeIndexCheck | None = None
         self._transactions: TransactionIndexCheck | None = None
-        self._aborted = 0
+        self._aborted_count = 0
         self._faults: dict[tuple[str, Severity], _Faults] = {}
-        if self._usable(names.INDEX_SUFFIX, OFFSET_ENTRY):
+        if self._check_index_file(names.INDEX_SUFFIX, OFFSET_ENTRY):
             path = self._stem + names.INDEX_SUFFIX
             self._offsets = OffsetIndexCheck(
-                vfs, path, base_offset, self._reporter(path), exact=trust is Trust.BELIEVED
+                vfs, path, base_offset, self._reporter_for(path), exact=trust is IndexTrust.TRUSTED
             )
-        if self._usable(names.TIME_INDEX_SUFFIX, TIME_ENTRY):
+        if self._check_index_file(names.TIME_INDEX_SUFFIX, TIME_ENTRY):
             path = self._stem + names.TIME_INDEX_SUFFIX
             self._times = TimeIndexCheck(
-                vfs, path, base_offset, self._reporter(path), exact=trust is Trust.BELIEVED
+                vfs, path, base_offset, self._reporter_for(path), exact=trust is IndexTrust.TRUSTED
             )
         self._transactions_end = recovery_point
         path = self._stem + names.TRANSACTION_INDEX_SUFFIX
-        if vfs.exists(path) and self._usable(names.TRANSACTION_INDEX_SUFFIX, TRANSACTION_ENTRY):
+        if vfs.exists(path) and self._check_index_file(
+            names.TRANSACTION_INDEX_SUFFIX, TRANSACTION_ENTRY
+        ):
             self._transactions = TransactionIndexCheck(
-                vfs, path, first_known, recovery_point, self._transaction_fault
+                vfs, path, first_known, recovery_point, self._add_transaction_fault
             )
 
     def batch(self, position: int, header: BatchHeader) -> None:
@@ -101,23 +103,23 @@ class SegmentIndexes:
     def aborted(self, found: AbortedTransaction, *, compacted: bool) -> None:
         """Compare the transaction that the last batch, an abort marker, has aborted."""
         end = self._transactions_end
-        self._aborted += end is None or found.last_offset < end
+        self._aborted_count += end is None or found.last_offset < end
         if self._transactions is not None:
             self._transactions.aborted(found, compacted=compacted)
 
-    def aborted_unknown(self, producer_id: int, marker_offset: int) -> None:
+    def check_abort_without_records(self, producer_id: int, marker_offset: int) -> None:
         """Note an abort marker whose transaction has no records left."""
         if self._transactions is not None:
-            self._transactions.aborted_unknown(producer_id, marker_offset)
+            self._transactions.check_abort_without_records(producer_id, marker_offset)
 
     def finish(self) -> None:
         """End the comparison after the last batch of the segment."""
         if self._offsets is not None and (position := self._offsets.finish()) is not None:
-            self._beyond(names.INDEX_SUFFIX, position)
+            self._report_entries_beyond_end(names.INDEX_SUFFIX, position)
         if self._times is not None:
             if (position := self._times.finish()) is not None:
-                self._beyond(names.TIME_INDEX_SUFFIX, position)
-            elif self._is_done and self._times.last_timestamp != self._times.largest >= 0:
+                self._report_entries_beyond_end(names.TIME_INDEX_SUFFIX, position)
+            elif self._has_final_indexes and self._times.last_timestamp != self._times.largest >= 0:
                 # A start uses the last entry of a sealed or closed segment as its largest
                 # timestamp.
                 self._report(
@@ -127,21 +129,24 @@ class SegmentIndexes:
                 )
         if self._transactions is not None:
             self._transactions.finish()
-        elif self._aborted:
-            self._transaction_fault(
-                None, f"missing, although the segment has {self._aborted} aborted transactions"
+        elif self._aborted_count:
+            self._add_transaction_fault(
+                None,
+                f"missing, although the segment has {self._aborted_count} aborted transactions",
             )
 
     @property
-    def _is_done(self) -> bool:
-        return self._trust is Trust.BELIEVED or (self._trust is Trust.UNKNOWN and self._sealed)
+    def _has_final_indexes(self) -> bool:
+        return self._trust is IndexTrust.TRUSTED or (
+            self._trust is IndexTrust.UNKNOWN and self._sealed
+        )
 
-    def _beyond(self, suffix: str, position: int) -> None:
+    def _report_entries_beyond_end(self, suffix: str, position: int) -> None:
         """Report entries beyond the last batch. A crash after a truncation can leave them."""
         path = self._stem + suffix
         message = "the entries from here on are beyond the last batch"
-        if self._trust is Trust.BELIEVED and not self._stopped_cleanly:
-            self._fault(Severity.WARNING, path, message + _MADE_AGAIN, position=position)
+        if self._trust is IndexTrust.TRUSTED and not self._stopped_cleanly:
+            self._add_fault(Severity.WARNING, path, message + _REBUILD_NOTE, position=position)
         else:
             self._report(path, message, position)
 
@@ -156,14 +161,14 @@ class SegmentIndexes:
             if check is not None:
                 check.close()
 
-    def _usable(self, suffix: str, entry: Struct) -> bool:
+    def _check_index_file(self, suffix: str, entry: Struct) -> bool:
         """Whether the file exists. A missing file and an incomplete last entry are reported."""
         path = self._stem + suffix
         if not self._vfs.exists(path):
-            if self._trust is Trust.BELIEVED:
-                self._fault(Severity.WARNING, path, "missing" + _MADE_AGAIN)
-            elif self._trust is Trust.UNKNOWN and self._sealed:
-                self._fault(Severity.INFO, path, "missing" + _MADE_AGAIN)
+            if self._trust is IndexTrust.TRUSTED:
+                self._add_fault(Severity.WARNING, path, "missing" + _REBUILD_NOTE)
+            elif self._trust is IndexTrust.UNKNOWN and self._sealed:
+                self._add_fault(Severity.INFO, path, "missing" + _REBUILD_NOTE)
             return False
         file = self._vfs.open(path, OpenMode.READ)
         try:
@@ -172,11 +177,11 @@ class SegmentIndexes:
             file.close()
         if size % entry.size:
             self._report(path, f"its {size} bytes are not a multiple of {entry.size}")
-        elif size > filled and self._trust is Trust.BELIEVED:
+        elif size > filled and self._trust is IndexTrust.TRUSTED:
             self._report(path, "there are zeros from here on", filled)
         return True
 
-    def _fault(
+    def _add_fault(
         self, severity: Severity, path: str, message: str, *, position: int | None = None
     ) -> None:
         faults = self._faults.get((path, severity))
@@ -185,16 +190,16 @@ class SegmentIndexes:
         else:
             faults.more += 1
 
-    def _transaction_fault(self, position: int | None, message: str) -> None:
+    def _add_transaction_fault(self, position: int | None, message: str) -> None:
         # Unlike the others, this index is as durable as the log, up to the recovery point.
         path = self._stem + names.TRANSACTION_INDEX_SUFFIX
-        self._fault(Severity.ERROR, path, message, position=position)
+        self._add_fault(Severity.ERROR, path, message, position=position)
 
-    def _reporter(self, path: str) -> Report:
+    def _reporter_for(self, path: str) -> ReportFault:
         return lambda position, message: self._report(path, message, position)
 
     def _report(self, path: str, message: str, position: int | None = None) -> None:
-        if self._trust is Trust.MADE_AGAIN:
-            self._fault(Severity.WARNING, path, message + _MADE_AGAIN, position=position)
+        if self._trust is IndexTrust.REBUILT:
+            self._add_fault(Severity.WARNING, path, message + _REBUILD_NOTE, position=position)
         else:
-            self._fault(Severity.ERROR, path, message, position=position)
+            self._add_fault(Severity.ERROR, path, message, position=position)

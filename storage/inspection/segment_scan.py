@@ -20,21 +20,21 @@ from storage.inspection.batch_faults import (
     header_faults,
     record_faults,
 )
-from storage.inspection.batches import HELD_BYTES_MAX, Damage, StoredBatch, walk_batches
+from storage.inspection.batches import IN_MEMORY_BATCH_BYTES_MAX, Damage, StoredBatch, walk_batches
 from storage.inspection.check_inputs import CheckOptions, DirectoryFacts, Progress
-from storage.inspection.history import History
+from storage.inspection.history import LogHistory
 from storage.inspection.report import Findings, LogReport, LogVerdict, Severity
-from storage.inspection.segment_indexes import SegmentIndexes, Trust
-from storage.inspection.stored import StoredLog
-from storage.inspection.verdicts import Verdicts
+from storage.inspection.segment_indexes import IndexTrust, SegmentIndexes
+from storage.inspection.stored import StoredCheckpoints
+from storage.inspection.verdicts import VerdictPredictor
 from storage.producers.state import ProducerState
 from storage.recovery.verdict import Verdict
-from storage.segments.checksums import Sums
-from storage.segments.entries import Content
+from storage.segments.checksums import RunningChecksums
+from storage.segments.entries import SegmentContent
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
 from storage.vfs import OpenMode, Vfs, VfsFile
 
-_GAPS_LOOKED_INTO_MAX = 64  # per segment, since each gap costs a decompression
+_GAPS_EXAMINED_MAX = 64  # per segment, since each gap costs a decompression
 
 
 class SegmentScan:
@@ -48,9 +48,9 @@ class SegmentScan:
         self,
         vfs: Vfs,
         report: LogReport,
-        verdicts: Verdicts,
+        verdicts: VerdictPredictor,
         directory: DirectoryFacts,
-        stored: StoredLog | None,
+        stored: StoredCheckpoints | None,
         options: CheckOptions,
         progress: Progress,
     ) -> None:
@@ -65,15 +65,17 @@ class SegmentScan:
         self._options = options
         self._progress = progress
         self._next_offset = 0
-        self._gaps_looked_into = 0
+        self._gaps_examined = 0
         self.has_interrupted_swap = any(
             name.endswith(names.SWAP_SUFFIX) for name in verdicts.survey.names
         )
         """Whether a compaction without a manifest was interrupted while it replaced segments."""
-        self._before: tuple[str, StoredBatch] | None = None  # the path and batch of the last batch
+        self._previous_batch: tuple[str, StoredBatch] | None = (
+            None  # the path and batch of the last batch
+        )
         self._bad_batches: Callable[[], list[LogVerdict]] = list  # of the current segment
         self._unreported: list[LogVerdict] = []  # the bad batches that no fault has named
-        self._end: LogVerdict | None = None  # the verdict that ends the log early
+        self._final_verdict: LogVerdict | None = None  # the verdict that ends the log early
 
     def run(
         self,
@@ -86,7 +88,7 @@ class SegmentScan:
         `bases` has their base offsets in ascending order, and whether each segment is to be read.
         """
         self._next_offset = first_offset
-        self._follow_from(first_offset, snapshots)
+        self._restart_history(first_offset, snapshots)
         continues = True
         for base_offset, following in zip_longest(bases, [*bases][1:]):
             if not bases[base_offset]:
@@ -94,18 +96,18 @@ class SegmentScan:
                 continue
             if not continues:
                 self._next_offset = base_offset
-                self._follow_from(base_offset, {})
-            continues = self._segment(base_offset, following)
+                self._restart_history(base_offset, {})
+            continues = self._check_segment(base_offset, following)
         return self._next_offset
 
-    def _follow_from(self, offset: int, snapshots: Mapping[int, ProducerState | None]) -> None:
+    def _restart_history(self, offset: int, snapshots: Mapping[int, ProducerState | None]) -> None:
         """Start a new history at `offset`, since nothing is known about earlier batches."""
-        self._first_known = offset
-        self.history = History(offset, snapshots)
+        self._first_known_offset = offset
+        self.history = LogHistory(offset, snapshots)
 
     # Batches
 
-    def _segment(self, base_offset: int, following: int | None) -> bool:
+    def _check_segment(self, base_offset: int, following: int | None) -> bool:
         """Check one segment. Returns False if a running broker has removed it meanwhile."""
         report, path = self._report, self._verdicts.path_of(base_offset)
         try:
@@ -119,27 +121,29 @@ class SegmentScan:
             size, leader_epoch = file.size(), self.history.last_epoch
             report.size += size
             self._next_offset = max(self._next_offset, base_offset)
-            self._gaps_looked_into, self._unreported = 0, []
+            self._gaps_examined, self._unreported = 0, []
             self._bad_batches = cache(
                 lambda: self._judge_batches(file, size, base_offset, following, leader_epoch)
             )
             verdict_count = len(report.verdicts)
             content = self._read_segment(path, file, size, base_offset, following)
             if following is not None and following > self._next_offset:
-                self._gap_between(size, following)
+                self._report_gap_between_segments(size, following)
         for verdict in self._unreported:
             self._report.add_verdict(verdict)
-        if self._end is None and len(report.verdicts) == verdict_count:
+        if self._final_verdict is None and len(report.verdicts) == verdict_count:
             is_other = content not in (None, self._verdicts.content_of(base_offset))
-            if is_other and (other := self._verdicts.of_other_content(base_offset)):
+            if is_other and (other := self._verdicts.digest_mismatch_verdict(base_offset)):
                 self._report.add_verdict(other)
             else:
-                report.verdicts.append(self._verdicts.of_intact(base_offset, self._next_offset))
+                report.verdicts.append(
+                    self._verdicts.intact_verdict(base_offset, self._next_offset)
+                )
         return True
 
     def _read_segment(
         self, path: str, file: VfsFile, size: int, base_offset: int, following: int | None
-    ) -> Content | None:
+    ) -> SegmentContent | None:
         """Return the content of the bytes that the manifest describes, or None if it is unknown."""
         report = self._report
         # During a pending swap, some of the indexes are already the new files.
@@ -148,15 +152,17 @@ class SegmentScan:
             self._folder,
             base_offset,
             findings=Findings() if self._verdicts.is_swapped(base_offset) else report.findings,
-            first_known=self._first_known,
+            first_known=self._first_known_offset,
             sealed=following is not None,
-            trust=self._trust(base_offset, following),
+            trust=self._index_trust(base_offset, following),
             # If the checkpoints do not know a log, none of its indexes are trusted.
             recovery_point=report.recovery_point if self._stored is None or self._checkpoint else 0,
             stopped_cleanly=self._stopped_cleanly,
         )
         recorded = self._verdicts.content_of(base_offset)
-        sums = Sums.empty(base_offset, has_blocks=recorded is not None and recorded.has_blocks)
+        sums = RunningChecksums.empty(
+            base_offset, has_blocks=recorded is not None and recorded.has_blocks
+        )
         try:
             for batch in self._walk(path, file, size, base_offset, following, indexes):
                 if recorded is not None and sums.size < recorded.size:
@@ -165,12 +171,12 @@ class SegmentScan:
                     sums.add(batch.header, b"")
             indexes.finish()
         except Damage as damage:
-            if following is not None and self._gone_meanwhile(following):
+            if following is not None and self._is_segment_removed(following):
                 self._report.note(Severity.INFO, path, "the broker compacted it while it was read")
             else:
                 left = size - damage.position
                 message = f"{damage.cause}; {left} bytes from here on were not read"
-                self._fault(path, damage.position, self._next_offset, message)
+                self._report_fault_at(path, damage.position, self._next_offset, message)
             self._next_offset = max(self._next_offset, following or 0)
         finally:
             indexes.close()
@@ -196,17 +202,17 @@ class SegmentScan:
             if header.last_offset - base_offset > RELATIVE_OFFSET_MAX:
                 raise Damage(position, f"a batch ends at offset {header.last_offset}, too far away")
             if header.base_offset > self._next_offset:
-                self._gap(path, position, header.base_offset)
-            self._batch(path, batch)
+                self._report_gap(path, position, header.base_offset)
+            self._check_batch(path, batch)
             indexes.batch(position, header)
             if batch.crc_ok and batch.data is not None:
-                self._follow(path, position, header, batch.data, indexes)
+                self._add_to_history(path, position, header, batch.data, indexes)
             self._next_offset = max(self._next_offset, header.next_offset)
             self._progress(header.size)
-            self._before = (path, StoredBatch(position, header, batch.crc_ok, None))
+            self._previous_batch = (path, StoredBatch(position, header, batch.crc_ok, None))
             yield batch
 
-    def _batch(self, path: str, batch: StoredBatch) -> None:
+    def _check_batch(self, path: str, batch: StoredBatch) -> None:
         """Check one batch, by itself and compared with the batch before it."""
         report, header = self._report, batch.header
         report.batches += 1
@@ -222,16 +228,18 @@ class SegmentScan:
                 try:
                     faults += record_faults(header, batch.data)
                 except DecodeError as error:
-                    self._unreadable(path, batch, f"its records cannot be read: {error}")
+                    self._report_unreadable(path, batch, f"its records cannot be read: {error}")
                 else:
                     if cause := frame_fault(header, batch.data):
-                        self._unreadable(
+                        self._report_unreadable(
                             path, batch, f"Java clients cannot read its records: {cause}"
                         )
         for fault in faults:
-            self._fault(path, batch.position, header.base_offset, f"a batch is damaged: {fault}")
+            self._report_fault_at(
+                path, batch.position, header.base_offset, f"a batch is damaged: {fault}"
+            )
 
-    def _unreadable(self, path: str, batch: StoredBatch, cause: str) -> None:
+    def _report_unreadable(self, path: str, batch: StoredBatch, cause: str) -> None:
         """Report an error even if the batch is not synced, since no start repairs it."""
         header = batch.header
         message = (
@@ -240,7 +248,7 @@ class SegmentScan:
         )
         self._report.note(Severity.ERROR, path, message, batch.position, header.base_offset)
 
-    def _follow(
+    def _add_to_history(
         self,
         path: str,
         position: int,
@@ -252,14 +260,14 @@ class SegmentScan:
         try:
             marker, aborted = self.history.note(header, data, compacted=compacted)
         except DecodeError as error:
-            self._fault(path, position, header.base_offset, f"a control batch: {error}")
+            self._report_fault_at(path, position, header.base_offset, f"a control batch: {error}")
             return
         if aborted is not None:
             indexes.aborted(aborted, compacted=compacted)
         elif marker is not None and marker.control_type is ControlRecordType.ABORT:
-            indexes.aborted_unknown(header.producer_id, marker.offset)
+            indexes.check_abort_without_records(header.producer_id, marker.offset)
 
-    def _gap_between(self, size: int, following: int) -> None:
+    def _report_gap_between_segments(self, size: int, following: int) -> None:
         """Report that a segment of `size` bytes ends before the next one begins.
 
         Only Kafka's compaction does that.
@@ -267,13 +275,13 @@ class SegmentScan:
         path = self._verdicts.path_of(following)
         if self.has_interrupted_swap or not (self._checkpoint or self._verdicts.has_manifest):
             self._bad_batches = list
-            self._gap(path, 0, following)
+            self._report_gap(path, 0, following)
             return
         self._report.gaps += 1
         message = f"the segment before ends at offset {self._next_offset}, but this begins later"
         self._report_fault(self._verdict_at(size), path, 0, following, message)
 
-    def _gap(self, path: str, position: int, offset: int) -> None:
+    def _report_gap(self, path: str, position: int, offset: int) -> None:
         """Report that the offsets up to `offset` are missing.
 
         Compaction leaves gaps, but it also removes records without a key. If such a record is
@@ -281,21 +289,21 @@ class SegmentScan:
         self._report.gaps += 1
         message = f"offsets {self._next_offset} to {offset - 1} are missing"
         if not self._options.gaps_allowed:
-            self._fault(path, position, offset, message)
-        elif self._keyless_before():
+            self._report_fault_at(path, position, offset, message)
+        elif self._previous_has_keyless_record():
             message += ", after records without keys: no compaction did this"
-            self._fault(path, position, offset, message)
+            self._report_fault_at(path, position, offset, message)
 
-    def _keyless_before(self) -> bool:
+    def _previous_has_keyless_record(self) -> bool:
         """Whether the last batch has a record without a key.
 
         Returns False if that was not checked.
         """
-        self._gaps_looked_into += 1
-        if self._before is None or self._gaps_looked_into > _GAPS_LOOKED_INTO_MAX:
+        self._gaps_examined += 1
+        if self._previous_batch is None or self._gaps_examined > _GAPS_EXAMINED_MAX:
             return False
-        path, batch = self._before
-        if batch.header.size > HELD_BYTES_MAX:
+        path, batch = self._previous_batch
+        if batch.header.size > IN_MEMORY_BATCH_BYTES_MAX:
             return False
         file = self._vfs.open(path, OpenMode.READ)
         try:
@@ -306,22 +314,22 @@ class SegmentScan:
 
     # Severity of faults
 
-    def _gone_meanwhile(self, base_offset: int) -> bool:
+    def _is_segment_removed(self, base_offset: int) -> bool:
         name = names.segment_name(base_offset) + names.LOG_SUFFIX
         return name not in self._vfs.listdir(self._folder)
 
-    def _trust(self, base_offset: int, following: int | None) -> Trust:
+    def _index_trust(self, base_offset: int, following: int | None) -> IndexTrust:
         if self._checkpoint is None:
             synced = self._report.recovery_point or 0
             is_open = following is None or following > synced
             is_killed = self._directory.stop not in (None, StopState.CLEAN)
             is_rebuilt = self._stored is not None or (is_killed and is_open)
-            return Trust.MADE_AGAIN if is_rebuilt else Trust.UNKNOWN
+            return IndexTrust.REBUILT if is_rebuilt else IndexTrust.UNKNOWN
         if following is None:  # only a clean stop saves the indexes of the last segment
             is_trusted = self._stopped_cleanly and self._checkpoint.index_point > base_offset
         else:
             is_trusted = following <= self._checkpoint.index_point
-        return Trust.BELIEVED if is_trusted else Trust.MADE_AGAIN
+        return IndexTrust.TRUSTED if is_trusted else IndexTrust.REBUILT
 
     def _judge_batches(
         self, file: VfsFile, size: int, base_offset: int, following: int | None, leader_epoch: int
@@ -330,14 +338,14 @@ class SegmentScan:
 
         This reads the segment again, so it is called only after a fault.
         """
-        if self._end is not None:
+        if self._final_verdict is not None:
             return []
-        judged = self._verdicts.of_batches(file, size, base_offset, following, leader_epoch)
+        judged = self._verdicts.judge_batches(file, size, base_offset, following, leader_epoch)
         # A start closes the gap that another program's compaction has left after a segment.
         is_ottla_log = self._checkpoint is not None or self._verdicts.has_manifest
         verdicts = [verdict for verdict in judged if is_ottla_log or verdict.size != 0]
         if verdicts and verdicts[-1].end_offset is None:
-            self._end = verdicts[-1]
+            self._final_verdict = verdicts[-1]
         self._unreported = [*verdicts]
         return verdicts
 
@@ -347,9 +355,9 @@ class SegmentScan:
         number = bisect_right(verdicts, position, key=lambda verdict: verdict.position or 0)
         if number and verdicts[number - 1].covers(position):
             return verdicts[number - 1]
-        return None if verdicts and verdicts[-1] is self._end else self._end
+        return None if verdicts and verdicts[-1] is self._final_verdict else self._final_verdict
 
-    def _fault(self, path: str, position: int, offset: int, message: str) -> None:
+    def _report_fault_at(self, path: str, position: int, offset: int, message: str) -> None:
         """Report a fault at the current end of the log."""
         self._report_fault(self._verdict_at(position), path, position, offset, message)
 

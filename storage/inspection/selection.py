@@ -49,7 +49,7 @@ def select_logs(vfs: Vfs, paths: Sequence[str]) -> list[Selection]:
                 selections[directory] = Selection(
                     directory, False, (*known.logs, _log_folder(path))
                 )
-        elif _is_directory(vfs, path, entries):
+        elif _is_log_directory(vfs, path, entries):
             logs: list[LogFolder] = []
             for name in entries:
                 folder = os.path.join(path, name)
@@ -60,7 +60,7 @@ def select_logs(vfs: Vfs, paths: Sequence[str]) -> list[Selection]:
         else:
             raise ConfigError(
                 f"{path} is neither a log directory nor the folder of a partition"
-                + _hint(vfs, path, entries)
+                + _parent_directory_hint(vfs, path, entries)
             )
     return list(selections.values())
 
@@ -71,14 +71,14 @@ def _is_log(entries: Sequence[str]) -> bool:
     )
 
 
-def _is_directory(vfs: Vfs, path: str, entries: Sequence[str]) -> bool:
+def _is_log_directory(vfs: Vfs, path: str, entries: Sequence[str]) -> bool:
     if names.META_PROPERTIES in entries or names.STOP_MARK in entries:
         return True
     inside = [os.path.join(path, name) for name in entries if names.parse_folder(name)]
     return any(vfs.is_dir(folder) and _is_log(vfs.listdir(folder)) for folder in inside)
 
 
-def _hint(vfs: Vfs, path: str, entries: Sequence[str]) -> str:
+def _parent_directory_hint(vfs: Vfs, path: str, entries: Sequence[str]) -> str:
     """Return a hint if `path` is only the parent of a log directory: "data" for "data/log"."""
     for name in entries:
         inner = os.path.join(path, name)

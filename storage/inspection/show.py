@@ -37,7 +37,7 @@ def table_rows(directory: DirectoryReport) -> list[list[str]]:
             str(log.first_offset if log.log_start_offset is None else log.log_start_offset),
             "?" if log.recovery_point is None else str(log.recovery_point),
             str(log.log_end_offset),
-            found_text(log),
+            findings_summary(log),
             verdict_text(log),
         ]
         for log in directory.logs
@@ -61,32 +61,32 @@ def finding_lines(findings: Findings) -> Iterator[str]:
     for severity in Severity:
         for finding in findings.kept:
             if finding.severity is severity:
-                yield _line(finding)
+                yield _format_finding(finding)
     if findings.omitted_count:
         yield f"… and {findings.omitted_count} more of these"
 
 
-def first_lines(findings: Findings) -> Iterator[str]:
+def first_problem_lines(findings: Findings) -> Iterator[str]:
     """Yield the first error and the first warning, each with the number of others."""
     for severity in (Severity.ERROR, Severity.WARNING):
         first = next((finding for finding in findings.kept if finding.severity is severity), None)
         if first is not None:
             more = findings.counts[severity] - 1
             rest = f" (and {more} more {severity.value}{'s' * (more > 1)} here)" if more else ""
-            yield _line(first) + rest
+            yield _format_finding(first) + rest
 
 
 def problem_lines(directory: DirectoryReport) -> Iterator[str]:
     """Yield the problems of a directory and its logs, in at most `LINES_MAX` lines."""
     groups = [directory.findings, *(log.findings for log in directory.logs)]
-    lines = [line for findings in groups for line in first_lines(findings)]
+    lines = [line for findings in groups for line in first_problem_lines(findings)]
     lines.sort(key=lambda line: not line.startswith(Severity.ERROR.value))
     yield from lines[:LINES_MAX]
     if len(lines) > LINES_MAX:
         yield f"… and {len(lines) - LINES_MAX} more: use --json to see them all"
 
 
-def _line(finding: Finding) -> str:
+def _format_finding(finding: Finding) -> str:
     where = finding.path
     if finding.position is not None:
         where += f", byte {finding.position}"
@@ -106,7 +106,7 @@ def verdict_text(log: LogReport) -> str:
     return "?" if log.findings.errors else Verdict.INTACT.value
 
 
-def found_text(log: LogReport) -> str:
+def findings_summary(log: LogReport) -> str:
     """Summarize the findings of a log in a few words."""
     parts: list[str] = []
     for severity in Severity:
@@ -128,13 +128,13 @@ def size_text(size: int) -> str:
     return f"{value:.1f} TB"
 
 
-def agreement(comparisons: Sequence[Comparison]) -> str:
+def agreement_line(comparisons: Sequence[Comparison]) -> str:
     """Return a line that reports how many pairs of replicas agree."""
     agreeing_count = sum(not comparison.differs for comparison in comparisons)
     return f"{agreeing_count} of {len(comparisons)} pairs of replicas agree"
 
 
-def summary(directories: Sequence[DirectoryReport], differences: int) -> str:
+def summary_line(directories: Sequence[DirectoryReport], differences: int) -> str:
     """Return the last line of the output."""
     logs = [log for directory in directories for log in directory.logs]
     counts = dict.fromkeys(Severity, 0)

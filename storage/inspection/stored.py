@@ -98,7 +98,7 @@ class ReadOnlyStore:
 
 
 @dataclass(slots=True)
-class StoredLog:
+class StoredCheckpoints:
     """The checkpoints of one log. Lost values are None or empty."""
 
     checkpoint: LogCheckpoint | None
@@ -110,12 +110,12 @@ class StoredLog:
     stop_timestamp_ms: int | None = None  # the time of its directory's last clean stop
 
     @classmethod
-    def unknown(cls) -> StoredLog:
+    def unknown(cls) -> StoredCheckpoints:
         """Return the value for a log without any checkpoint."""
         return cls(None, None, None, {})
 
     @classmethod
-    def load(cls, checkpoints: Checkpoints, key: LogKey) -> StoredLog:
+    def load(cls, checkpoints: Checkpoints, key: LogKey) -> StoredCheckpoints:
         """Read the checkpoints of a log. Raises DecodeError if the store is damaged."""
         snapshots: dict[int, ProducerState | None] = {}
         for offset in checkpoints.snapshot_offsets(key):

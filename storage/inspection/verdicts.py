@@ -17,39 +17,41 @@ from crc32c import crc32c
 from storage import names
 from storage.directories.directory import StopState
 from storage.inspection.report import LogVerdict, Severity
-from storage.manifest.standing import Standing
+from storage.manifest.standing import LogTrust
 from storage.recovery.log_tail import measure_bad_batches
-from storage.recovery.survey import Circumstances, Source, Survey, take_survey
+from storage.recovery.survey import FolderSurvey, ManifestSource, RecoveryContext, take_survey
 from storage.recovery.verdict import Finding, Verdict, judge, judge_bad_batches
-from storage.segments.checked_batches import CHUNK_BYTES, Batches, Damage
-from storage.segments.entries import Content, TransactionSum
+from storage.segments.checked_batches import CHUNK_BYTES, BatchWalker, Damage
+from storage.segments.entries import SegmentContent, TransactionIndexChecksum
 from storage.vfs import Vfs, VfsFile, read_file
 
 _SURVEYS_MAX: Final = 5
-_REPAIR: Final = "the broker repairs them from another replica or the archive"
-_NEXT_START: Final = {
+_REPAIR_TEXT: Final = "the broker repairs them from another replica or the archive"
+_NEXT_START_TEXTS: Final = {
     Verdict.INTACT: "the next start keeps it",
     Verdict.TORN: "the next start truncates the log here, and keeps the bytes in a .torn file",
-    Verdict.DAMAGED: _REPAIR,
-    Verdict.MISSING: _REPAIR,
-    Verdict.FOREIGN: f"the next start renames the file to *.replaced, and {_REPAIR}",
+    Verdict.DAMAGED: _REPAIR_TEXT,
+    Verdict.MISSING: _REPAIR_TEXT,
+    Verdict.FOREIGN: f"the next start renames the file to *.replaced, and {_REPAIR_TEXT}",
     Verdict.DELETED: "the next start removes the file",
     Verdict.LEFTOVER: "the next start renames the file to *.replaced",
     Verdict.UNPROVEN: "the next start truncates the log here, and keeps the bytes in a .cut file",
 }
-_TORN_SEALED: Final = "the next start moves these bytes to a .torn file"
-_SCRUB: Final = f"the next scrub or compaction renames the file to *.replaced, and {_REPAIR}"
-_COPIED_ANEW: Final = "the next start copies the log anew from its leader"
-_ALONE: Final = "the only replica serves what it has"
+_TORN_SEALED_TEXT: Final = "the next start moves these bytes to a .torn file"
+_SCRUB_TEXT: Final = (
+    f"the next scrub or compaction renames the file to *.replaced, and {_REPAIR_TEXT}"
+)
+_RECOPY_TEXT: Final = "the next start copies the log anew from its leader"
+_ONLY_REPLICA_TEXT: Final = "the only replica serves what it has"
 
 
-def take_steady_survey(vfs: Vfs, folder: str, circumstances: Circumstances) -> Survey:
+def take_stable_survey(vfs: Vfs, folder: str, circumstances: RecoveryContext) -> FolderSurvey:
     """Return a survey during which no running broker has changed the folder.
 
     A broker writes the manifest before it changes a listed file. So a survey counts if the next one
     finds the same manifest and the same segments.
     """
-    previous: Survey | None = None
+    previous: FolderSurvey | None = None
     for _ in range(_SURVEYS_MAX):
         with contextlib.suppress(FileNotFoundError):
             survey = take_survey(vfs, folder, circumstances)
@@ -64,7 +66,7 @@ def take_steady_survey(vfs: Vfs, folder: str, circumstances: Circumstances) -> S
     return take_survey(vfs, folder, circumstances)
 
 
-class Verdicts:
+class VerdictPredictor:
     """Computes recovery's verdicts on one log.
 
     `synced_offset` is a recovery point from a source that recovery does not read, such as Kafka's
@@ -72,15 +74,15 @@ class Verdicts:
     """
 
     def __init__(
-        self, vfs: Vfs, folder: str, circumstances: Circumstances, synced_offset: int = 0
+        self, vfs: Vfs, folder: str, circumstances: RecoveryContext, synced_offset: int = 0
     ) -> None:
         self._vfs = vfs
         self._folder = folder
         self._circumstances = replace(circumstances, is_replicated=True)
-        self.survey = take_steady_survey(vfs, folder, self._circumstances)
+        self.survey = take_stable_survey(vfs, folder, self._circumstances)
         self.judgement = judge(self.survey)
         self.synced_offset = max(self.judgement.synced_offset, synced_offset)
-        self.has_manifest = self.survey.source is not Source.MARKERS
+        self.has_manifest = self.survey.source is not ManifestSource.MARKERS
         self._entries = {entry.base_offset: entry for entry in self.judgement.manifest.segments}
 
     def path_of(self, base_offset: int) -> str:
@@ -92,51 +94,53 @@ class Verdicts:
         swap = self.survey.record.pending_swap
         return self.survey.completes_swap and swap is not None and swap[0] == base_offset
 
-    def of_files(self) -> Iterator[LogVerdict]:
+    def judge_files(self) -> Iterator[LogVerdict]:
         """Yield the verdicts on whole files.
 
-        A file that is too short is left to `of_batches`, which finds its end.
+        A file that is too short is left to `judge_batches`, which finds its end.
         """
         for finding in self.judgement.findings:
             file = self.survey.files.get(finding.base_offset)
             if finding.verdict is not Verdict.MISSING or not (file and file.size):
-                yield self._of_file(finding)
+                yield self._judge_file(finding)
 
-    def _of_file(self, finding: Finding) -> LogVerdict:
+    def _judge_file(self, finding: Finding) -> LogVerdict:
         verdict, base_offset, manifest = (
             finding.verdict,
             finding.base_offset,
             self.judgement.manifest,
         )
-        path, next_start = self.path_of(base_offset), _NEXT_START[verdict]
+        path, next_start = self.path_of(base_offset), _NEXT_START_TEXTS[verdict]
         severity = {Verdict.DELETED: Severity.INFO, Verdict.LEFTOVER: Severity.WARNING}.get(
             verdict, Severity.ERROR
         )
         if verdict is Verdict.UNPROVEN:
-            path, next_start = self._folder, f"{_COPIED_ANEW}; {_ALONE}"
-            if manifest.standing is Standing.START_UNPROVEN:
-                next_start = f"{_COPIED_ANEW}, unless the leader has deleted them; {_ALONE}"
+            path, next_start = self._folder, f"{_RECOPY_TEXT}; {_ONLY_REPLICA_TEXT}"
+            if manifest.standing is LogTrust.START_UNPROVEN:
+                next_start = (
+                    f"{_RECOPY_TEXT}, unless the leader has deleted them; {_ONLY_REPLICA_TEXT}"
+                )
         if finding.end_offset is not None and not manifest.segments:  # before the first file
             path, base_offset = self._folder, max(base_offset, manifest.start_offset)
             if self._circumstances.stop is not StopState.CLEAN:
                 severity = Severity.WARNING  # a crash can lose the record of a deletion
         if self.judgement.stays_closed:
-            next_start = self._without_its_end
+            next_start = self._lost_end_text
         return LogVerdict(
             verdict, severity, path, base_offset, finding.end_offset, finding.reason, next_start
         )
 
     @property
-    def _without_its_end(self) -> str:
-        alone = _ALONE if self.has_manifest else "the only replica stays closed"
-        return f"{_COPIED_ANEW}; {alone}"
+    def _lost_end_text(self) -> str:
+        alone = _ONLY_REPLICA_TEXT if self.has_manifest else "the only replica stays closed"
+        return f"{_RECOPY_TEXT}; {alone}"
 
-    def of_intact(self, base_offset: int, end_offset: int) -> LogVerdict:
+    def intact_verdict(self, base_offset: int, end_offset: int) -> LogVerdict:
         path, verdict = self.path_of(base_offset), Verdict.INTACT
-        reason, next_start = "no fault was found", _NEXT_START[verdict]
+        reason, next_start = "no fault was found", _NEXT_START_TEXTS[verdict]
         return LogVerdict(verdict, Severity.INFO, path, base_offset, end_offset, reason, next_start)
 
-    def of_short_log(self, end_offset: int) -> LogVerdict:
+    def short_log_verdict(self, end_offset: int) -> LogVerdict:
         """Return the verdict on a log that ends at `end_offset`, below `synced_offset`."""
         return LogVerdict(
             Verdict.MISSING,
@@ -145,10 +149,10 @@ class Verdicts:
             end_offset,
             self.synced_offset,
             "the log ends below what was synced",
-            self._without_its_end,
+            self._lost_end_text,
         )
 
-    def of_batches(
+    def judge_batches(
         self, file: VfsFile, size: int, base_offset: int, following: int | None, leader_epoch: int
     ) -> Iterator[LogVerdict]:
         """Yield the verdicts on the bad batches in a segment, in order.
@@ -156,7 +160,7 @@ class Verdicts:
         `leader_epoch` is the last leader epoch before the segment.
         """
         circumstances, path = self._circumstances, self.path_of(base_offset)
-        batches = Batches(
+        batches = BatchWalker(
             file,
             size,
             base_offset,
@@ -184,13 +188,13 @@ class Verdicts:
             end, offset = position, item.base_offset
             if (kept := judged.kept) is not None:
                 end, offset = position + kept.size, kept.end_offset
-                yield self._of_range(base_offset, kept, size)
+                yield self._range_verdict(base_offset, kept, size)
             if judged.verdict is Verdict.MISSING:
-                yield replace(self.of_short_log(offset), path=path, position=end)
+                yield replace(self.short_log_verdict(offset), path=path, position=end)
                 return
             if judged.verdict is not Verdict.DAMAGED:
                 if end < size or following not in (None, offset):
-                    verdict, next_start = judged.verdict, _NEXT_START[judged.verdict]
+                    verdict, next_start = judged.verdict, _NEXT_START_TEXTS[judged.verdict]
                     yield LogVerdict(
                         verdict, Severity.WARNING, path, offset, None, item.reason, next_start, end
                     )
@@ -198,10 +202,10 @@ class Verdicts:
         if end < size:
             reason = "bytes follow the segment's last batch"
             yield LogVerdict(
-                Verdict.TORN, Severity.WARNING, path, offset, offset, reason, _TORN_SEALED, end
+                Verdict.TORN, Severity.WARNING, path, offset, offset, reason, _TORN_SEALED_TEXT, end
             )
 
-    def _of_range(self, base_offset: int, damage: Damage, size: int) -> LogVerdict:
+    def _range_verdict(self, base_offset: int, damage: Damage, size: int) -> LogVerdict:
         content = self.content_of(base_offset)
         is_cut = content is not None and damage.position + damage.size == size < content.size
         verdict = Verdict.MISSING if is_cut or not damage.size else Verdict.DAMAGED
@@ -212,17 +216,17 @@ class Verdicts:
             damage.base_offset,
             damage.end_offset,
             damage.reason,
-            self._without_its_end if self.judgement.stays_closed else _REPAIR,
+            self._lost_end_text if self.judgement.stays_closed else _REPAIR_TEXT,
             damage.position,
             damage.size,
         )
 
-    def content_of(self, base_offset: int) -> Content | None:
+    def content_of(self, base_offset: int) -> SegmentContent | None:
         """Return the size and digest that the log manifest records for a segment, or None."""
         entry = self._entries.get(base_offset)
         return entry.content if entry else None
 
-    def of_other_content(self, base_offset: int) -> LogVerdict | None:
+    def digest_mismatch_verdict(self, base_offset: int) -> LogVerdict | None:
         """Return the verdict on a segment whose batches contradict its digest.
 
         Returns None if a running broker has changed the segment and its digest meanwhile.
@@ -239,7 +243,7 @@ class Verdicts:
             base_offset,
             entry.end_offset,
             f"{what} differs from the manifest",
-            _SCRUB,
+            _SCRUB_TEXT,
         )
 
     def wrong_transaction_indexes(self) -> list[str]:
@@ -250,14 +254,14 @@ class Verdicts:
             for base_offset in self.survey.files
             if base_offset in sums
             and not self.is_swapped(base_offset)
-            and not self._matches(base_offset, sums[base_offset])
+            and not self._index_matches_checksum(base_offset, sums[base_offset])
         ]
         current_sums = self._survey_again().transaction_sums if wrong else {}
         return [
             self._index_path(offset) for offset in wrong if current_sums.get(offset) == sums[offset]
         ]
 
-    def _matches(self, base_offset: int, checksum: TransactionSum) -> bool:
+    def _index_matches_checksum(self, base_offset: int, checksum: TransactionIndexChecksum) -> bool:
         try:
             entries = read_file(self._vfs, self._index_path(base_offset))[: checksum.size]
         except FileNotFoundError:
@@ -268,7 +272,7 @@ class Verdicts:
         name = names.segment_name(base_offset) + names.TRANSACTION_INDEX_SUFFIX
         return os.path.join(self._folder, name)
 
-    def _survey_again(self) -> Survey:
+    def _survey_again(self) -> FolderSurvey:
         if self._circumstances.stop is StopState.CLEAN:
             return self.survey
-        return take_steady_survey(self._vfs, self._folder, self._circumstances)
+        return take_stable_survey(self._vfs, self._folder, self._circumstances)

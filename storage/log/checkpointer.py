@@ -9,9 +9,9 @@ from __future__ import annotations
 import weakref
 
 from storage.checkpoints.cache import Checkpoints, LogCheckpoint
-from storage.log.facts import LogFacts
+from storage.log.facts import ManifestFacts
 from storage.log.snapshots import LogSnapshots
-from storage.log.state import SharedState
+from storage.log.state import SharedLogState
 
 
 class Checkpointer:
@@ -22,12 +22,12 @@ class Checkpointer:
 
     def __init__(
         self,
-        log: SharedState,
+        log: SharedLogState,
         checkpoints: Checkpoints,
         snapshots: LogSnapshots,
-        facts: LogFacts,
+        facts: ManifestFacts,
     ) -> None:
-        self._log: SharedState = weakref.proxy(log)
+        self._log: SharedLogState = weakref.proxy(log)
         self._checkpoints = checkpoints
         self._snapshots = snapshots
         self._facts = facts
@@ -55,7 +55,7 @@ class Checkpointer:
         """Commit the noted state of all logs to the checkpoints on disk. Blocks. Raises OSError."""
         self._checkpoints.commit()
 
-    def may_be_noted_above(self, offset: int) -> bool:
+    def may_hold_offset_above(self, offset: int) -> bool:
         """Whether the checkpoints may hold a recovery point or log start above `offset`."""
         noted = self.noted
         return noted is not None and max(noted.recovery_point, noted.log_start_offset) > offset
@@ -73,7 +73,7 @@ class Checkpointer:
         depends on. On a full disk, freeing space comes first.
         """
         log = self._log
-        count, noted = log.segment_list.count_due(now_ms), self.noted
+        count, noted = log.segment_list.count_unlinkable(now_ms), self.noted
         is_noted = noted is None or noted.log_start_offset >= log.segment_list.base_offsets[0]
         if is_noted and (count or log.recorder.has_start_marker):
             is_committed = self._checkpoints.try_commit()

@@ -22,7 +22,7 @@ from storage import names
 from storage.errors import DISK_FULL, NO_DESCRIPTOR, IndexesNotSaved
 from storage.log.offsets import LogOffsets
 from storage.log.snapshots import LogSnapshots
-from storage.log.state import SharedState
+from storage.log.state import SharedLogState
 from storage.segments.entries import SegmentEntry
 from storage.segments.segment import Segment
 from storage.vfs import OpenMode
@@ -31,8 +31,8 @@ from storage.vfs import OpenMode
 class Durability:
     """Flushes one log, and tracks which of its files and names need a sync."""
 
-    def __init__(self, log: SharedState, offsets: LogOffsets, snapshots: LogSnapshots) -> None:
-        self._log: SharedState = weakref.proxy(log)
+    def __init__(self, log: SharedLogState, offsets: LogOffsets, snapshots: LogSnapshots) -> None:
+        self._log: SharedLogState = weakref.proxy(log)
         self._offsets: LogOffsets = weakref.proxy(offsets)
         self._snapshots = snapshots
         self._vfs = log.vfs
@@ -40,13 +40,15 @@ class Durability:
         self._recorder = log.recorder
         self.flushed_ms = log.clock.now_ms()
         self.names_dirty = True  # the folder's entries have changed since the last sync
-        self._identity_dirty = True  # partition.metadata or the folder's own name is not synced
+        self._is_metadata_file_dirty = (
+            True  # partition.metadata or the folder's own name is not synced
+        )
         self._flush_lock = threading.Lock()  # one flush at a time
         # Another folder whose entries must be synced before anything in this log counts as durable.
-        self.sync_also: str | None = None
+        self.extra_folder_to_sync: str | None = None
 
     @property
-    def has_sealed_dirt(self) -> bool:
+    def needs_sealed_flush(self) -> bool:
         """Whether `Log.flush_sealed` has anything to sync."""
         if self.names_dirty or self._recorder.is_dirty:
             return True
@@ -63,7 +65,7 @@ class Durability:
         log.replay.work = 0
         if log.index_point >= end_offset:
             return lambda: None
-        active.index_newest()
+        active.index_max_timestamp()
         save = partial(self._save_indexes, active, active.entry, log.truncations)
         return partial(self.flush, everything=True, then=save)
 
@@ -82,13 +84,13 @@ class Durability:
                 then()
         except OSError as error:
             if isinstance(error, IndexesNotSaved) or error.errno in NO_DESCRIPTOR:
-                log.health.disk_failed(error)
+                log.health.raise_disk_error(error)
             if isinstance(error, FileNotFoundError) and log.health.fault is not None:
                 return  # deleted meanwhile
             # Fail the directory even if the disk is only full: the kernel may have dropped pages
             # that it could not write.
             log.directory.fail(error)
-            log.health.disk_failed(error)
+            log.health.raise_disk_error(error)
         if everything:
             self.flushed_ms = log.clock.now_ms()
         log.note_changed()
@@ -118,7 +120,7 @@ class Durability:
                 )
                 self._sync_and_record(segments, tail, truncations)
             else:
-                self._sync_names()
+                self._sync_folders()
             synced_offset = log_end_offset if everything else active_base_offset
             self._offsets.raise_recovery_point(
                 synced_offset,
@@ -140,7 +142,7 @@ class Durability:
             if segment is segments[-1] and not any(rolled.dirty for rolled in segments[:-1]):
                 self._sync_and_record(segments, entry, truncations)
             else:
-                self._sync_names()
+                self._sync_folders()
             self._offsets.raise_index_point(end_offset, truncations=truncations)
 
     def _sync_and_record(
@@ -152,7 +154,7 @@ class Durability:
         """
         has_file = segments[-1].files.is_created  # before the sync, which then covers its name
         self.names_dirty = True
-        self._sync_names()
+        self._sync_folders()
         if not segments[-1].next_offset and not self._recorder.has_manifest:
             return  # thousands of logs without records would slow down a stop
         is_current = partial(self._offsets.is_untruncated_since, truncations)
@@ -163,12 +165,12 @@ class Durability:
                 raise
             raise IndexesNotSaved(error.errno, error.strerror, self._folder) from error
 
-    def _sync_names(self) -> None:
-        other_folder = self.sync_also
+    def _sync_folders(self) -> None:
+        other_folder = self.extra_folder_to_sync
         if other_folder is not None:
             self._vfs.fsync_dir(other_folder)
-            self.sync_also = None
-        if self._identity_dirty:
+            self.extra_folder_to_sync = None
+        if self._is_metadata_file_dirty:
             path = os.path.join(self._folder, names.PARTITION_METADATA)
             if self._vfs.exists(path):
                 self._vfs.open(path, OpenMode.WRITE).fsync()
@@ -180,6 +182,6 @@ class Durability:
             except OSError:
                 self.names_dirty = True
                 raise
-        self._identity_dirty = False
+        self._is_metadata_file_dirty = False
         if (used_logs := self._log.directory.used_logs) is not None:
             used_logs.note_synced((self._log.key.topic_id, self._log.key.partition))

@@ -12,20 +12,20 @@ from ottla.core.clock import node_timestamp_ms
 from storage.config import NEVER, TimestampType
 from storage.log.log import Log
 from storage.log.retention import (
-    NO_HOLD,
-    Hold,
+    NO_ARCHIVE_HOLD,
+    ArchiveHold,
     Retention,
     SegmentAge,
-    decide_deletable,
+    count_deletable_segments,
     describe_reasons,
 )
-from storage.segments.rolling import age_ms_max
+from storage.segments.rolling import segment_age_ms_max
 from storage.segments.segment import Segment
 
 logger = logging.getLogger(__name__)
 
 
-def time_of(log: Log, segment: Segment, timestamp: int | None) -> int | None:
+def age_start_ms(log: Log, segment: Segment, timestamp: int | None) -> int | None:
     """Return the time on this node's clock from which the age of a record in `segment` counts.
 
     A record without a timestamp is as old as the last write to its segment, if that is known.
@@ -37,8 +37,8 @@ def time_of(log: Log, segment: Segment, timestamp: int | None) -> int | None:
     return node_timestamp_ms(log.clock, timestamp)
 
 
-def _newest_ms(log: Log, segment: Segment) -> int | None:
-    newest_ms = time_of(log, segment, segment.max_timestamp)
+def _newest_record_ms(log: Log, segment: Segment) -> int | None:
+    newest_ms = age_start_ms(log, segment, segment.max_timestamp)
     if segment.has_unindexed_damage and newest_ms is not None:
         return max(newest_ms, segment.modified_ms or 0)
     return newest_ms
@@ -54,11 +54,11 @@ def roll_deadline_ms(log: Log) -> int:
     active, config = log.segment_list.active, log.config
     if not active.size:
         return NEVER
-    times = time_of(log, active, active.first_timestamp), active.created_ms, active.modified_ms
+    times = age_start_ms(log, active, active.first_timestamp), active.created_ms, active.modified_ms
     first_ms = min((time_ms for time_ms in times if time_ms is not None), default=NEVER)
     arrived_ms = first_ms if active.created_ms is None else active.created_ms
     compaction_ms = first_ms + config.max_compaction_lag_ms if config.compacts else NEVER
-    return min(arrived_ms + age_ms_max(active, config, log.key), compaction_ms)
+    return min(arrived_ms + segment_age_ms_max(active, config, log.key), compaction_ms)
 
 
 def roll_if_old(log: Log) -> None:
@@ -68,7 +68,7 @@ def roll_if_old(log: Log) -> None:
         log.roll_empty(timestamp_ms)
 
 
-def retention_deadline_ms(log: Log, hold: Hold) -> int:
+def retention_deadline_ms(log: Log, hold: ArchiveHold) -> int:
     """Return the wall time up to which retention deletes nothing, unless the log changes.
 
     It is 0 if only the high watermark or the archive can prevent a deletion, since a log
@@ -82,14 +82,14 @@ def retention_deadline_ms(log: Log, hold: Hold) -> int:
     is_surplus = retention.size is not None and log.size_bytes - oldest.size >= retention.size
     if is_surplus or oldest.next_offset <= log.log_start_offset:
         return 0
-    newest_ms = _newest_ms(log, oldest)
+    newest_ms = _newest_record_ms(log, oldest)
     if newest_ms is None or retention.age_ms is None:
         return NEVER
     return newest_ms + retention.age_ms
 
 
 def delete_old_segments(
-    log: Log, timestamp_ms: int, high_watermark: int, hold: Hold = NO_HOLD
+    log: Log, timestamp_ms: int, high_watermark: int, hold: ArchiveHold = NO_ARCHIVE_HOLD
 ) -> int:
     """Delete the segments that retention does not keep, and return their number.
 
@@ -97,13 +97,13 @@ def delete_old_segments(
     """
     log.health.check_usable()
     ages = [
-        SegmentAge(segment.size, segment.next_offset, _newest_ms(log, segment))
+        SegmentAge(segment.size, segment.next_offset, _newest_record_ms(log, segment))
         for segment in log.segments
     ]
     # An empty file that replaces removed segments is newer than they were.
     if len(ages) > 1 and not ages[0].size:
         ages[0] = SegmentAge(0, ages[0].next_offset, ages[1].timestamp_ms)
-    count = decide_deletable(
+    count = count_deletable_segments(
         ages,
         log.config,
         timestamp_ms=timestamp_ms,
@@ -138,7 +138,7 @@ def delete_old_segments(
             log_start_offset=log.log_start_offset,
         ),
     )
-    log.note_names_changed()
+    log.note_folder_changed()
     log.advance_log_start(log.segment_list.base_offsets[0])
     log.checkpointer.note()
     log.submit()

@@ -11,20 +11,20 @@ import weakref
 from functools import partial
 
 from ottla.core.errors import ProtocolError
-from storage.log.state import SharedState
+from storage.log.state import SharedLogState
 from storage.manifest.deletions import Deletions, DeletionState
 from storage.manifest.manifest import Manifest
-from storage.manifest.recorder import Edit
-from storage.manifest.standing import Standing
+from storage.manifest.recorder import ManifestEdit
+from storage.manifest.standing import LogTrust
 from storage.recovery.apply import RecoveredLog
 from storage.segments.segment import Segment
 
 
-class LogFacts:
+class ManifestFacts:
     """Queues the changes of one log's manifest that concern the log as a whole."""
 
-    def __init__(self, log: SharedState, manifest: Manifest) -> None:
-        self._log: SharedState = weakref.proxy(log)
+    def __init__(self, log: SharedLogState, manifest: Manifest) -> None:
+        self._log: SharedLogState = weakref.proxy(log)
         self.standing = manifest.standing
         self.is_refilling = manifest.is_refilling
         """Whether the log may lack records that the archive has, however its broker stops."""
@@ -36,13 +36,13 @@ class LogFacts:
             recorded or DeletionState(), log.key.encode(), log.clock, self._record_deletions
         )
         if recorded is None:
-            worst = deletions.assume_worst(log.log_end_offset)
+            worst = deletions.assume_all_removed(log.log_end_offset)
             log.recorder.try_change(partial(Manifest.changed, deletions=worst))
         elif recovered.is_changed:
             log.recorder.commit()
         return deletions
 
-    def record(self, edit: Edit, *, is_hint: bool = False) -> None:
+    def record(self, edit: ManifestEdit, *, is_hint: bool = False) -> None:
         """Queue a change of the manifest. A hint is not synced, and does not wait for space."""
         log = self._log
         if is_hint:
@@ -70,7 +70,7 @@ class LogFacts:
     def _record_deletions(self, state: DeletionState) -> None:
         self.record(partial(Manifest.changed, deletions=state))
 
-    def forget_content(self, segment: Segment) -> None:
+    def forget_checksums(self, segment: Segment) -> None:
         """Forget a segment's checksums. Call this before other batches are written into the
         segment.
 
@@ -83,10 +83,10 @@ class LogFacts:
         """Mark the log as sound: it agrees with a leader's log, or it leads because no other
         replica can.
         """
-        if self.standing is not Standing.SOUND:
-            self.standing = Standing.SOUND
+        if self.standing is not LogTrust.SOUND:
+            self.standing = LogTrust.SOUND
             with contextlib.suppress(ProtocolError):  # the next append finds the log offline
-                self.record(partial(Manifest.changed, standing=Standing.SOUND), is_hint=True)
+                self.record(partial(Manifest.changed, standing=LogTrust.SOUND), is_hint=True)
 
     def note_refilling(self, is_refilling: bool) -> None:
         if is_refilling != self.is_refilling:
@@ -94,7 +94,7 @@ class LogFacts:
             with contextlib.suppress(ProtocolError):  # the next append finds the log offline
                 self.record(partial(Manifest.changed, is_refilling=is_refilling))
 
-    def ask_for_manifest(self) -> None:
+    def request_manifest(self) -> None:
         """Make the next sync write this log's manifest, after the directory has begun to use
         manifests.
         """
@@ -102,5 +102,5 @@ class LogFacts:
         if log.log_start_offset != log.recorder.manifest.start_offset:
             self.record_start()
         log.segment_list.active.expected.has_blocks = log.directory.has_blocks
-        log.damage.learn_contents()
+        log.damage.compute_missing_checksums()
         log.note_changed()

@@ -12,23 +12,23 @@ from typing import Protocol
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import CONTROL_BIT, TRANSACTIONAL_BIT, BatchHeader, read_header
 from storage.log.snapshots import LogSnapshots
-from storage.log.state import SharedState
+from storage.log.state import SharedLogState
 from storage.log.validation import CheckedBatch, check_replicated, check_run, first_header
 from storage.manifest.manifest import Manifest
 from storage.producers.markers import Marker
-from storage.producers.replayer import Unreplayed
+from storage.producers.replayer import UnreplayedRange
 from storage.segments import checksums
 from storage.segments.checked_batches import Damage
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
-from storage.segments.placeholders import placeholder
+from storage.segments.placeholders import build_placeholder
 from storage.segments.rolling import must_roll
-from storage.segments.runs import Run
+from storage.segments.runs import BatchRun
 from storage.segments.segment import Segment
 from storage.segments.write_queue import QueuedFile, WriteQueue
 from storage.vfs import Buffer
 
 
-class Follower(SharedState, Protocol):
+class FollowerLog(SharedLogState, Protocol):
     """The members of `Log` that this module uses to append another log's batches."""
 
     name: str
@@ -36,7 +36,7 @@ class Follower(SharedState, Protocol):
     snapshots: LogSnapshots
 
     def reserve_space(self, size: int) -> None: ...
-    def segment_for(self, header: BatchHeader, timestamp_ms: int) -> Segment: ...
+    def roll_if_needed(self, header: BatchHeader, timestamp_ms: int) -> Segment: ...
     def append_checked(
         self, data: Buffer, batches: Sequence[CheckedBatch], timestamp_ms: int
     ) -> None: ...
@@ -55,54 +55,54 @@ class Follower(SharedState, Protocol):
         self, file: QueuedFile, size: int, count: int, end_offset: int, timestamp_ms: int
     ) -> None: ...
     def submit_append(self, size: int) -> None: ...
-    def move_start(self, offset: int, *, deleted_below: int) -> None: ...
+    def advance_start_offsets(self, offset: int, *, deleted_below: int) -> None: ...
     def roll_empty(self, timestamp_ms: int) -> None: ...
     def reset_to(self, offset: int, *, start_stays: bool = False) -> None: ...
 
 
-def append_batches(log: Follower, data: memoryview, timestamp_ms: int | None) -> None:
+def append_batches(log: FollowerLog, data: memoryview, timestamp_ms: int | None) -> None:
     """Check each batch, and then append all of them."""
     batches = check_replicated(data, log.log_end_offset, log.epochs.newest_epoch, log.name)
     log.reserve_space(len(data))
     _append_copies(log, data, batches, timestamp_ms)
 
 
-def append_first(log: Follower, data: memoryview, timestamp_ms: int | None) -> None:
+def append_to_empty_log(log: FollowerLog, data: memoryview, timestamp_ms: int | None) -> None:
     """Check each batch, and then append all of them to a log without records."""
     if not (batches := check_replicated(data, 0, -1, log.name)):
         return
     start_offset, deleted_below = log.log_start_offset, log.deleted_below
     log.reserve_space(len(data))
     _, first, _ = batches[0]
-    _begin_with(log, first)
+    _prepare_empty_log(log, first)
     try:
         _append_copies(log, data, batches, timestamp_ms)
-    finally:  # `_begin_with` may have reset the log
+    finally:  # `_prepare_empty_log` may have reset the log
         start_offset = min(start_offset, log.log_end_offset)
-        log.move_start(start_offset, deleted_below=min(deleted_below, start_offset))
+        log.advance_start_offsets(start_offset, deleted_below=min(deleted_below, start_offset))
 
 
 def _append_copies(
-    log: Follower, data: memoryview, batches: Sequence[CheckedBatch], timestamp_ms: int | None
+    log: FollowerLog, data: memoryview, batches: Sequence[CheckedBatch], timestamp_ms: int | None
 ) -> None:
     if log.config.compacts and (gap := _last_gap_end(log.log_end_offset, batches)):
         _record_gap(log, gap)
-    log.append_checked(_kept(data), batches, timestamp_ms or log.clock.timestamp_ms())
+    log.append_checked(_copy_if_small_part(data), batches, timestamp_ms or log.clock.timestamp_ms())
 
 
-def _record_gap(log: Follower, gap_offset: int) -> None:
+def _record_gap(log: FollowerLog, gap_offset: int) -> None:
     edit = partial(Manifest.with_gap, gap_offset=gap_offset)
     log.writes.add(partial(log.recorder.try_change, edit, is_durable=False))
 
 
-def append_runs(log: Follower, data: memoryview, timestamp_ms: int) -> None:
+def append_runs(log: FollowerLog, data: memoryview, timestamp_ms: int) -> None:
     """Append batches that a checksum has verified, many at a time (segments/runs.py)."""
     config = log.config
     gap = min(config.index_interval_bytes, checksums.BLOCK_BYTES)
     while data:
         first = first_header(data, log.name)
         if log.log_start_offset == log.log_end_offset:
-            append_first(log, data[: first.size], timestamp_ms)
+            append_to_empty_log(log, data[: first.size], timestamp_ms)
             data = data[first.size :]
             continue
         active = log.segment_list.active
@@ -120,8 +120,8 @@ def append_runs(log: Follower, data: memoryview, timestamp_ms: int) -> None:
 
 
 def _write_run(
-    log: Follower,
-    run: Run,
+    log: FollowerLog,
+    run: BatchRun,
     first: BatchHeader,
     producer_batches: Sequence[CheckedBatch],
     timestamp_ms: int,
@@ -131,9 +131,9 @@ def _write_run(
     last = run.last
     if log.config.compacts and last.base_offset > log.log_end_offset:
         _record_gap(log, last.base_offset)  # the run may have gaps up to there
-    active = log.segment_for(first, timestamp_ms)
+    active = log.roll_if_needed(first, timestamp_ms)
     file = active.queued(log.writes)
-    log.writes.append(file, active.size, _kept(run.batches), last.next_offset)
+    log.writes.append(file, active.size, _copy_if_small_part(run.batches), last.next_offset)
     active.note_run(run, log.config.index_interval_bytes)
     if first.leader_epoch != log.epochs.newest_epoch and first.leader_epoch >= 0:
         log.epochs.assign(first.leader_epoch, first.base_offset)
@@ -147,7 +147,7 @@ def _write_run(
     log.submit_append(len(run.batches))
 
 
-def append_placeholder(log: Follower, end_offset: int, leader_epoch: int) -> None:
+def append_placeholder(log: FollowerLog, end_offset: int, leader_epoch: int) -> None:
     """Append the offsets up to `end_offset` as a damaged range, for `Log.append_placeholder`."""
     log.health.check_usable()
     offset, timestamp_ms = log.log_end_offset, log.clock.timestamp_ms()
@@ -158,23 +158,23 @@ def append_placeholder(log: Follower, end_offset: int, leader_epoch: int) -> Non
     ):
         what = f"offsets {offset} to {end_offset - 1} of leader epoch {leader_epoch}"
         raise ProtocolError(ErrorCode.CORRUPT_MESSAGE, f"{log.name}: {what} do not follow")
-    data = placeholder(offset, end_offset, leader_epoch)
+    data = build_placeholder(offset, end_offset, leader_epoch)
     header = read_header(data)
     log.reserve_space(len(data))
     log.snapshots.take()  # for the replay after the repair
-    segment = log.segment_for(header, timestamp_ms)
+    segment = log.roll_if_needed(header, timestamp_ms)
     damage = Damage(offset, end_offset, segment.size, len(data), "the leader's copy is damaged")
     log.write_checked(
         segment.queued(log.writes), data, ((0, header, None),), end_offset, timestamp_ms
     )
     segment.note_damage(damage)
-    unreplayed = Unreplayed(offset, end_offset, log.producers.first_open_offset())
-    log.damage.knows_producers = False
+    unreplayed = UnreplayedRange(offset, end_offset, log.producers.first_open_offset())
+    log.damage.has_snapshot_producers = False
     log.damage.note_unreplayed([unreplayed], is_local=False)
     log.roll_empty(timestamp_ms)  # the repair then only has to continue the file
 
 
-def _begin_with(log: Follower, header: BatchHeader) -> None:
+def _prepare_empty_log(log: FollowerLog, header: BatchHeader) -> None:
     """Prepare a log without records for its first batch from the leader.
 
     If a deletion of records cut into that batch, the batch and its segment begin below the log
@@ -196,7 +196,7 @@ def _begin_with(log: Follower, header: BatchHeader) -> None:
         log.reset_to(min(header.base_offset, end_offset), start_stays=True)
 
 
-def _kept(data: memoryview) -> Buffer:
+def _copy_if_small_part(data: memoryview) -> Buffer:
     """Return `data`, or a copy if it is a small part of a large message.
 
     Otherwise the queue would keep the whole message in memory.

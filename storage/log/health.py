@@ -45,7 +45,7 @@ class LogHealth:
         """Whether the log accepts appends. A full disk does not count as a fault here."""
         directory.add_log(self)
 
-    def resolve_health(self) -> None:
+    def update_usable(self) -> None:
         """Compute `usable` after a change of the log or its directory, with the lock held."""
         self.usable = self._is_healthy()
         self._on_change()
@@ -81,9 +81,9 @@ class LogHealth:
         """Reject all further requests. Only the first reason is kept."""
         with self._directory.health_lock:
             self.fault = self.fault or reason
-            self.resolve_health()
+            self.update_usable()
 
-    def disk_failed(self, error: OSError) -> NoReturn:
+    def raise_disk_error(self, error: OSError) -> NoReturn:
         """Raise the error that the caller of the log receives after a disk error."""
         if error.errno in DISK_FULL:
             raise self._directory.free_space.refused() from error
@@ -93,21 +93,21 @@ class LogHealth:
             self._directory.fail(error)
         raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, f"{self._name}: {error}") from error
 
-    def read_failed(self, error: DecodeError | OSError) -> NoReturn:
+    def raise_read_error(self, error: DecodeError | OSError) -> NoReturn:
         """Raise the error that the caller receives after a failed read.
 
-        An OSError is handled as in `disk_failed`. A DecodeError means that the data is damaged,
+        An OSError is handled as in `raise_disk_error`. A DecodeError means that the data is damaged,
         and that the replica must be copied from its leader again.
         """
         if isinstance(error, OSError):
-            self.disk_failed(error)
+            self.raise_disk_error(error)
         self.damaged = True
         self.stop(f"it is damaged: {error}")
         logger.error("log %s is offline: %s", self._name, error)
         raise LogDamaged(f"{self._name}: {error}") from error
 
-    def write_failed(self, error: OSError) -> None:
+    def on_write_failed(self, error: OSError) -> None:
         """Take the log offline after a change of its files has failed. Runs in any thread."""
         self.stop(f"its files could not be changed: {error}")
         with contextlib.suppress(ProtocolError):
-            self.disk_failed(error)
+            self.raise_disk_error(error)

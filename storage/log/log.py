@@ -62,25 +62,25 @@ from storage.errors import DISK_FULL
 from storage.log import following
 from storage.log.checkpointer import Checkpointer
 from storage.log.durability import Durability
-from storage.log.facts import LogFacts
+from storage.log.facts import ManifestFacts
 from storage.log.health import LogHealth
-from storage.log.message_rules import Prepared, apply_rules
+from storage.log.message_rules import PreparedBatch, apply_rules
 from storage.log.offsets import LogOffsets
 from storage.log.reader import LogReader
-from storage.log.refusals import is_excused, overloaded
-from storage.log.replay_limit import BYTES_PER_BATCH, Replay
+from storage.log.refusals import is_explained_by_damage, overloaded_error
+from storage.log.replay_limit import BYTES_PER_BATCH, ReplayWork
 from storage.log.rewrites import Rewrites
-from storage.log.skipped_offsets import load_skipped
+from storage.log.skipped_offsets import load_skipped_offsets
 from storage.log.snapshots import LogSnapshots
 from storage.log.validation import (
     CheckedBatch,
-    marker_of,
-    needs_records,
+    must_read_records,
+    parse_marker,
     validate_batch,
 )
 from storage.manifest.manifest import Manifest
-from storage.manifest.recorder import Edit
-from storage.process.buffers import lasting
+from storage.manifest.recorder import ManifestEdit
+from storage.process.buffers import retain_or_copy
 from storage.process.slicing import no_pauses
 from storage.producers.markers import Marker, is_abort, note_batch
 from storage.producers.snapshots import INTERVAL_BYTES, ProducerSnapshots
@@ -89,12 +89,12 @@ from storage.segments.cut_files import CutFile
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
 from storage.segments.locating import boundary_at, load_first_timestamp
 from storage.segments.rolling import append_limits, must_roll
-from storage.segments.search import Found
+from storage.segments.search import TimestampAndOffset
 from storage.segments.segment import Segment
-from storage.segments.segment_list import Segments
+from storage.segments.segment_list import SegmentList
 from storage.segments.slices import FRESH_MS, LogSlice
 from storage.segments.transaction_index import AbortedTransaction
-from storage.segments.truncation import sums_below
+from storage.segments.truncation import checksums_below
 from storage.segments.write_queue import QueuedFile, WriteQueue
 from storage.vfs import Buffer, Vfs
 
@@ -110,7 +110,7 @@ kept.
 class Append:
     """The result of an append. Both offsets are inclusive. A duplicate has the original's offsets.
 
-    `batch` is what is written: the caller's batch, patched (see `lasting`), or a batch that was
+    `batch` is what is written: the caller's batch, patched (see `retain_or_copy`), or a batch that was
     rewritten for the topic's settings. It is empty for a duplicate.
     """
 
@@ -188,10 +188,10 @@ class Log(LogOffsets):
         )
         self.writes = WriteQueue(
             on_batches_written=self.raise_written_end,
-            on_names_changed=self.note_names_changed,
-            fail=self.health.write_failed,
+            on_names_changed=self.note_folder_changed,
+            fail=self.health.on_write_failed,
         )
-        self.segment_list = Segments(
+        self.segment_list = SegmentList(
             vfs, folder, loaded.segments, self.writes, directory.open_segments
         )
         load_first_timestamp(self.active_segment)  # the event loop must not read the disk for it
@@ -200,9 +200,9 @@ class Log(LogOffsets):
         self.producers = loaded.producers
         self.scanned_bytes = loaded.scanned_bytes
         self.cut_files = recovered.cut_files
-        self.replay = Replay(int(self.log_end_offset > loaded.index_point))
+        self.replay = ReplayWork(int(self.log_end_offset > loaded.index_point))
         """How much of this log recovery would have to read after a crash."""
-        self.facts = LogFacts(self, manifest)
+        self.facts = ManifestFacts(self, manifest)
         self.snapshots = LogSnapshots(self, ProducerSnapshots(checkpoints, self.key))
         self.durability = Durability(self, offsets=self, snapshots=self.snapshots)
         self.checkpointer = Checkpointer(self, checkpoints, self.snapshots, self.facts)
@@ -212,13 +212,13 @@ class Log(LogOffsets):
         self.snapshots.stored.drop_above(noted.recovery_point if noted else -1)
         self.rewrites = Rewrites(self, checkpoints)
         self.deletions = self.facts.open_deletions(recovered)
-        self.damage = LogDamage(self, examining.WORK, clock, manifest)
+        self.damage = LogDamage(self, examining.DAMAGE_WORK, clock, manifest)
         self.reader = LogReader(
             self.segment_list, directory.open_segments, self.epochs, self.damage, self.health
         )
-        self.damage.knows_producers = loaded.knows_producers
+        self.damage.has_snapshot_producers = loaded.has_snapshot_producers
         self.damage.open(loaded.unreplayed, loaded.replay_offset, loaded.suspects)
-        self.skipped = load_skipped(loaded.segments, self.producers)
+        self.skipped = load_skipped_offsets(loaded.segments, self.producers)
         """The recent offsets that do not count as the lag of a group."""
         if loaded.scanned_bytes:
             self.snapshots.take()
@@ -249,7 +249,7 @@ class Log(LogOffsets):
     def note_changed(self) -> None:
         self.on_change(self)
 
-    def note_names_changed(self) -> None:
+    def note_folder_changed(self) -> None:
         self.durability.names_dirty = True
         self.on_change(self)
 
@@ -310,7 +310,7 @@ class Log(LogOffsets):
 
     def offset_for_timestamp(
         self, timestamp_ms: int, end_offset: int, start_offset: int = 0
-    ) -> Found | None:
+    ) -> TimestampAndOffset | None:
         """Return the first record at or after `timestamp_ms`.
 
         Returns None if there is no such record in [`start_offset`, `end_offset`).
@@ -318,7 +318,7 @@ class Log(LogOffsets):
         start_offset = max(start_offset, self.log_start_offset)
         return self.reader.find_timestamp(timestamp_ms, start_offset, end_offset)
 
-    def max_timestamp_offset(self, end_offset: int) -> Found | None:
+    def max_timestamp_offset(self, end_offset: int) -> TimestampAndOffset | None:
         """Return the first record with the largest timestamp.
 
         Returns None if no record below `end_offset` (exclusive) has a timestamp.
@@ -336,10 +336,10 @@ class Log(LogOffsets):
         """Begin this broker's leader epoch at `start_offset`, the log end. Records may or may not
         follow.
         """
-        self.limit_epochs(leader_epoch)
+        self.reject_epochs_above(leader_epoch)
         self.epochs.assign(leader_epoch, start_offset)
 
-    def limit_epochs(self, leader_epoch: int) -> None:
+    def reject_epochs_above(self, leader_epoch: int) -> None:
         """Treat a last batch as damaged if it claims a higher epoch than the partition's
         `leader_epoch`.
 
@@ -370,7 +370,7 @@ class Log(LogOffsets):
         leader_epoch: int,
         timestamp_ms: int,
         internal: bool = False,
-        prepared: Prepared | None = None,
+        prepared: PreparedBatch | None = None,
     ) -> Append:
         """Append the one batch in `batch`, which is borrowed until the return and patched.
 
@@ -390,7 +390,7 @@ class Log(LogOffsets):
         try:
             duplicate = self.producers.check(header, is_coordinators=internal)
         except ProtocolError as error:
-            if not is_excused(self, header, error):
+            if not is_explained_by_damage(self, header, error):
                 raise
             duplicate = None
         if duplicate is not None:
@@ -399,19 +399,21 @@ class Log(LogOffsets):
             return Append(duplicate.base_offset, duplicate.last_offset, append_time, True)
         if prepared:
             batch = prepared.result()
-        elif not internal and needs_records(header, config, timestamp_ms):
+        elif not internal and must_read_records(header, config, timestamp_ms):
             batch = apply_rules(batch, header, config, timestamp_ms)
-        return self._append_own(batch, header, None, leader_epoch, timestamp_ms)
+        return self._assign_offsets_and_append(batch, header, None, leader_epoch, timestamp_ms)
 
     def _append_marker(
         self, batch: memoryview, header: BatchHeader, leader_epoch: int, timestamp_ms: int
     ) -> Append:
-        marker = marker_of(batch, header)
-        appended = self._append_own(batch, header, marker, leader_epoch, timestamp_ms)
+        marker = parse_marker(batch, header)
+        appended = self._assign_offsets_and_append(
+            batch, header, marker, leader_epoch, timestamp_ms
+        )
         appended.is_abort = is_abort(marker)
         return appended
 
-    def _append_own(
+    def _assign_offsets_and_append(
         self,
         batch: memoryview,
         header: BatchHeader,
@@ -428,7 +430,7 @@ class Log(LogOffsets):
         if self.config.timestamp_type is TimestampType.LOG_APPEND_TIME:
             append_time = timestamp_ms
             patch_log_append_time(batch, 0, header, timestamp_ms)
-        data = batch.tobytes() if len(batch) <= _COPIED_BYTES_MAX else lasting(batch)
+        data = batch.tobytes() if len(batch) <= _COPIED_BYTES_MAX else retain_or_copy(batch)
         self.append_checked(data, ((0, header, marker),), timestamp_ms)
         return Append(header.base_offset, self.log_end_offset - 1, append_time, False, data)
 
@@ -459,7 +461,7 @@ class Log(LogOffsets):
         if is_checked:
             following.append_runs(self, batches, timestamp_ms or self.clock.timestamp_ms())
         elif self.log_start_offset == self.log_end_offset:
-            following.append_first(self, batches, timestamp_ms)
+            following.append_to_empty_log(self, batches, timestamp_ms)
         elif batches:
             following.append_batches(self, batches, timestamp_ms)
 
@@ -479,13 +481,13 @@ class Log(LogOffsets):
         behind with its writes.
         """
         if self.directory.writer.is_overloaded:
-            raise overloaded(self.directory)
+            raise overloaded_error(self.directory)
         self.directory.free_space.left -= size
         if self.directory.free_space.left < 0:
             try:
-                self.directory.free_space.look_again(size)
+                self.directory.free_space.recheck(size)
             except OSError as error:
-                self.health.disk_failed(error)
+                self.health.raise_disk_error(error)
 
     def append_checked(
         self, data: Buffer, batches: Sequence[CheckedBatch], timestamp_ms: int
@@ -519,7 +521,7 @@ class Log(LogOffsets):
         first = 0
         while first < len(batches):
             start, header, _ = batches[first]
-            active = self.segment_for(header, timestamp_ms)
+            active = self.roll_if_needed(header, timestamp_ms)
             end_max = start + self.config.segment_bytes - active.size
             offset_max = active.base_offset + RELATIVE_OFFSET_MAX
             last = first
@@ -534,7 +536,7 @@ class Log(LogOffsets):
             first = last + 1
         self.on_change(self)
 
-    def segment_for(self, header: BatchHeader, timestamp_ms: int) -> Segment:
+    def roll_if_needed(self, header: BatchHeader, timestamp_ms: int) -> Segment:
         """Return the active segment, after a roll if the batch needs one."""
         if must_roll(self.segment_list.active, header, self.config, self.key, timestamp_ms):
             self.roll(timestamp_ms)
@@ -586,8 +588,8 @@ class Log(LogOffsets):
         if not self.replay.work:
             self.replay.since_ms = self.clock.timestamp_ms()
         self.replay.work += count + size // BYTES_PER_BATCH
-        self.snapshots.stored.bytes_since += size
-        if self.snapshots.stored.bytes_since > INTERVAL_BYTES:
+        self.snapshots.stored.bytes_since_snapshot += size
+        if self.snapshots.stored.bytes_since_snapshot > INTERVAL_BYTES:
             self.snapshots.take_periodic()
 
     def note_transactional(
@@ -609,7 +611,7 @@ class Log(LogOffsets):
     def roll(self, timestamp_ms: int) -> None:
         """Seal the active segment and begin another. The next append creates its file."""
         sealed = self.segment_list.roll(timestamp_ms)
-        self.note_names_changed()
+        self.note_folder_changed()
         if sealed:
             self.replay.work = 0
             self.snapshots.take()
@@ -638,7 +640,7 @@ class Log(LogOffsets):
         if (refusal := writes.refusal) is not None:
             self._drop_unwritten()
             writes.run()
-            self.health.disk_failed(refusal)
+            self.health.raise_disk_error(refusal)
         self.health.check_usable()
 
     def write_queued(self) -> None:
@@ -646,7 +648,7 @@ class Log(LogOffsets):
         writes = self.writes
         writes.run()
         if (error := writes.refusal or writes.shortage) is not None:
-            self.health.disk_failed(error)
+            self.health.raise_disk_error(error)
         self.health.check_usable()
 
     def note_written(self) -> None:
@@ -679,9 +681,9 @@ class Log(LogOffsets):
             raise ProtocolError(
                 ErrorCode.OFFSET_OUT_OF_RANGE, f"{self.name} ends at {self.log_end_offset}"
             )
-        self.move_start(offset, deleted_below=offset)
+        self.advance_start_offsets(offset, deleted_below=offset)
 
-    def move_start(self, offset: int, *, deleted_below: int) -> None:
+    def advance_start_offsets(self, offset: int, *, deleted_below: int) -> None:
         """Raise the log start offset and `deleted_below`, and update the parts of the log."""
         has_moved = offset > self.log_start_offset
         if has_moved or deleted_below > self.deleted_below:
@@ -730,7 +732,7 @@ class Log(LogOffsets):
         start_offset = self.log_start_offset if start_stays else offset
         begin = partial(self.recorder.begin_anew, start_offset, deleted_below)
         self.segment_list.begin_anew(offset, self.clock.timestamp_ms(), self.unlink_ms, begin)
-        self.note_names_changed()
+        self.note_folder_changed()
         self.end_reset(offset, deleted_below=deleted_below)
         self.epochs.clear()
         self._truncate_parts()
@@ -753,17 +755,17 @@ class Log(LogOffsets):
             segment = self.segment_list.at(offset)
             size, boundary = boundary_at(segment, offset)
             self._prepare_cut(boundary)
-            sums = sums_below(segment, size, boundary)
+            sums = checksums_below(segment, size, boundary)
             content = None if sums is None else sums.content
             self._record_truncation(partial(Manifest.truncated, offset=boundary, content=content))
             self.segment_list.cut(segment, size, boundary, self.unlink_ms)
             segment.checksums.replace(sums)
         except DecodeError as error:
-            self.health.read_failed(error)
+            self.health.raise_read_error(error)
         except OSError as error:
             self.health.stop(f"a truncation failed: {error}")
-            self.health.disk_failed(error)
-        self.note_names_changed()
+            self.health.raise_disk_error(error)
+        self.note_folder_changed()
         self.end_truncation(boundary)
         self._truncate_parts()
 
@@ -778,12 +780,12 @@ class Log(LogOffsets):
         """
         self.begin_truncation(offset, start_stays=start_stays)
         self.snapshots.stored.drop_above(offset)
-        if durably or self.checkpointer.may_be_noted_above(offset):
+        if durably or self.checkpointer.may_hold_offset_above(offset):
             self.checkpointer.note()
             self.writes.add(self.checkpointer.commit, may_repeat=True)
 
-    def _record_truncation(self, edit: Edit) -> None:
-        self.writes.add(partial(self.recorder.shorten, edit), may_repeat=True)
+    def _record_truncation(self, edit: ManifestEdit) -> None:
+        self.writes.add(partial(self.recorder.record_truncation, edit), may_repeat=True)
 
     def _truncate_parts(self) -> None:
         """Make the parts of the log forget what lay above the new log end."""

@@ -48,26 +48,31 @@ from ottla.record.frames import check_whole_frame
 from ottla.record.spans import iter_spans
 from ottla.record.walk import NO_TIMESTAMP, walk_records
 from storage.config import LogConfig, TimestampType
-from storage.log.validation import CHECKED_BYTES_MAX, check_size, needs_records, validate_batch
+from storage.log.validation import (
+    INLINE_CRC_BYTES_MAX,
+    check_size,
+    must_read_records,
+    validate_batch,
+)
 from storage.process.slicing import AT_ONCE, Pace
-from storage.process.threads import codecs, unpacked
+from storage.process.threads import codec_pool, decompressed_records
 
 logger = logging.getLogger(__name__)
 
-_COMPRESSED_BYTES_MAX = 8 << 10
+_INLINE_COMPRESSION_BYTES_MAX = 8 << 10
 """Records with more bytes than this are compressed in a thread."""
 _BATCH_STEPS = 32
-_RATIO_MAX = 16
-_RATIO_OF_BYTES_MIN = 1 << 20
-_ERRORS_MAX = 1_000
+_DECOMPRESSION_RATIO_MAX = 16
+_RATIO_BASE_BYTES_MIN = 1 << 20
+_RECORD_ERRORS_MAX = 1_000
 """The largest number of refused records that the response names for one batch."""
-_SEARCHED_MAX = 100_000
+_RECORDS_SEARCHED_MAX = 100_000
 """The number of records in a refused batch that are searched for errors. Each one costs twice as
 much as in the walk."""
 
 
 @dataclass(slots=True)
-class Prepared:
+class PreparedBatch:
     """A client's validated batch, with the result or the error of `apply_rules` for it."""
 
     header: BatchHeader
@@ -84,20 +89,22 @@ class Prepared:
         return self.outcome
 
 
-def prepare(batch: memoryview, config: LogConfig, timestamp_ms: int, pace: Pace) -> Prepared:
+def prepare(batch: memoryview, config: LogConfig, timestamp_ms: int, pace: Pace) -> PreparedBatch:
     """Validate a batch and apply the topic's rules.
 
     The errors of `validate_batch` are raised. The errors of `apply_rules` are kept in the result.
     """
     pace.step(_BATCH_STEPS)
     validate = partial(validate_batch, batch, config, internal=False)
-    header = pace.in_thread(codecs, validate) if len(batch) > CHECKED_BYTES_MAX else validate()
+    header = (
+        pace.in_thread(codec_pool, validate) if len(batch) > INLINE_CRC_BYTES_MAX else validate()
+    )
     try:
-        return Prepared(header, apply_rules(batch, header, config, timestamp_ms, pace))
+        return PreparedBatch(header, apply_rules(batch, header, config, timestamp_ms, pace))
     except ProtocolError as error:
         # Drop the error's causes, which refer to the decompressed records.
         error.__cause__ = error.__context__ = None
-        return Prepared(header, error.with_traceback(None))
+        return PreparedBatch(header, error.with_traceback(None))
 
 
 def apply_rules(
@@ -116,20 +123,20 @@ def apply_rules(
     the batch exceeds the limit of decompression, or is too large in the topic's compression.
     Producers split such a batch.
     """
-    if not needs_records(header, config, timestamp_ms):
+    if not must_read_records(header, config, timestamp_ms):
         return batch
     limit = decompressed_bytes_max(config)
     try:
         check_whole_frame(batch[HEADER_SIZE:], header.compression, pace.step)
-        with unpacked(batch[HEADER_SIZE:], header.compression, limit, pace) as data:
+        with decompressed_records(batch[HEADER_SIZE:], header.compression, limit, pace) as data:
             return _check_records(batch, header, data, config, timestamp_ms, pace)
     except TooLarge as error:
-        raise too_large(error) from error
+        raise too_large_error(error) from error
     except DecodeError as error:
         raise ProtocolError(ErrorCode.INVALID_RECORD, str(error)) from error
 
 
-def too_large(error: TooLarge) -> ProtocolError:
+def too_large_error(error: TooLarge) -> ProtocolError:
     """Return the error for records that exceed `decompressed_bytes_max`."""
     return ProtocolError(
         ErrorCode.MESSAGE_TOO_LARGE,
@@ -147,24 +154,24 @@ def _check_records(
 ) -> memoryview:
     is_create_time = config.timestamp_type is TimestampType.CREATE_TIME
     if is_create_time and header.max_timestamp - timestamp_ms > config.timestamp_after_max_ms:
-        raise _refused(data, header, config, timestamp_ms, pace)
+        raise _refusal_error(data, header, config, timestamp_ms, pace)
     walk = walk_records(data, header, pace.step)
     has_invalid_timestamp = (
         is_create_time
         and walk.min_timestamp != NO_TIMESTAMP
         and (
-            _time_fault(walk.min_timestamp, config, timestamp_ms)
-            or _time_fault(walk.max_timestamp, config, timestamp_ms)
+            _timestamp_violation(walk.min_timestamp, config, timestamp_ms)
+            or _timestamp_violation(walk.max_timestamp, config, timestamp_ms)
         )
     )
     if has_invalid_timestamp or (walk.without_key and config.compacts):
-        raise _refused(data, header, config, timestamp_ms, pace)
+        raise _refusal_error(data, header, config, timestamp_ms, pace)
     codec = config.codec
     sent_timestamp = header.max_timestamp
     if codec is not None and codec != header.compression:
         header.max_timestamp = walk.max_timestamp
         try:
-            return _recompressed(header, data, codec, config, pace)
+            return _recompress(header, data, codec, config, pace)
         except RewriteError as error:
             header.max_timestamp = sent_timestamp
             _log_once(str(error), minute=timestamp_ms // 60_000)
@@ -173,13 +180,17 @@ def _check_records(
     return batch
 
 
-def _recompressed(
+def _recompress(
     header: BatchHeader, data: Buffer, codec: Compression, config: LogConfig, pace: Pace
 ) -> memoryview:
     if codec is Compression.NONE:
         check_size(HEADER_SIZE + len(data), config)  # before the records are copied
-    compress = partial(recompress, header, data, codec, _level(codec, config))
-    packed = pace.in_thread(codecs, compress) if len(data) > _COMPRESSED_BYTES_MAX else compress()
+    compress = partial(recompress, header, data, codec, _compression_level(codec, config))
+    packed = (
+        pace.in_thread(codec_pool, compress)
+        if len(data) > _INLINE_COMPRESSION_BYTES_MAX
+        else compress()
+    )
     check_size(header.size, config)
     return memoryview(packed)
 
@@ -197,11 +208,12 @@ def decompressed_bytes_max(config: LogConfig) -> int:
     bounds the memory and the CPU time that a small batch can demand.
     """
     return min(
-        DECOMPRESSED_BYTES_MAX, _RATIO_MAX * max(config.max_message_bytes, _RATIO_OF_BYTES_MIN)
+        DECOMPRESSED_BYTES_MAX,
+        _DECOMPRESSION_RATIO_MAX * max(config.max_message_bytes, _RATIO_BASE_BYTES_MIN),
     )
 
 
-def _time_fault(timestamp: int, config: LogConfig, now_ms: int) -> str | None:
+def _timestamp_violation(timestamp: int, config: LogConfig, now_ms: int) -> str | None:
     if timestamp - now_ms > config.timestamp_after_max_ms:
         return (
             f"timestamp {timestamp} is above {now_ms + config.timestamp_after_max_ms}, which is "
@@ -217,14 +229,14 @@ def _time_fault(timestamp: int, config: LogConfig, now_ms: int) -> str | None:
     return None
 
 
-def _refused(
+def _refusal_error(
     data: Buffer, header: BatchHeader, config: LogConfig, now_ms: int, pace: Pace
 ) -> ProtocolError:
     """Return the error for a refused batch, with the fault of each refused record."""
     code = ErrorCode.INVALID_RECORD
     faults: list[tuple[int, str]] = []
     count = 0
-    spans = islice(iter_spans(data, header), _SEARCHED_MAX)
+    spans = islice(iter_spans(data, header), _RECORDS_SEARCHED_MAX)
     for index, (_, _, _, timestamp_delta, key, _) in enumerate(spans):
         timestamp = header.base_timestamp + timestamp_delta
         fault = None
@@ -233,20 +245,21 @@ def _refused(
         elif (
             timestamp != NO_TIMESTAMP
             and config.timestamp_type is TimestampType.CREATE_TIME
-            and (fault := _time_fault(timestamp, config, now_ms)) is not None
+            and (fault := _timestamp_violation(timestamp, config, now_ms)) is not None
         ):
             code = ErrorCode.INVALID_TIMESTAMP
         if fault is not None:
             count += 1
-            if count <= _ERRORS_MAX:
+            if count <= _RECORD_ERRORS_MAX:
                 faults.append((index, fault))
         pace.step(1)
     if not faults:
-        fault = _time_fault(header.max_timestamp, config, now_ms)
+        fault = _timestamp_violation(header.max_timestamp, config, now_ms)
         if fault is not None:
             return ProtocolError(ErrorCode.INVALID_TIMESTAMP, f"the batch's max {fault}")
         return ProtocolError(
-            ErrorCode.INVALID_RECORD, f"a record after the first {_SEARCHED_MAX} was refused"
+            ErrorCode.INVALID_RECORD,
+            f"a record after the first {_RECORDS_SEARCHED_MAX} was refused",
         )
     index, fault = faults[0]
     return RecordsRefused(
@@ -256,7 +269,7 @@ def _refused(
     )
 
 
-def _level(codec: Compression, config: LogConfig) -> int | None:
+def _compression_level(codec: Compression, config: LogConfig) -> int | None:
     match codec:
         case Compression.GZIP:
             return config.compression_gzip_level if config.compression_gzip_level > 0 else None

@@ -16,11 +16,11 @@ from storage.damage.log_damage import LogDamage
 from storage.errors import DamagedBatch
 from storage.log.health import LogHealth
 from storage.segments import search
-from storage.segments.checked_batches import KnownDamage, Suspicion
+from storage.segments.checked_batches import KnownDamage, SuspectedDamage
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.open_segments import OpenSegments
-from storage.segments.search import Found
-from storage.segments.segment_list import Segments
+from storage.segments.search import TimestampAndOffset
+from storage.segments.segment_list import SegmentList
 from storage.segments.slices import LogSlice
 from storage.segments.transaction_index import AbortedTransaction
 
@@ -42,7 +42,7 @@ class LogReader:
 
     def __init__(
         self,
-        segments: Segments,
+        segments: SegmentList,
         open_segments: OpenSegments,
         epochs: LeaderEpochCache,
         damage: LogDamage,
@@ -68,8 +68,8 @@ class LogReader:
     ) -> LogSlice | None:
         """Implement `Log.read` for an `offset` below the log end."""
         damage = self._damage
-        if damage.uncertain_offset is not None and offset < damage.uncertain_offset:
-            end_offset = min(end_offset, damage.uncertain_offset)
+        if damage.aborted_unknown_offset is not None and offset < damage.aborted_unknown_offset:
+            end_offset = min(end_offset, damage.aborted_unknown_offset)
         found = self._look_up(
             self._segments.find_slice, offset, max_bytes, end_offset, at_least_one
         )
@@ -80,7 +80,7 @@ class LogReader:
                         f"offsets {first_offset} to {reported_end - 1} are being examined"
                     )
             if damage.loop is None:
-                damage.note_loop()
+                damage.remember_loop()
             found.origin, found.epochs = damage, self._epochs.entries
             if found.base_offset >= self.latest_end.log_end_offset:
                 found.appended_ms = self.latest_end.now_ms
@@ -93,34 +93,38 @@ class LogReader:
                     found.blocks = self._look_up(lambda: segment.checksums.blocks)
         return found
 
-    def find_timestamp(self, timestamp_ms: int, start_offset: int, end_offset: int) -> Found | None:
+    def find_timestamp(
+        self, timestamp_ms: int, start_offset: int, end_offset: int
+    ) -> TimestampAndOffset | None:
         self._health.check_readable()
         self._open_segments.trim()
         find = partial(self._segments.find_timestamp, is_exact=self._damage.wait_ms > 0)
         return self._look_up(find, timestamp_ms, start_offset, end_offset)
 
-    def find_max_timestamp(self, start_offset: int, end_offset: int) -> Found | None:
+    def find_max_timestamp(self, start_offset: int, end_offset: int) -> TimestampAndOffset | None:
         self._health.check_readable()
         find = partial(self._segments.find_max_timestamp, is_exact=self._damage.wait_ms > 0)
         return self._look_up(find, start_offset, end_offset)
 
     def find_aborted(self, offset: int, end_offset: int) -> list[AbortedTransaction]:
         self._health.check_readable()
-        self._damage.check_certain(end_offset)
+        self._damage.check_aborted_known(end_offset)
         try:
-            return search.find_aborted(self._segments.with_aborts(offset), offset, end_offset)
+            return search.find_aborted(
+                self._segments.segments_with_aborts(offset), offset, end_offset
+            )
         except DecodeError as error:
             # Older releases left no checksum beside most segments. Few readers need to wait.
             if not self._look_up(self._segments.may_be_transactional, offset, end_offset):
                 return []
-            segments = self._segments.with_aborts(offset)
+            segments = self._segments.segments_with_aborts(offset)
             unchecked = next(segment for segment in segments if not segment.transactions.is_checked)
             self._damage.rebuild_transactions(unchecked)
             raise self._damage.error(error) from None
         except OSError as error:
-            self._health.disk_failed(error)
+            self._health.raise_disk_error(error)
 
-    def holds_more_than(self, found: LogSlice, bytes_max: int) -> bool:
+    def has_more_bytes_than(self, found: LogSlice, bytes_max: int) -> bool:
         """Whether more than `bytes_max` lie between the start of a slice and the log's end."""
         return self._segments.bytes_from(found.base_offset) - found.position > bytes_max
 
@@ -129,19 +133,19 @@ class LogReader:
             return find(*arguments)
         except KnownDamage as known:
             raise self._damage.error(known, known.damage) from None
-        except Suspicion as suspicion:
-            self._damage.suspect_look_up(suspicion.offset)
+        except SuspectedDamage as suspicion:
+            self._damage.suspect_failed_lookup(suspicion.offset)
             raise self._damage.error(suspicion) from None
         except (DecodeError, OSError) as error:
-            self._health.read_failed(error)
+            self._health.raise_read_error(error)
 
-    def fail_damaged(self, error: DecodeError) -> None:
+    def report_decode_error(self, error: DecodeError) -> None:
         """Take the log offline, unless the error names the offsets that are wrong."""
-        if isinstance(error, Suspicion):
-            self._damage.suspect_look_up(error.offset)
+        if isinstance(error, SuspectedDamage):
+            self._damage.suspect_failed_lookup(error.offset)
         elif not isinstance(error, KnownDamage):
             with contextlib.suppress(ProtocolError):
-                self._health.read_failed(error)
+                self._health.raise_read_error(error)
 
     def fail_reading(self, error: OSError) -> NoReturn:
         """Raise NotRepaired or KAFKA_STORAGE_ERROR after the disk has failed to return a slice's
@@ -149,4 +153,4 @@ class LogReader:
         """
         if isinstance(error, DamagedBatch):
             raise self._damage.error(error) from error
-        self._health.disk_failed(error)
+        self._health.raise_disk_error(error)

@@ -24,9 +24,9 @@ from typing import Final
 from ottla.core.clock import Clock, client_timestamp_ms, expiry_timestamp_ms
 from ottla.core.errors import DecodeError
 from storage import names
-from storage.log.expiry import time_of
+from storage.log.expiry import age_start_ms
 from storage.log.log import Log
-from storage.log.retention import NO_HOLD, Hold, Retention
+from storage.log.retention import NO_ARCHIVE_HOLD, ArchiveHold, Retention
 from storage.segments import search, swap
 from storage.segments.entries import SegmentEntry
 from storage.segments.indexing import rebuild_indexes
@@ -40,7 +40,7 @@ _CHUNK_BYTES: Final = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class Rewrite:
+class RewritePlan:
     """A plan to keep only the bytes of `segment` from `position` on.
 
     `aborted` are the aborted transactions of those bytes.
@@ -54,11 +54,16 @@ class Rewrite:
 
 
 def plan_rewrite(
-    log: Log, clock: Clock, high_watermark: int, hold: Hold = NO_HOLD, *, spare_bytes: int = 0
-) -> Rewrite | None:
+    log: Log,
+    clock: Clock,
+    high_watermark: int,
+    hold: ArchiveHold = NO_ARCHIVE_HOLD,
+    *,
+    spare_bytes: int = 0,
+) -> RewritePlan | None:
     """Return how to shorten the oldest segment, or None if that is impossible or frees too little.
 
-    The copy uses at most three quarters of the free space and the ballast's `spare_bytes`, and is
+    The copy uses at most three quarters of the free space and the ballast's `spare_ballast_bytes`, and is
     at most four times as large as what it frees. Raises OSError if the disk fails, and DecodeError
     if the segment is damaged.
     """
@@ -66,14 +71,18 @@ def plan_rewrite(
     if segment.size <= FREED_BYTES_MIN or log.damage.replay_offset is not None:
         return None
     by_time = min(
-        _start_by_time(log, segment, clock, retention.age_ms), high_watermark, hold.end_offset
+        _start_offset_by_time(log, segment, clock, retention.age_ms),
+        high_watermark,
+        hold.end_offset,
     )
-    by_size = min(_start_by_size(log, segment, retention.size), high_watermark, hold.end_offset)
+    by_size = min(
+        _start_offset_by_size(log, segment, retention.size), high_watermark, hold.end_offset
+    )
     start_offset, reason = log.log_start_offset, f"the log start offset is {log.log_start_offset}"
     if by_time > start_offset:
-        start_offset, reason = by_time, retention.by_age
+        start_offset, reason = by_time, retention.age_reason
     if by_size > start_offset:
-        start_offset, reason = by_size, retention.by_size
+        start_offset, reason = by_size, retention.size_reason
     if not segment.base_offset < start_offset < segment.next_offset:
         return None
     position, first = locate(segment, start_offset - 1)
@@ -81,13 +90,13 @@ def plan_rewrite(
         return None
     if segment.damage and segment.damage[-1].end_offset > first.base_offset:
         return None
-    log.damage.note_loop()
+    log.damage.remember_loop()
     entries = segment.transactions.unchecked_entries()
     if not segment.transactions.is_checked:
         log.damage.rebuild_transactions(segment)
         return None
     aborted = tuple(entry for entry in entries if entry.last_offset >= first.base_offset)
-    return Rewrite(segment, position, start_offset, reason, aborted)
+    return RewritePlan(segment, position, start_offset, reason, aborted)
 
 
 def is_worth_rewriting(position: int, size: int, free_bytes: int) -> bool:
@@ -96,11 +105,13 @@ def is_worth_rewriting(position: int, size: int, free_bytes: int) -> bool:
     return position >= max(FREED_BYTES_MIN, kept_bytes // 4) and kept_bytes <= free_bytes * 3 // 4
 
 
-def _start_by_time(log: Log, segment: Segment, clock: Clock, retention_ms: int | None) -> int:
+def _start_offset_by_time(
+    log: Log, segment: Segment, clock: Clock, retention_ms: int | None
+) -> int:
     """Return the offset of the first record in `segment` that `retention_ms` keeps."""
     if retention_ms is None:
         return segment.base_offset
-    newest_ms = time_of(log, segment, segment.max_timestamp)
+    newest_ms = age_start_ms(log, segment, segment.max_timestamp)
     expiry_ms = expiry_timestamp_ms(clock)
     if newest_ms is not None and expiry_ms - newest_ms > retention_ms:
         return segment.next_offset
@@ -113,14 +124,14 @@ def _start_by_time(log: Log, segment: Segment, clock: Clock, retention_ms: int |
     return segment.base_offset if found is None else found.offset
 
 
-def _start_by_size(log: Log, segment: Segment, retention_bytes: int | None) -> int:
+def _start_offset_by_size(log: Log, segment: Segment, retention_bytes: int | None) -> int:
     """Return the highest start offset in `segment` that leaves the log `retention_bytes`."""
     if retention_bytes is None or log.size_bytes <= retention_bytes:
         return segment.base_offset
     return boundary_before(segment, log.size_bytes - retention_bytes).offset
 
 
-def write_copy(vfs: Vfs, log: Log, rewrite: Rewrite) -> SegmentEntry:
+def write_copy(vfs: Vfs, log: Log, rewrite: RewritePlan) -> SegmentEntry:
     """Write and sync the shortened segment as `*.cleaned`, and return its entry. Blocks.
 
     The segment must be sealed. Raises OSError or DecodeError, and may leave files behind.

@@ -5,10 +5,10 @@ from __future__ import annotations
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import BatchHeader
 from storage.directories.directory import LogDirectory
-from storage.log.state import SharedState
+from storage.log.state import SharedLogState
 
 
-def is_excused(log: SharedState, header: BatchHeader, error: ProtocolError) -> bool:
+def is_explained_by_damage(log: SharedLogState, header: BatchHeader, error: ProtocolError) -> bool:
     """Whether damage explains why the producer state has refused a batch with `error`.
 
     On a full or slow disk, this raises the disk's error instead. A gap is then not the producer's
@@ -19,12 +19,12 @@ def is_excused(log: SharedState, header: BatchHeader, error: ProtocolError) -> b
         if log.directory.free_space.full:
             raise log.directory.free_space.error() from error
         if log.directory.writer.is_behind:
-            raise overloaded(log.directory) from error
+            raise overloaded_error(log.directory) from error
         return _is_gap_unreplayed(log, header)
     return False
 
 
-def _is_gap_unreplayed(log: SharedState, header: BatchHeader) -> bool:
+def _is_gap_unreplayed(log: SharedLogState, header: BatchHeader) -> bool:
     """Whether the sequences that a producer has skipped may lie in unreplayed ranges."""
     producer = log.producers.get(header.producer_id)
     if producer is None:
@@ -38,7 +38,7 @@ def _is_gap_unreplayed(log: SharedState, header: BatchHeader) -> bool:
     return 0 < skipped <= sum(gap.end_offset - gap.base_offset for gap in ranges)
 
 
-def overloaded(directory: LogDirectory) -> ProtocolError:
+def overloaded_error(directory: LogDirectory) -> ProtocolError:
     return ProtocolError(
         ErrorCode.KAFKA_STORAGE_ERROR,
         f"the disk of {directory.path} is too slow: "

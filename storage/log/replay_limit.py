@@ -17,7 +17,7 @@ from storage.log.health import LogHealth
 
 T = TypeVar("T")
 
-WORK_MAX: Final = 200_000
+REPLAY_WORK_MAX: Final = 200_000
 """The most work that recovery should replay, for all logs of a broker together."""
 BYTES_PER_BATCH: Final = 8192
 AGE_MS_MAX: Final = 600_000
@@ -29,7 +29,7 @@ LOGS_PER_ROUND_MAX: Final = 50
 
 
 @dataclass(slots=True)
-class Replay:
+class ReplayWork:
     """How much of one log recovery would replay after a crash. `work` counts batches."""
 
     work: int = 0
@@ -37,7 +37,9 @@ class Replay:
     """The wall time of the first append to replay, or 0 if a snapshot is due at once."""
 
 
-def choose_due(replays: Mapping[T, Replay], work_max: int, timestamp_ms: int) -> list[T]:
+def choose_logs_to_snapshot(
+    replays: Mapping[T, ReplayWork], work_max: int, timestamp_ms: int
+) -> list[T]:
     """Choose the logs with the most work while the sum exceeds `work_max`, and then the overdue
     logs.
     """
@@ -58,17 +60,17 @@ def choose_due(replays: Mapping[T, Replay], work_max: int, timestamp_ms: int) ->
     return [*due]
 
 
-class Replayed(Protocol):
-    replay: Replay
+class ReplayedLog(Protocol):
+    replay: ReplayWork
 
     @property
     def health(self) -> LogHealth: ...
 
 
-LogT = TypeVar("LogT", bound=Replayed)
+LogT = TypeVar("LogT", bound=ReplayedLog)
 
 
-class Backlog(Generic[LogT]):
+class ReplayBacklog(Generic[LogT]):
     """The logs that recovery may have to replay. Their totals are cached until the next `add`."""
 
     def __init__(self) -> None:
@@ -84,10 +86,10 @@ class Backlog(Generic[LogT]):
     def forget(self, log: LogT) -> None:
         self._logs.pop(log, None)
 
-    def candidates(self, work_max: int, timestamp_ms: int) -> dict[LogT, Replay]:
-        """Return the input for `choose_due`, or an empty dictionary if that would choose no log."""
+    def candidates(self, work_max: int, timestamp_ms: int) -> dict[LogT, ReplayWork]:
+        """Return the input for `choose_logs_to_snapshot`, or an empty dictionary if that would choose no log."""
         if self._is_stale:
-            self._sum_up()
+            self._recompute_totals()
         age_ms = max(timestamp_ms - self._oldest_ms, self._newest_ms - timestamp_ms)
         if not self._work or (self._work <= work_max and age_ms < AGE_MS_MAX):
             return {}
@@ -95,7 +97,7 @@ class Backlog(Generic[LogT]):
         self._logs, self._is_stale = {**replays}, True
         return replays
 
-    def _sum_up(self) -> None:
+    def _recompute_totals(self) -> None:
         work_of = attrgetter("replay.work")
         self._logs = dict.fromkeys(filter(work_of, self._logs))
         times = [*map(attrgetter("replay.since_ms"), self._logs)] or [0]

@@ -10,7 +10,7 @@ from storage.config import NEVER, LogConfig
 
 
 @dataclass(frozen=True, slots=True)
-class Hold:
+class ArchiveHold:
     """What the archive requires of one log's retention and compaction. DeleteRecords ignores it."""
 
     end_offset: int = NEVER
@@ -25,7 +25,7 @@ class Hold:
     """
 
 
-NO_HOLD: Final = Hold()
+NO_ARCHIVE_HOLD: Final = ArchiveHold()
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ class Retention:
     name: str = "retention"
 
     @classmethod
-    def of(cls, config: LogConfig, hold: Hold) -> Retention:
+    def of(cls, config: LogConfig, hold: ArchiveHold) -> Retention:
         """Return the limits for a log.
 
         The total retention of a tiered topic applies to the archive, never to a log.
@@ -53,12 +53,12 @@ class Retention:
         return cls(config.retention_ms, config.retention_bytes)
 
     @property
-    def by_age(self) -> str:
+    def age_reason(self) -> str:
         """The text that explains a deletion by age in the node's log."""
         return f"{self.name}.ms is {self.age_ms}"
 
     @property
-    def by_size(self) -> str:
+    def size_reason(self) -> str:
         return f"{self.name}.bytes is {self.size}"
 
 
@@ -76,14 +76,14 @@ class SegmentAge:
     timestamp_ms: int | None
 
 
-def decide_deletable(
+def count_deletable_segments(
     segments: Sequence[SegmentAge],
     config: LogConfig,
     *,
     timestamp_ms: int,
     log_start_offset: int,
     high_watermark: int,
-    hold: Hold = NO_HOLD,
+    hold: ArchiveHold = NO_ARCHIVE_HOLD,
 ) -> int:
     """Return how many segments may be deleted, counted from the oldest.
 
@@ -115,15 +115,15 @@ def decide_deletable(
 def describe_reasons(
     deleted: Sequence[SegmentAge], retention: Retention, *, timestamp_ms: int, log_start_offset: int
 ) -> str:
-    """Return why `decide_deletable` chose these segments, for the node's log."""
+    """Return why `count_deletable_segments` chose these segments, for the node's log."""
     reasons: dict[str, None] = {}
     for segment in deleted:
         if segment.next_offset <= log_start_offset:
             reasons[f"the log start offset is {log_start_offset}"] = None
         elif _is_too_old(segment, retention, timestamp_ms):
-            reasons[retention.by_age] = None
+            reasons[retention.age_reason] = None
         else:
-            reasons[retention.by_size] = None
+            reasons[retention.size_reason] = None
     return ", ".join(reasons)
 
 

@@ -13,18 +13,18 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import BatchHeader
 from storage import names
 from storage.checkpoints.cache import Checkpoints
-from storage.log.state import SharedState
-from storage.manifest.deletions import Compacted
+from storage.log.state import SharedLogState
+from storage.manifest.deletions import CompactionProgress
 from storage.segments.entries import SegmentEntry
-from storage.segments.indexing import adopt_or_rebuild_indexes
-from storage.segments.segment import Expected, Segment
+from storage.segments.indexing import use_or_rebuild_indexes
+from storage.segments.segment import BatchExpectations, Segment
 
 
 class Rewrites:
     """Swaps rewritten segments into one log, and tracks the offset that compaction has reached."""
 
-    def __init__(self, log: SharedState, checkpoints: Checkpoints) -> None:
-        self._log: SharedState = weakref.proxy(log)
+    def __init__(self, log: SharedLogState, checkpoints: Checkpoints) -> None:
+        self._log: SharedLogState = weakref.proxy(log)
         self._checkpoints = checkpoints
         self._repairs = 0
         self.is_running = False
@@ -41,8 +41,8 @@ class Rewrites:
     # Compaction
 
     @property
-    def compacted(self) -> Compacted:
-        return Compacted(self.clean_offset, self._log.deletions.removed.end_offset)
+    def compacted(self) -> CompactionProgress:
+        return CompactionProgress(self.clean_offset, self._log.deletions.removed.end_offset)
 
     def note_clean_offset(self, offset: int) -> None:
         """Note that compaction has processed everything below `offset` (exclusive), and nothing
@@ -66,14 +66,17 @@ class Rewrites:
             next_offset=entry.end_offset,
             ending=names.CLEANED_SUFFIX,
         )
-        cleaned.sealed, cleaned.expected = True, Expected(has_blocks=entry.content.has_blocks)
+        cleaned.sealed, cleaned.expected = (
+            True,
+            BatchExpectations(has_blocks=entry.content.has_blocks),
+        )
         cleaned.checksums.expect(entry.content, entry.end_offset)
         cleaned.transactions.checksum = entry.transactions
         try:
-            adopt_or_rebuild_indexes(cleaned, log.config.index_interval_bytes)
+            use_or_rebuild_indexes(cleaned, log.config.index_interval_bytes)
             cleaned.note_renamed()
         except (DecodeError, OSError) as error:
-            log.health.read_failed(error)
+            log.health.raise_read_error(error)
         return cleaned
 
     def replace_segments(self, sources: Sequence[Segment], cleaned: Segment) -> bool:
@@ -91,7 +94,7 @@ class Rewrites:
         if not log.segment_list.replace(sources, cleaned, log.unlink_ms, begin, finish):
             return False
         log.on_rewritten()
-        log.note_names_changed()
+        log.note_folder_changed()
         log.submit()
         log.damage.refresh()
         return True
@@ -105,7 +108,7 @@ class Rewrites:
         begin = partial(log.recorder.begin_swap, copy.entry, is_one_file=True)
         finish = partial(log.recorder.finish_swap, copy.base_offset)
         log.segment_list.replace_file(segment, copy, begin, finish)
-        log.note_names_changed()
+        log.note_folder_changed()
         log.submit()
 
     def set_aside(self, segment: Segment, reason: str) -> None:
@@ -115,7 +118,7 @@ class Rewrites:
         log.segment_list.set_aside(segment, reason, log.clock.timestamp_ms())
         self._repairs += 1
         log.on_rewritten()
-        log.note_names_changed()
+        log.note_folder_changed()
         log.submit()
         log.damage.refresh()
 

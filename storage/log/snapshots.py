@@ -8,8 +8,8 @@ from __future__ import annotations
 import weakref
 
 from ottla.core.errors import DecodeError
-from storage.log.replay_limit import Replay
-from storage.log.state import SharedState
+from storage.log.replay_limit import ReplayWork
+from storage.log.state import SharedLogState
 from storage.producers.replayer import Replayer
 from storage.producers.snapshots import ProducerSnapshots
 
@@ -17,8 +17,8 @@ from storage.producers.snapshots import ProducerSnapshots
 class LogSnapshots:
     """The producer snapshots of one open log."""
 
-    def __init__(self, log: SharedState, stored: ProducerSnapshots) -> None:
-        self._log: SharedState = weakref.proxy(log)
+    def __init__(self, log: SharedLogState, stored: ProducerSnapshots) -> None:
+        self._log: SharedLogState = weakref.proxy(log)
         self.stored = stored
 
     def take(self, encoded: bytes | None = None) -> None:
@@ -36,7 +36,7 @@ class LogSnapshots:
     def request_snapshot(self) -> None:
         """Make a recovery snapshot due at once (replay_limit.py)."""
         log = self._log
-        log.replay = Replay(log.replay.work + 1)
+        log.replay = ReplayWork(log.replay.work + 1)
         log.note_changed()
 
     def expire_producers(self, timestamp_ms: int, expiration_ms: int) -> None:
@@ -59,8 +59,8 @@ class LogSnapshots:
                     segment.drop_files()
         except (DecodeError, OSError) as error:
             log.health.stop(f"its producers could not be read after a truncation: {error}")
-            log.health.read_failed(error)
-        log.damage.knows_producers &= not replayer.unreplayed
+            log.health.raise_read_error(error)
+        log.damage.has_snapshot_producers &= not replayer.unreplayed
         log.damage.note_unreplayed(replayer.unreplayed)
 
     def replayer_at(self, offset: int) -> Replayer:

@@ -14,17 +14,17 @@ from storage.config import LogConfig
 from storage.damage.log_damage import LogDamage
 from storage.directories.directory import LogDirectory
 from storage.log.health import LogHealth
-from storage.log.replay_limit import Replay
+from storage.log.replay_limit import ReplayWork
 from storage.manifest.deletions import Deletions
-from storage.manifest.recorder import Recorder
+from storage.manifest.recorder import ManifestRecorder
 from storage.producers.state import ProducerState
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.segment import Segment
-from storage.segments.segment_list import Segments
+from storage.segments.segment_list import SegmentList
 from storage.vfs import Vfs
 
 
-class SharedState(Protocol):
+class SharedLogState(Protocol):
     """The members of a log that its parts share. A part that needs another part receives it as an
     argument.
     """
@@ -36,13 +36,13 @@ class SharedState(Protocol):
     clock: Clock
     vfs: Vfs
     health: LogHealth
-    recorder: Recorder
-    segment_list: Segments
+    recorder: ManifestRecorder
+    segment_list: SegmentList
     epochs: LeaderEpochCache
     producers: ProducerState
     damage: LogDamage
     deletions: Deletions
-    replay: Replay
+    replay: ReplayWork
     on_rewritten: Callable[[], object]
 
     @property
@@ -62,7 +62,7 @@ class SharedState(Protocol):
     @property
     def unlink_ms(self) -> int: ...
     def note_changed(self) -> None: ...
-    def note_names_changed(self) -> None: ...
+    def note_folder_changed(self) -> None: ...
     def seal(self, segment: Segment) -> None: ...
     def queue_change(self, step: Callable[[], object]) -> None: ...
     def submit(self) -> None: ...

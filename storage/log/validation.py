@@ -32,18 +32,18 @@ from ottla.record.frames import check_frame
 from storage.config import LogConfig
 from storage.producers.markers import Marker, read_marker
 from storage.producers.state import BATCHES_KEPT
-from storage.segments.runs import Run, read_run
+from storage.segments.runs import BatchRun, read_run
 
 CheckedBatch: TypeAlias = tuple[int, BatchHeader, Marker | None]
 """The position of a batch in its buffer, its header, and the marker in it."""
 
-CHECKED_BYTES_MAX = 4 << 20
+INLINE_CRC_BYTES_MAX = 4 << 20
 """The CRC of a larger batch is computed in a thread."""
-_RULED_FIELDS = Struct(
+_ATTRIBUTES_AND_MAX_TIMESTAMP = Struct(
     f">{ATTRIBUTES_POSITION}xh{MAX_TIMESTAMP_POSITION - ATTRIBUTES_POSITION - 2}xq"
 )
 _CODEC_MAX = max(Compression)
-_BROKERS_BITS = CONTROL_BIT | LOG_APPEND_TIME_BIT | DELETE_HORIZON_BIT
+_BROKER_ONLY_BITS = CONTROL_BIT | LOG_APPEND_TIME_BIT | DELETE_HORIZON_BIT
 
 
 def validate_batch(batch: memoryview, config: LogConfig, *, internal: bool) -> BatchHeader:
@@ -68,7 +68,7 @@ def validate_batch(batch: memoryview, config: LogConfig, *, internal: bool) -> B
         code = ErrorCode.INVALID_RECORD if other_magic else ErrorCode.CORRUPT_MESSAGE
         raise ProtocolError(code, str(error)) from error
     if header.size != len(batch):
-        raise _not_one_batch(header, len(batch))
+        raise _not_one_batch_error(header, len(batch))
     check_size(header.size, config)
     if crc32c(batch[ATTRIBUTES_POSITION:]) != header.crc:
         raise ProtocolError(ErrorCode.CORRUPT_MESSAGE, "the CRC of a batch is wrong")
@@ -84,8 +84,8 @@ def validate_batch(batch: memoryview, config: LogConfig, *, internal: bool) -> B
             ErrorCode.UNSUPPORTED_COMPRESSION_TYPE,
             f"compression type {attributes & COMPRESSION_MASK} does not exist",
         )
-    if not internal and attributes & _BROKERS_BITS:
-        raise _not_a_clients(attributes)
+    if not internal and attributes & _BROKER_ONLY_BITS:
+        raise _broker_only_attribute_error(attributes)
     if header.producer_id < 0 or header.producer_epoch < 0 or header.base_sequence < 0:
         _check_without_sequence(header, internal=internal)
     if attributes & COMPRESSION_MASK and not internal:
@@ -96,7 +96,7 @@ def validate_batch(batch: memoryview, config: LogConfig, *, internal: bool) -> B
     return header
 
 
-def needs_records(header: BatchHeader, config: LogConfig, timestamp_ms: int) -> bool:
+def must_read_records(header: BatchHeader, config: LogConfig, timestamp_ms: int) -> bool:
     """Whether the header leaves one of the topic's rules open, so that `apply_rules` must read the
     records of a client's batch."""
     return header.max_timestamp - timestamp_ms > config.unread_ahead_ms_max or (
@@ -108,9 +108,9 @@ def needs_preparing(batch: memoryview, config: LogConfig, timestamp_ms: int) -> 
     """Whether the append of a client's batch, which is not validated, may take long."""
     if len(batch) < HEADER_SIZE:
         return False
-    attributes, max_timestamp = _RULED_FIELDS.unpack_from(batch)
+    attributes, max_timestamp = _ATTRIBUTES_AND_MAX_TIMESTAMP.unpack_from(batch)
     return (
-        len(batch) > CHECKED_BYTES_MAX
+        len(batch) > INLINE_CRC_BYTES_MAX
         or max_timestamp - timestamp_ms > config.unread_ahead_ms_max
         or (config.codec is not None and config.codec != attributes & COMPRESSION_MASK)
     )
@@ -133,7 +133,7 @@ def _check_without_sequence(header: BatchHeader, *, internal: bool) -> None:
         )
 
 
-def _not_one_batch(header: BatchHeader, size: int) -> ProtocolError:
+def _not_one_batch_error(header: BatchHeader, size: int) -> ProtocolError:
     if header.size > size:
         return ProtocolError(
             ErrorCode.CORRUPT_MESSAGE, f"received {size} of the {header.size} bytes of a batch"
@@ -143,7 +143,7 @@ def _not_one_batch(header: BatchHeader, size: int) -> ProtocolError:
     )
 
 
-def _not_a_clients(attributes: int) -> ProtocolError:
+def _broker_only_attribute_error(attributes: int) -> ProtocolError:
     if attributes & CONTROL_BIT:
         return ProtocolError(ErrorCode.INVALID_RECORD, "clients may not write control batches")
     if attributes & LOG_APPEND_TIME_BIT:
@@ -171,7 +171,7 @@ def check_size(size: int, config: LogConfig) -> None:
         )
 
 
-def marker_of(batch: memoryview, header: BatchHeader) -> Marker | None:
+def parse_marker(batch: memoryview, header: BatchHeader) -> Marker | None:
     """Return the transaction marker in a control batch.
 
     Raises INVALID_RECORD if it is malformed.
@@ -242,7 +242,7 @@ def check_run(
     *,
     size_max: int,
     gap: int,
-) -> tuple[Run, list[CheckedBatch]]:
+) -> tuple[BatchRun, list[CheckedBatch]]:
     """Check the first run of batches that a checksum has proved. The errors are those of
     `check_replicated`.
 
@@ -255,7 +255,7 @@ def check_run(
         if run.last.next_offset <= expected_offset:  # the sender's fault must not stop this log
             raise DecodeError(f"a run from offset {expected_offset} on ends below its start")
         producer_batches: list[CheckedBatch] = []
-        for position in run.of_producers:
+        for position in run.producer_positions:
             header = read_header(batches, position)
             is_control = header.attributes & CONTROL_BIT
             marker = read_marker(batches, position, header) if is_control else None

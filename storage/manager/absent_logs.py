@@ -37,7 +37,7 @@ class AbsentLogs:
         self._directories = directories
         self._checkpoints = checkpoints
 
-    def synced_in(self, topic_id: Uuid, partition: int) -> LogDirectory | None:
+    def directory_with_synced_records(self, topic_id: Uuid, partition: int) -> LogDirectory | None:
         """Return the online directory in which the log had synced records, if there is one."""
         for directory, key in self._keys(topic_id, partition):
             checkpoint = self._checkpoints.log(key)
@@ -45,7 +45,7 @@ class AbsentLogs:
                 return directory
         return None
 
-    def lost_from(self, topic_id: Uuid, partition: int) -> LogDirectory | None:
+    def directory_with_lost_records(self, topic_id: Uuid, partition: int) -> LogDirectory | None:
         """Return the online directory that should have a folder with records, if there is one."""
         for directory, key in self._keys(topic_id, partition):
             if not directory.offline and self._had_records(directory, key):
@@ -56,7 +56,7 @@ class AbsentLogs:
         """Return the error for the lost log `name`, and remember the loss for later starts."""
         if directory.used_logs is not None:  # a power cut must not excuse the absence
             directory.used_logs.note_synced((key.topic_id, key.partition))
-        if not directory.knows_log_ends:  # a later start may follow a clean stop
+        if not directory.can_detect_short_logs:  # a later start may follow a clean stop
             self._checkpoints.note_unclean(key, True)
         return LogDamaged(
             f"the folder {name} is missing from {directory.path}, although the log had records "
@@ -77,16 +77,16 @@ class AbsentLogs:
         if accepts_loss:
             self._checkpoints.try_commit()  # the entries below may be the only other evidence
         for directory, _ in keys:
-            directory.forget_used((topic_id, partition), is_durable=True)
+            directory.remove_from_used_logs((topic_id, partition), is_durable=True)
 
-    def save_forgetting(self, topic_id: Uuid, partition: int) -> None:
+    def commit_pending_removal(self, topic_id: Uuid, partition: int) -> None:
         """Commit the checkpoints if the disk still has those of a forgotten log. Blocks.
 
         Call this before a new log is created. After a crash, recovery would otherwise compare the
         new log with the old checkpoints.
         """
         keys = self._keys(topic_id, partition)
-        if any(self._checkpoints.is_forgetting(key) for _, key in keys):
+        if any(self._checkpoints.has_uncommitted_removal(key) for _, key in keys):
             self._checkpoints.try_commit()
 
     def resume_offset(self, topic_id: Uuid, partition: int) -> int:
@@ -122,7 +122,7 @@ class AbsentLogs:
     def _end_offset_max(self, directory: LogDirectory, key: LogKey) -> int:
         """Return an offset that the log's end has not passed, or 0 if nothing is known of it."""
         end_offset = self._known_end_offset(directory, key)
-        is_exact = directory.knows_log_ends and not self._checkpoints.is_unclean(key)
+        is_exact = directory.can_detect_short_logs and not self._checkpoints.is_unclean(key)
         if end_offset and not is_exact:
             end_offset += UNRECORDED_OFFSETS_MAX
         return max(end_offset, self._checkpoints.resume_offset(key))

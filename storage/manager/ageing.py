@@ -31,7 +31,7 @@ PRODUCER_EXPIRATION_MS = 86_400_000  # producer.id.expiration.ms
 PRODUCER_CHECK_INTERVAL_MS = 600_000  # producer.id.expiration.check.interval.ms
 
 
-class Ageing:
+class ExpiryScheduler:
     """Runs retention, segment rolls and producer expiry when they are due in a directory.
 
     Its methods run on the event loop. `producer_expiration_ms` may change at any time.
@@ -66,18 +66,22 @@ class Ageing:
             self._retention_due_ms[directory] = now_ms + self._retention_interval_ms
             self._roll_due_ms[directory] = now_ms
             deadlines = self._logs.agenda(directory).retention
-            await self._visit(deadlines, expiry_timestamp_ms(self._clock), self._apply_retention)
+            await self._visit_due_logs(
+                deadlines, expiry_timestamp_ms(self._clock), self._apply_retention
+            )
         if now_ms >= self._roll_due_ms[directory]:
             self._roll_due_ms[directory] = now_ms + ROLL_INTERVAL_MS
-            await self._visit(self._logs.agenda(directory).rolls, self._clock.timestamp_ms(), _roll)
+            await self._visit_due_logs(
+                self._logs.agenda(directory).rolls, self._clock.timestamp_ms(), _roll_if_due
+            )
         if now_ms >= self._producers_due_ms[directory]:
             self._producers_due_ms[directory] = now_ms + self._producer_check_interval_ms
             seen_ms = expiry_timestamp_ms(self._clock) - self.producer_expiration_ms
-            await self._visit(
+            await self._visit_due_logs(
                 self._logs.agenda(directory).producers, seen_ms, self._expire_producers
             )
 
-    async def _visit(
+    async def _visit_due_logs(
         self, deadlines: Deadlines, timestamp_ms: int, work: Callable[[Log], int]
     ) -> None:
         """Call `work` with each log that is due. `work` returns the log's next deadline."""
@@ -88,18 +92,18 @@ class Ageing:
 
         await for_each(deadlines.take_due(timestamp_ms), visit)
 
-    async def age_all(self) -> None:
+    async def run_all_now(self) -> None:
         """Apply retention, roll segments and expire producers in all logs, due or not."""
 
         def run_all(log: Log) -> None:
-            for work in (self._apply_retention, _roll, self._expire_producers):
+            for work in (self._apply_retention, _roll_if_due, self._expire_producers):
                 if log.health.usable:
                     work(log)
 
         await for_each(self._logs.all(), run_all)
 
     def _apply_retention(self, log: Log) -> int:
-        self.delete_old(log, expiry_timestamp_ms(self._clock))
+        self.delete_expired_segments(log, expiry_timestamp_ms(self._clock))
         return retention_deadline_ms(log, self._logs.hold(log))
 
     def _expire_producers(self, log: Log) -> int:
@@ -123,7 +127,7 @@ class Ageing:
             total += entries.total
         return total
 
-    def delete_old(self, log: Log, timestamp_ms: int) -> None:
+    def delete_expired_segments(self, log: Log, timestamp_ms: int) -> None:
         """Delete the segments that retention does not keep at `timestamp_ms`."""
         before, hold = log.size_bytes, self._logs.hold(log)
         high_watermark, failing = self._logs.high_watermark(log), log.directory.failing_work
@@ -141,7 +145,7 @@ class Ageing:
             self._counts.bytes_deleted += before - log.size_bytes
 
 
-def _roll(log: Log) -> int:
+def _roll_if_due(log: Log) -> int:
     if not log.directory.free_space.full:
         with contextlib.suppress(ProtocolError):  # the next append reports the fault of the disk
             roll_if_old(log)

@@ -19,7 +19,7 @@ from operator import attrgetter
 from storage import names
 from storage.config import NEVER
 from storage.log.log import Log
-from storage.log.replay_limit import Backlog
+from storage.log.replay_limit import ReplayBacklog
 
 
 class Deadlines:
@@ -29,9 +29,9 @@ class Deadlines:
         self._due: dict[Log, object] = {}
         self._deadlines: dict[Log, int] = {}
         self._earliest_ms = NEVER
-        self._taken_ms = -NEVER
+        self._last_checked_ms = -NEVER
 
-    def void(self, logs: Mapping[Log, object]) -> None:
+    def mark_due(self, logs: Mapping[Log, object]) -> None:
         """Make the logs that are the keys of `logs` due at once."""
         self._due.update(logs)
 
@@ -40,7 +40,7 @@ class Deadlines:
 
         A deadline that is too early only costs another visit.
         """
-        if deadline_ms <= self._taken_ms:
+        if deadline_ms <= self._last_checked_ms:
             self._due[log] = None
         elif deadline_ms < NEVER:
             self._deadlines[log] = deadline_ms
@@ -56,8 +56,8 @@ class Deadlines:
         If the clock was set back, all logs are due, since their deadlines may include the clock's
         error.
         """
-        limit_ms = NEVER if timestamp_ms < self._taken_ms else timestamp_ms
-        self._taken_ms = timestamp_ms
+        limit_ms = NEVER if timestamp_ms < self._last_checked_ms else timestamp_ms
+        self._last_checked_ms = timestamp_ms
         if limit_ms >= self._earliest_ms:
             for log in [log for log, at_ms in self._deadlines.items() if at_ms <= limit_ms]:
                 self._due[log] = self._deadlines.pop(log)
@@ -66,7 +66,7 @@ class Deadlines:
         return [*due]
 
 
-class ProducerEntries:
+class ProducerCount:
     """The total number of producers in the producer states of a directory's logs."""
 
     def __init__(self) -> None:
@@ -86,7 +86,7 @@ class ProducerEntries:
         self.total -= self._counts.pop(log, 0)
 
 
-class Agenda:
+class HousekeepingSchedule:
     """The housekeeping schedule of one directory.
 
     `is_open` returns whether the broker still has a log open.
@@ -112,8 +112,8 @@ class Agenda:
 
         They exclude `producer.id.expiration.ms`, which may change at any time.
         """
-        self.replays: Backlog[Log] = Backlog()
-        self.producer_entries = ProducerEntries()
+        self.replays: ReplayBacklog[Log] = ReplayBacklog()
+        self.producer_entries = ProducerCount()
         self._is_open = is_open
 
     def collect(self) -> None:
@@ -122,7 +122,7 @@ class Agenda:
         Call this before reading any other field.
         """
         if self.appended:
-            self._note_news(self.appended)
+            self._note_activity(self.appended)
             synced = filter(attrgetter("config.has_flush_limit"), self.appended)
             self.watched.update(dict.fromkeys(synced))
             self.appended.clear()
@@ -133,18 +133,18 @@ class Agenda:
                 else:
                     self._forget(log)
 
-    def _note_news(self, paths: Mapping[Log, str]) -> None:
+    def _note_activity(self, paths: Mapping[Log, str]) -> None:
         self.recent_paths.update(paths)
-        self.retention.void(paths)
-        self.producers.void(paths)
+        self.retention.mark_due(paths)
+        self.producers.mark_due(paths)
         self.replays.add(paths)
         self.producer_entries.uncounted.update(paths)
 
     def _note_change(self, log: Log) -> None:
         paths = {log: log.active_segment.file_path(names.LOG_SUFFIX)}
-        self._note_news(paths)
+        self._note_activity(paths)
         self.active_paths.update(paths)
-        self.rolls.void(paths)
+        self.rolls.mark_due(paths)
         self.watched[log] = None
         if log.health.fault is not None or log.directory.offline:
             self.failed[log] = None

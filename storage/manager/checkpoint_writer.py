@@ -27,7 +27,7 @@ class CheckpointWriter:
         self._logs = logs
         self._checkpoints = checkpoints
         self._executor = ThreadPoolExecutor(1, "checkpoints")
-        self._committing: asyncio.Future[bool] | None = None
+        self._ensure_committer: asyncio.Future[bool] | None = None
         self._last_error = ""  # of the last failed commit, so that it is logged once
 
     def note(self, log: Log) -> None:
@@ -65,8 +65,8 @@ class CheckpointWriter:
 
         Nothing waits for it, because the checkpoints may be on another disk, which hangs.
         """
-        if not self._committing or self._committing.done():
-            self._committing = self.commit_in_thread()
+        if not self._ensure_committer or self._ensure_committer.done():
+            self._ensure_committer = self.commit_in_thread()
 
     def run(self, work: Callable[[], T]) -> asyncio.Future[T]:
         """Call `work` in the thread, in order with the commits."""
@@ -82,11 +82,11 @@ def _has_work(log: Log) -> bool:
     return (
         log.checkpointer.has_removed_files
         or (log.config.has_flush_limit and log.log_end_offset > log.recovery_point)
-        or has_sealed_dirt(log)
+        or needs_sealed_flush(log)
     )
 
 
-def has_sealed_dirt(log: Log) -> bool:
+def needs_sealed_flush(log: Log) -> bool:
     # The folder of a new log is synced after its first record. Before that, a power cut can lose
     # nothing, and the three syncs cost more than all the rest of opening the log.
-    return log.log_end_offset > 0 and log.durability.has_sealed_dirt
+    return log.log_end_offset > 0 and log.durability.needs_sealed_flush

@@ -44,15 +44,20 @@ from storage.directories.directories import Directories
 from storage.directories.directory import LogDirectory
 from storage.errors import is_shortage
 from storage.log.log import Log
-from storage.log.replay_limit import WORK_MAX, choose_due
-from storage.manager.ageing import Ageing
-from storage.manager.checkpoint_writer import CheckpointWriter, has_sealed_dirt
+from storage.log.replay_limit import REPLAY_WORK_MAX, choose_logs_to_snapshot
+from storage.manager.ageing import ExpiryScheduler
+from storage.manager.checkpoint_writer import CheckpointWriter, needs_sealed_flush
 from storage.manager.directory_threads import DirectoryThreads
-from storage.manager.leftovers import Leftovers
+from storage.manager.leftovers import NonLogUsage
 from storage.manager.open_logs import OpenLogs, RetiredFolders
 from storage.manager.reclaimer import Reclaimer
 from storage.process.slicing import for_each
-from storage.repair.removed_files import Rescue, find_missing, find_removed, is_removed
+from storage.repair.removed_files import (
+    RemovedFilesRescue,
+    find_removed,
+    find_removed_by_path,
+    is_active_file_removed,
+)
 from storage.vfs import Vfs
 from storage.work_counts import WorkCounts
 
@@ -60,7 +65,7 @@ _log = logging.getLogger(__name__)
 
 INTERVAL_MS = 1_000
 CHECKPOINT_INTERVAL_MS = 5_000  # replica.high.watermark.checkpoint.interval.ms
-COLD_INTERVAL_MS = 60_000  # files of sealed segments that nobody read for this long are closed
+IDLE_FILE_CLOSE_MS = 60_000  # files of sealed segments that nobody read for this long are closed
 START_WAIT_MS_MAX = 60_000
 
 
@@ -87,9 +92,9 @@ class Housekeeping:
         self._clock = clock
         self._vfs = vfs
         self._threads = DirectoryThreads(directories.all)
-        self.leftovers = Leftovers(logs, retired, self._threads, vfs)
+        self.leftovers = NonLogUsage(logs, retired, self._threads, vfs)
         self.checkpoint_writer = CheckpointWriter(logs, directories.checkpoints)
-        self.ageing = Ageing(
+        self.ageing = ExpiryScheduler(
             logs,
             directories.all,
             clock,
@@ -111,12 +116,16 @@ class Housekeeping:
         )
         self._checkpoint_due_ms = clock.now_ms() + CHECKPOINT_INTERVAL_MS
         self._snapshot_locks = {directory: asyncio.Lock() for directory in directories.all}
-        self._cold_due_ms = dict.fromkeys(directories.all, clock.now_ms() + COLD_INTERVAL_MS)
-        self._imported: set[tuple[LogDirectory, bool]] = set()  # the bool is `wants_blocks`
+        self._close_idle_due_ms = dict.fromkeys(
+            directories.all, clock.now_ms() + IDLE_FILE_CLOSE_MS
+        )
+        self._upgraded_directories: set[tuple[LogDirectory, bool]] = (
+            set()
+        )  # the bool is `wants_block_checksums`
         self._opened: asyncio.Event | None = None
         self._start_wait_end_ms = 0
 
-    def yield_to_start(self, opened: asyncio.Event) -> None:
+    def postpone_until_opened(self, opened: asyncio.Event) -> None:
         """Postpone background syncs until the broker has opened its logs, and sets `opened`."""
         self._opened = opened
         self._start_wait_end_ms = self._clock.now_ms() + START_WAIT_MS_MAX
@@ -134,27 +143,29 @@ class Housekeeping:
         """Do the rounds until cancelled."""
         async with asyncio.TaskGroup() as group:
             for directory in self._directories.all:
-                group.create_task(_repeat(partial(self._look_after, directory)))
-            group.create_task(_repeat(self._save))
-            group.create_task(_repeat(self._report_failures))
+                group.create_task(
+                    _repeat_each_interval(partial(self._maintain_directory, directory))
+                )
+            group.create_task(_repeat_each_interval(self._write_checkpoints))
+            group.create_task(_repeat_each_interval(self._report_failures))
 
     async def do_round(self) -> None:
         """Do all work that is due, in one directory after the other."""
         for directory in self._directories.all:
-            await self._look_after(directory)
-        await self._save()
+            await self._maintain_directory(directory)
+        await self._write_checkpoints()
         await self._report_failures()
 
-    async def _look_after(self, directory: LogDirectory) -> None:
+    async def _maintain_directory(self, directory: LogDirectory) -> None:
         now_ms = self._clock.now_ms()
-        is_cold_due = now_ms >= self._cold_due_ms[directory]
+        is_cold_due = now_ms >= self._close_idle_due_ms[directory]
         await self._check_files(directory, of_all_logs=is_cold_due)
         await self.leftovers.survey(directory)
-        wanted = directory, self._directories.wants_blocks
-        if self._directories.wants_manifests and wanted not in self._imported:
-            await self._import(directory)
-        for log in self._watched_in(directory):
-            if (work := _flush_due(log, now_ms)) is not None:
+        wanted = directory, self._directories.wants_block_checksums
+        if self._directories.wants_manifests and wanted not in self._upgraded_directories:
+            await self._enable_manifests(directory)
+        for log in self._logs_to_visit(directory):
+            if (work := _choose_flush(log, now_ms)) is not None:
                 began_ns = time.monotonic_ns()
                 await self._threads.run(directory, _flush, log, work)
                 self.counts.note_flush(time.monotonic_ns() - began_ns)
@@ -162,22 +173,24 @@ class Housekeeping:
         if directory.free_space.full:
             await self._reclaimer.free_space(directory)
         if not self._is_starting:
-            await self._limit_replay(directory)
+            await self._take_due_snapshots(directory)
         directory.open_segments.trim()
         if is_cold_due:
-            self._cold_due_ms[directory] = now_ms + COLD_INTERVAL_MS
-            await for_each(directory.open_segments.take_warm(), methodcaller("release_cold"))
-        if (watched := self._watched_in(directory)) or self._retired:
-            await self._threads.run(directory, self._unlink, directory, watched)
+            self._close_idle_due_ms[directory] = now_ms + IDLE_FILE_CLOSE_MS
+            await for_each(
+                directory.open_segments.pop_release_candidates(), methodcaller("release_cold")
+            )
+        if (watched := self._logs_to_visit(directory)) or self._retired:
+            await self._threads.run(directory, self._unlink_due_files, directory, watched)
 
     async def _check_files(self, directory: LogDirectory, *, of_all_logs: bool) -> None:
         agenda = self._logs.agenda(directory)
         paths = agenda.active_paths.copy() if of_all_logs else agenda.recent_paths
         agenda.recent_paths = {}
-        measured, removed = await self._threads.run(directory, self._look, directory, paths)
+        measured, removed = await self._threads.run(directory, self._inspect_disk, directory, paths)
         self._directories.note_free_space(measured)
         for log in removed:
-            await self._rescue(log)
+            await self._restore_removed_files(log)
 
     async def _report_failures(self) -> None:
         """Notify the replicas of logs that failed in the background. This waits for no disk."""
@@ -186,42 +199,44 @@ class Housekeeping:
                 failed, agenda.failed = agenda.failed, {}
                 await for_each(failed, lambda log: log.on_written(False))
 
-    async def _save(self) -> None:
+    async def _write_checkpoints(self) -> None:
         now_ms = self._clock.now_ms()
         if any(directory.offline for directory in self._directories.all):
             await self.checkpoint_writer.run(self._directories.mark_failed)
         if now_ms >= self._checkpoint_due_ms or self._is_any_full:
             self._checkpoint_due_ms = now_ms + CHECKPOINT_INTERVAL_MS
             for directory in self._directories.all:
-                await for_each(self._watched_in(directory), self.checkpoint_writer.note)
+                await for_each(self._logs_to_visit(directory), self.checkpoint_writer.note)
             self._logs.checkpoint_high_watermarks()
             if self._checkpoints.has_changes:
                 await self.checkpoint_writer.commit_in_thread()
 
-    def _look(
+    def _inspect_disk(
         self, directory: LogDirectory, paths: Mapping[Log, str]
     ) -> tuple[list[tuple[LogDirectory, int]], list[Log]]:
-        self._directories.tend_free_space(directory)
-        return self._directories.measure_free_space([directory]), find_missing(self._vfs, paths)
+        self._directories.maintain_free_space(directory)
+        return self._directories.measure_free_space([directory]), find_removed_by_path(
+            self._vfs, paths
+        )
 
-    async def _import(self, directory: LogDirectory) -> None:
+    async def _enable_manifests(self, directory: LogDirectory) -> None:
         """Enable log manifests in a directory. Each log writes its manifest with its next sync."""
-        await self._threads.run(directory, self._directories.use_manifests, directory)
+        await self._threads.run(directory, self._directories.enable_manifests, directory)
         if self._directories.is_upgraded(directory):
-            self._imported.add((directory, self._directories.wants_blocks))
+            self._upgraded_directories.add((directory, self._directories.wants_block_checksums))
             await for_each(
-                self._logs.in_directory(directory), lambda log: log.facts.ask_for_manifest()
+                self._logs.in_directory(directory), lambda log: log.facts.request_manifest()
             )
 
-    async def _rescue(self, log: Log) -> None:
-        if self._logs.is_open(log) and is_removed(self._vfs, log):
-            rescue = Rescue(self._vfs, log)
+    async def _restore_removed_files(self, log: Log) -> None:
+        if self._logs.is_open(log) and is_active_file_removed(self._vfs, log):
+            rescue = RemovedFilesRescue(self._vfs, log)
             await self._threads.run(log.directory, rescue.copy)
             if self._logs.is_open(log):
                 rescue.finish()
                 await self._threads.run(log.directory, rescue.sync)
 
-    def _watched_in(self, directory: LogDirectory) -> list[Log]:
+    def _logs_to_visit(self, directory: LogDirectory) -> list[Log]:
         """Return the logs that a round visits. The logs that it skips stay watched."""
         watched = self._logs.agenda(directory).watched
         if self._is_starting and not directory.free_space.full:
@@ -230,7 +245,7 @@ class Housekeeping:
 
     async def flush_sealed(self, logs: Iterable[Log]) -> None:
         """Sync the rolled segments of `logs` before the next round does."""
-        for log in filter(has_sealed_dirt, logs):
+        for log in filter(needs_sealed_flush, logs):
             await self._threads.run(log.directory, _flush, log, log.flush_sealed)
 
     def stop(self) -> None:
@@ -238,19 +253,19 @@ class Housekeeping:
         self._threads.stop()
         self.checkpoint_writer.stop()
         for log in find_removed(self._vfs, self._logs.all()):
-            rescue = Rescue(self._vfs, log)
+            rescue = RemovedFilesRescue(self._vfs, log)
             rescue.finish()
             rescue.sync()
 
     # Recovery snapshots
 
-    async def _limit_replay(self, directory: LogDirectory) -> bool:
+    async def _take_due_snapshots(self, directory: LogDirectory) -> bool:
         """Take some snapshots that are due. Returns whether there were any."""
         async with self._snapshot_locks[directory]:
-            work_max = WORK_MAX // len(self._directories.all)
+            work_max = REPLAY_WORK_MAX // len(self._directories.all)
             timestamp_ms = self._clock.timestamp_ms()
             replays = self._logs.agenda(directory).replays.candidates(work_max, timestamp_ms)
-            due = choose_due(replays, work_max, timestamp_ms)
+            due = choose_logs_to_snapshot(replays, work_max, timestamp_ms)
             # On a full disk a sync might fail, which would take the directory offline.
             if not due or directory.free_space.full:
                 return False
@@ -278,9 +293,9 @@ class Housekeeping:
 
         This does not wait for intervals and deadlines.
         """
-        await self.ageing.age_all()
+        await self.ageing.run_all_now()
         for directory in self._directories.all:
-            while await self._limit_replay(directory):
+            while await self._take_due_snapshots(directory):
                 pass
         await self.checkpoint_writer.commit_in_thread()
 
@@ -290,32 +305,34 @@ class Housekeeping:
         Returns False if they could not be written, so that the offsets are not durable.
         The segments are deleted in any case: on a full disk, that is what frees space.
         """
-        record_starts = partial(self._record_starts, logs)
+        record_starts = partial(self._record_log_starts, logs)
         saved = all(await asyncio.gather(*map(record_starts, self._directories.all)))
         for log in (log for log in logs if log.health.usable):
             log.checkpointer.note()
         saved &= await self.checkpoint_writer.commit_in_thread()
         timestamp_ms = expiry_timestamp_ms(self._clock)
         for log in logs:
-            self.ageing.delete_old(log, timestamp_ms)
+            self.ageing.delete_expired_segments(log, timestamp_ms)
         return saved
 
-    async def _record_starts(self, logs: Sequence[Log], directory: LogDirectory) -> bool:
+    async def _record_log_starts(self, logs: Sequence[Log], directory: LogDirectory) -> bool:
         """Commit the manifests of the `logs` that are in `directory`."""
         changed_logs = [
             log for log in logs if log.directory is directory and log.facts.record_start()
         ]
         if not changed_logs:
             return True
-        written = await asyncio.to_thread(lambda: [_try_writing(log) for log in changed_logs])
+        written = await asyncio.to_thread(lambda: [_try_saving_start(log) for log in changed_logs])
         return all(written)
 
     # Files
 
     async def _unlink_watched(self, directory: LogDirectory) -> None:
-        await self._threads.run(directory, self._unlink, directory, self._watched_in(directory))
+        await self._threads.run(
+            directory, self._unlink_due_files, directory, self._logs_to_visit(directory)
+        )
 
-    def _unlink(self, directory: LogDirectory, logs: Sequence[Log]) -> None:
+    def _unlink_due_files(self, directory: LogDirectory, logs: Sequence[Log]) -> None:
         now_ms, is_full = self._clock.now_ms(), directory.free_space.full
         for log in logs:
             try:
@@ -335,13 +352,13 @@ class Housekeeping:
                     self._retired.add(now_ms + CHECKPOINT_INTERVAL_MS, folder)
 
 
-async def _repeat(work: Callable[[], Awaitable[None]]) -> None:
+async def _repeat_each_interval(work: Callable[[], Awaitable[None]]) -> None:
     while True:
         await asyncio.sleep(INTERVAL_MS / 1000)
         await work()
 
 
-def _try_writing(log: Log) -> bool:
+def _try_saving_start(log: Log) -> bool:
     try:
         log.write_queued()
     except ProtocolError:
@@ -349,7 +366,7 @@ def _try_writing(log: Log) -> bool:
     return log.recorder.is_start_saved
 
 
-def _flush_due(log: Log, now_ms: int) -> Callable[[], None] | None:
+def _choose_flush(log: Log, now_ms: int) -> Callable[[], None] | None:
     """Return the function that syncs what is due in a log, or None if nothing is."""
     if not log.health.usable:
         return None
@@ -357,7 +374,7 @@ def _flush_due(log: Log, now_ms: int) -> Callable[[], None] | None:
     is_late = now_ms - log.durability.flushed_ms >= log.config.flush_ms
     if unflushed and (is_late or unflushed >= log.config.flush_messages):
         return log.flush
-    return log.flush_sealed if has_sealed_dirt(log) else None
+    return log.flush_sealed if needs_sealed_flush(log) else None
 
 
 def _flush(log: Log, work: Callable[[], None]) -> None:

@@ -47,17 +47,17 @@ class SetAsideFolder:
     last_offset: int = 0
     compared_with: tuple[Log, int] | None = None
     """The open log and its count of truncations at the last comparison."""
-    is_continued: bool = False
+    is_prefix_of_open_log: bool = False
 
 
 @dataclass(frozen=True, slots=True)
-class _Survey:
+class _DirectoryUsage:
     folders: dict[str, SetAsideFolder]
     deleted_bytes: int
     log_bytes: int
 
 
-class Leftovers:
+class NonLogUsage:
     """The space that deleted and set-aside folders use in each low or full directory.
 
     Housekeeping measures it again in each round.
@@ -70,7 +70,7 @@ class Leftovers:
         self._retired = retired
         self._threads = threads
         self._vfs = vfs
-        self._surveys: dict[LogDirectory, _Survey] = {}
+        self._surveys: dict[LogDirectory, _DirectoryUsage] = {}
 
     def set_aside(self, directory: LogDirectory) -> list[SetAsideFolder]:
         survey = self._surveys.get(directory)
@@ -88,18 +88,18 @@ class Leftovers:
 
     def is_redundant(self, folder: SetAsideFolder) -> bool:
         """Whether an open log has all records of the folder. This does not wait for the disk."""
-        log = self._covering_log(folder)
+        log = self._open_log_covering(folder)
         return (
             log is not None
             and folder.compared_with == (log, log.truncations)
-            and folder.is_continued
+            and folder.is_prefix_of_open_log
             and log.log_start_offset <= folder.base_offset
             and not log.damage.ranges
         )
 
     async def survey(self, directory: LogDirectory) -> None:
         """Measure a directory if it is low or full, and otherwise forget its survey."""
-        if directory.offline or not _is_short(directory):
+        if directory.offline or not _is_low_on_space(directory):
             self._surveys.pop(directory, None)
             return
         logs: list[Log] = [*self._logs.in_directory(directory)]
@@ -109,7 +109,7 @@ class Leftovers:
             survey = await self._threads.run(directory, self._measure, directory, logs, sum(sizes))
             self._surveys[directory] = survey
 
-    def _covering_log(self, folder: SetAsideFolder) -> Log | None:
+    def _open_log_covering(self, folder: SetAsideFolder) -> Log | None:
         """Return the usable log of a stray folder's partition, if it has committed as far."""
         log = None if folder.key is None else self._logs.get(folder.key)
         if log is None or not log.health.usable:
@@ -118,24 +118,26 @@ class Leftovers:
 
     # These methods block, and run in the directory's thread.
 
-    def _measure(self, directory: LogDirectory, logs: Sequence[Log], log_bytes: int) -> _Survey:
+    def _measure(
+        self, directory: LogDirectory, logs: Sequence[Log], log_bytes: int
+    ) -> _DirectoryUsage:
         known = {folder.path: folder for folder in self.set_aside(directory)}
         folders, deleted_bytes, retired = {}, 0, self._retired.paths()
         for name in self._vfs.listdir(directory.path):
             path = os.path.join(directory.path, name)
             with contextlib.suppress(OSError):  # a folder may vanish, or be unreadable
                 if path in retired or names.parse_kept(name) is not None:
-                    deleted_bytes += sum(self._sizes(path))
+                    deleted_bytes += sum(self._file_sizes(path))
                 elif (partition := names.partition_of_set_aside(name)) is not None:
-                    folders[path] = known.get(path) or self._read(path, partition)
-                    self._compare(folders[path])
+                    folders[path] = known.get(path) or self._read_folder(path, partition)
+                    self._compare_with_open_log(folders[path])
         for log in logs:
             if log.segment_list.has_removed_files:
                 with contextlib.suppress(OSError):
-                    deleted_bytes += sum(self._sizes(log.folder, names.DELETED_SUFFIX))
-        return _Survey(folders, deleted_bytes, log_bytes)
+                    deleted_bytes += sum(self._file_sizes(log.folder, names.DELETED_SUFFIX))
+        return _DirectoryUsage(folders, deleted_bytes, log_bytes)
 
-    def _sizes(self, folder: str, suffix: str = "") -> list[int]:
+    def _file_sizes(self, folder: str, suffix: str = "") -> list[int]:
         file_names = (name for name in self._vfs.listdir(folder) if name.endswith(suffix))
         return [self._size(os.path.join(folder, name)) for name in file_names]
 
@@ -143,8 +145,8 @@ class Leftovers:
         with contextlib.closing(self._vfs.open(path, OpenMode.READ)) as file:
             return file.size()
 
-    def _read(self, path: str, partition: int) -> SetAsideFolder:
-        sizes = self._sizes(path)
+    def _read_folder(self, path: str, partition: int) -> SetAsideFolder:
+        sizes = self._file_sizes(path)
         folder = SetAsideFolder(path, sum(sizes), len(sizes))
         if not path.endswith(names.STRAY_ENDING):
             return folder
@@ -169,8 +171,8 @@ class Leftovers:
                 return last[0][0].next_offset - 1 if last else None
         return None
 
-    def _compare(self, folder: SetAsideFolder) -> None:
-        log = self._covering_log(folder)
+    def _compare_with_open_log(self, folder: SetAsideFolder) -> None:
+        log = self._open_log_covering(folder)
         if log is None or log.directory.is_stuck or folder.compared_with == (log, log.truncations):
             return
         compared_with = log, log.truncations
@@ -178,13 +180,13 @@ class Leftovers:
             next(intact_batches(self._vfs, path, folder.last_offset), None)
             for path in (folder.path, log.folder)
         )
-        folder.is_continued = (
+        folder.is_prefix_of_open_log = (
             stray_batch is not None and log_batch is not None and stray_batch[1] == log_batch[1]
         )
         folder.compared_with = compared_with
 
 
-def _is_short(directory: LogDirectory) -> bool:
+def _is_low_on_space(directory: LogDirectory) -> bool:
     """Whether a directory is full, or may be low. Unfinished copies count with their whole size."""
     space = directory.free_space
     headroom = Headroom(

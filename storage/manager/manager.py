@@ -6,7 +6,7 @@ append. `opener` finds or creates the folder of each log (opener.py). While the 
 (housekeeping.py). `close` syncs everything and marks the directories clean.
 
 Threads. The event loop owns the manager and all logs in use. These also run in worker threads, and
-block: `open`, `open_log`, `put_aside`, `mark_running`, `disk_space` and `close`. What they share
+block: `open`, `open_log`, `set_log_aside`, `mark_running`, `disk_space` and `close`. What they share
 with the loop:
 
     open logs, high watermarks, retired folders   open_logs.py, behind locks
@@ -38,7 +38,7 @@ from storage.directories.folders import DivergedFolders, Folders
 from storage.directories.marks import MarkState
 from storage.directories.writer import Worker, WorkerThread
 from storage.log.log import Log
-from storage.log.retention import Hold
+from storage.log.retention import ArchiveHold
 from storage.manager.absent_logs import AbsentLogs
 from storage.manager.ageing import (
     PRODUCER_CHECK_INTERVAL_MS,
@@ -51,15 +51,15 @@ from storage.manager.open_logs import OpenLogs, RetiredFolders
 from storage.manager.opener import LogOpener
 from storage.manager.placement import NewCopy, Placement
 from storage.manager.unused_folders import UnusedFolders, close_log
-from storage.process.descriptors import with_descriptors
+from storage.process.descriptors import retry_on_descriptor_shortage
 from storage.vfs import OpenMode, Vfs
 
 __all__ = ["LogDirectory", "LogManager", "StopState"]
 
-CLOSERS = 4  # logs that are synced at the same time when all are closed
-FOUND_TOPICS_MAX = 100
+CLOSE_THREADS = 4  # logs that are synced at the same time when all are closed
+SAMPLED_TOPICS_MAX = 100
 # The time limit for a write, if another disk is faster, and if no disk is.
-HANGING_MS = (1_000, 5_000)
+PROBE_TIMEOUTS_MS = (1_000, 5_000)
 
 
 class LogManager:
@@ -107,7 +107,7 @@ class LogManager:
         self.moving = MovingLogs(directories, self._folders, self.checkpoints, clock, vfs)
         for path in self.moving.resolve_interrupted():
             self._retired.add(clock.now_ms(), path)
-        self._retire_leftovers()
+        self._schedule_deleted_folders()
         self._note_unclean_logs()
         self.unused = UnusedFolders(
             self.directories,
@@ -134,7 +134,7 @@ class LogManager:
             vfs=vfs,
         )
         self.diverged = DivergedFolders(self.directories, vfs)
-        self.found_topic_ids = self._folders.some_topic_ids(self.directories, FOUND_TOPICS_MAX)
+        self.found_topic_ids = self._folders.sample_topic_ids(self.directories, SAMPLED_TOPICS_MAX)
         """Some of the topics whose logs were in the directories at the start."""
 
     @classmethod
@@ -183,13 +183,13 @@ class LogManager:
         """Note durably that from now on the directories may hold unsynced data. Blocks."""
         self._directories.mark_running(broker_epoch)
 
-    def use_manifests(self, *, with_blocks: bool = True) -> None:
+    def enable_manifests(self, *, with_blocks: bool = True) -> None:
         """Enable log manifests, because the cluster has finalized `metadata.version` 29.
 
         `with_blocks` means level 30, at which new segments get block checksums.
         """
         self._directories.wants_manifests = True
-        self._directories.wants_blocks |= with_blocks
+        self._directories.wants_block_checksums |= with_blocks
 
     def track_used_logs(self) -> None:
         """Record which logs have records, because the cluster has finalized level 31."""
@@ -205,7 +205,7 @@ class LogManager:
     async def find_hanging(self) -> None:
         """Probe each disk before logs are opened, and set `is_hanging`."""
         online = [directory for directory in self.directories if not directory.offline]
-        for delay_ms_max in HANGING_MS:
+        for delay_ms_max in PROBE_TIMEOUTS_MS:
             responds = [await directory.writer.responds(delay_ms_max) for directory in online]
             if any(responds):
                 break
@@ -303,7 +303,7 @@ class LogManager:
             self._logs.put(key, log)
             return log
 
-    def note_placed(self) -> None:
+    def notify_placement(self) -> None:
         """Notify `placement` that logs were opened, or that a move has begun or ended."""
         if self.placement is not None:
             self.placement.on_change()
@@ -317,7 +317,7 @@ class LogManager:
         with self._folders_lock:
             if not self.vfs.exists(target):
                 self.vfs.rename(folder, target)
-        with_descriptors(self.vfs.fsync_dir, directory.path)
+        retry_on_descriptor_shortage(self.vfs.fsync_dir, directory.path)
 
     def replace(self, log: Log, copy: Log) -> str:
         """Replace `log` with `copy`, which `moving` has created.
@@ -325,7 +325,7 @@ class LogManager:
         Returns the new path of the old folder, for `retire`. Raises OSError if the old folder's
         disk fails. Nothing is changed then.
         """
-        retired = self._folders.rename_away(
+        retired = self._folders.rename_with_ending(
             log.directory, log.topic, log.partition, names.DELETE_ENDING
         )
         key = (log.topic_id, log.partition)
@@ -391,7 +391,7 @@ class LogManager:
             self.drop_copy(topic_id, partition)
             self.unused.delete(log, why)
 
-    def put_aside(
+    def set_log_aside(
         self,
         topic: str,
         partition: int,
@@ -432,8 +432,8 @@ class LogManager:
 
     def _rename(self, directory: LogDirectory, topic: str, partition: int, ending: str) -> str:
         with self._folders_lock:
-            path = self._folders.rename_away(directory, topic, partition, ending)
-        with_descriptors(self.vfs.fsync_dir, directory.path)
+            path = self._folders.rename_with_ending(directory, topic, partition, ending)
+        retry_on_descriptor_shortage(self.vfs.fsync_dir, directory.path)
         if ending == names.DIVERGED_ENDING:
             self.diverged.add(directory, path)
         return path
@@ -447,12 +447,12 @@ class LogManager:
         """
         return self._logs.high_watermark(log)
 
-    def hold(self, log: Log) -> Hold:
+    def hold(self, log: Log) -> ArchiveHold:
         """Return which records retention and compaction must leave in `log`."""
         return self._logs.hold(log)
 
-    def set_holds(self, hold: Callable[[Log], Hold]) -> None:
-        """Set the function that returns each log's `Hold`. Call this before a log is opened."""
+    def set_hold_provider(self, hold: Callable[[Log], ArchiveHold]) -> None:
+        """Set the function that returns each log's `ArchiveHold`. Call this before a log is opened."""
         self._logs.hold = hold
 
     def note_high_watermark(self, topic_id: Uuid, partition: int, value: int) -> None:
@@ -480,7 +480,7 @@ class LogManager:
             except OSError as error:
                 directory.fail(error)
         # Close several logs at once: the file system combines waiting syncs into one commit.
-        with ThreadPoolExecutor(CLOSERS, "log-close") as closers:
+        with ThreadPoolExecutor(CLOSE_THREADS, "log-close") as closers:
             logs = [log for log in self.logs() if log.directory.running]
             for log, closed in zip(logs, closers.map(close_log, logs), strict=True):
                 if not closed:
@@ -511,14 +511,14 @@ class LogManager:
                         self.checkpoints.note_unclean(LogKey(directory.directory_id, *key), True)
         self.checkpoints.try_commit()
 
-    def _retire_leftovers(self) -> None:
+    def _schedule_deleted_folders(self) -> None:
         """Schedule the deleted folders of the last run for removal in the next round."""
         now_ms = self._clock.now_ms()
         for directory in self.directories:
             if directory.offline:
                 continue
             try:
-                for path in self._folders.deleted_in(directory):
+                for path in self._folders.list_deleted(directory):
                     self._retired.add(now_ms, path)
             except OSError as error:
                 directory.fail(error)

@@ -13,7 +13,7 @@ Before state 2, the copy is synced up to the log's end at that time, the log sta
 Records that arrive later are copied in the step to state 3.
 
 From state 3 on, the copy accepts appends. It counts none of them as synced until the new name of
-the old folder is synced (`Durability.sync_also`), because a power cut that undoes the renaming
+the old folder is synced (`Durability.extra_folder_to_sync`), because a power cut that undoes the renaming
 restores state 2. Only after that sync are the old folder's files deleted, and `moving` is deleted
 last.
 
@@ -37,7 +37,7 @@ from storage.directories.directory import LogDirectory
 from storage.directories.folders import Folders
 from storage.log.log import Log
 from storage.manager.pending_moves import PendingMove, PendingMoves
-from storage.process.descriptors import with_descriptors
+from storage.process.descriptors import retry_on_descriptor_shortage
 from storage.vfs import OpenMode, Vfs, replace_file, write_all
 
 _log = logging.getLogger(__name__)
@@ -46,7 +46,7 @@ _COPYING = b"copying\n"
 _COMPLETE = b"complete\n"
 
 
-def take_over(copy: Log, log: Log) -> None:
+def promote_copy(copy: Log, log: Log) -> None:
     """Make `copy`, which starts and ends at the same offsets as `log`, the log itself.
 
     The copy inherits what the batches do not show: leader epochs without records, and producers
@@ -58,7 +58,7 @@ def take_over(copy: Log, log: Log) -> None:
     for leader_epoch, start_offset in log.epochs.entries:
         copy.epochs.assign(leader_epoch, start_offset)
     copy.producers = log.producers
-    copy.durability.sync_also = log.directory.path
+    copy.durability.extra_folder_to_sync = log.directory.path
     copy.lower_recovery_point(log.recovery_point)
     # A manifest from before the move must not count as the newer one.
     if generation := log.recorder.manifest.generation:
@@ -102,16 +102,18 @@ class MovingLogs:
             if directory.offline:
                 continue
             try:
-                for topic, partition in self._folders.all_in(directory):
+                for topic, partition in self._folders.list_partitions(directory):
                     folder = self._folders.path(directory, topic, partition)
-                    if self._vfs.exists(self._marker(folder)):
-                        removed += self._settle(directory, topic, partition, interrupted)
+                    if self._vfs.exists(self._marker_path(folder)):
+                        removed += self._resolve_interrupted_move(
+                            directory, topic, partition, interrupted
+                        )
             except OSError as error:
                 directory.fail(error)
         self.pending.load(interrupted)
         return removed
 
-    def _settle(
+    def _resolve_interrupted_move(
         self, directory: LogDirectory, topic: str, partition: int, interrupted: list[PendingMove]
     ) -> list[str]:
         folder = self._folders.path(directory, topic, partition)
@@ -123,21 +125,25 @@ class MovingLogs:
             and not other.offline
             and self._vfs.is_dir(self._folders.path(other, topic, partition))
         ]
-        is_complete = self._vfs.open(self._marker(folder), OpenMode.READ).pread(64, 0) == _COMPLETE
+        is_complete = (
+            self._vfs.open(self._marker_path(folder), OpenMode.READ).pread(64, 0) == _COMPLETE
+        )
         if is_complete and not elsewhere:
             if any(other.offline for other in self._directories.all):
-                return []  # see `check_settled`
-            self._end(folder)
+                return []  # see `check_not_unresolved_copy`
+            self._remove_marker(folder)
             return []
         if topic_id is not None and elsewhere:
             interrupted.append(PendingMove(topic, topic_id, partition, elsewhere[0], directory))
         _log.warning("the move to %s was interrupted: its unfinished copy is removed", folder)
-        return [self._folders.rename_away(directory, topic, partition, names.DELETE_ENDING)]
+        return [self._folders.rename_with_ending(directory, topic, partition, names.DELETE_ENDING)]
 
-    def check_settled(self, directory: LogDirectory, topic: str, partition: int) -> None:
+    def check_not_unresolved_copy(
+        self, directory: LogDirectory, topic: str, partition: int
+    ) -> None:
         """Raise KAFKA_STORAGE_ERROR for a copy if an offline directory may hold its log."""
         folder = self._folders.path(directory, topic, partition)
-        if self._vfs.exists(self._marker(folder)):
+        if self._vfs.exists(self._marker_path(folder)):
             raise ProtocolError(
                 ErrorCode.KAFKA_STORAGE_ERROR,
                 f"{folder} is a copy, and its log may be in a directory that is offline: repair "
@@ -149,20 +155,22 @@ class MovingLogs:
 
         Raises OSError if the disk fails, and KAFKA_STORAGE_ERROR if the directory is offline.
         """
-        self._directories.use_manifests(directory)  # it may not have had a log yet
+        self._directories.enable_manifests(directory)  # it may not have had a log yet
         directory.check_online()
         folder = self._folders.path(directory, log.topic, log.partition)
         self._folders.clear(directory, log.topic, log.partition)
         self._vfs.mkdirs(folder)
         # Create this file first: without it, the folder would count as a log.
-        file = self._vfs.open(self._marker(folder), OpenMode.CREATE_NEW)
+        file = self._vfs.open(self._marker_path(folder), OpenMode.CREATE_NEW)
         write_all(file, _COPYING)
         file.fsync()
         self._vfs.fsync_dir(folder)
-        self._folders.write_identity_again(directory, log.topic, log.partition, log.topic_id)
+        self._folders.rewrite_partition_metadata(directory, log.topic, log.partition, log.topic_id)
         key = LogKey(directory.directory_id, log.topic_id, log.partition)
         self._checkpoints.forget(key)
-        if self._checkpoints.is_forgetting(key):  # the log has been in this directory before
+        if self._checkpoints.has_uncommitted_removal(
+            key
+        ):  # the log has been in this directory before
             self._checkpoints.try_commit()
         return Log(
             topic=log.topic,
@@ -193,7 +201,7 @@ class MovingLogs:
         self._checkpoints.forget(copy.key)
         if copy.directory.offline:
             return None  # the next start renames the folder
-        return self._folders.rename_away(
+        return self._folders.rename_with_ending(
             copy.directory, copy.topic, copy.partition, names.DELETE_ENDING
         )
 
@@ -202,7 +210,7 @@ class MovingLogs:
 
         Raises OSError if the disk fails.
         """
-        replace_file(self._vfs, self._marker(copy.folder), _COMPLETE)
+        replace_file(self._vfs, self._marker_path(copy.folder), _COMPLETE)
 
     def finish(self, copy: Log, before: LogDirectory) -> None:
         """Make it durable that the copy has replaced the log. Blocks.
@@ -210,21 +218,21 @@ class MovingLogs:
         If a disk fails, its directory goes offline, and the next start completes the move.
         """
         try:
-            with_descriptors(self._vfs.fsync_dir, before.path)
+            retry_on_descriptor_shortage(self._vfs.fsync_dir, before.path)
         except OSError as error:
             before.fail(error)
             return
-        copy.durability.sync_also = None
-        before.forget_used((copy.topic_id, copy.partition))
+        copy.durability.extra_folder_to_sync = None
+        before.remove_from_used_logs((copy.topic_id, copy.partition))
         try:
-            self._end(copy.folder)
+            self._remove_marker(copy.folder)
         except OSError as error:
             copy.directory.fail(error)
 
-    def _end(self, folder: str) -> None:
-        self._vfs.unlink(self._marker(folder))
-        with_descriptors(self._vfs.fsync_dir, folder)
+    def _remove_marker(self, folder: str) -> None:
+        self._vfs.unlink(self._marker_path(folder))
+        retry_on_descriptor_shortage(self._vfs.fsync_dir, folder)
 
     @staticmethod
-    def _marker(folder: str) -> str:
-        return os.path.join(folder, names.MOVING)
+    def _marker_path(folder: str) -> str:
+        return os.path.join(folder, names.MOVING_MARKER)

@@ -22,19 +22,19 @@ from ottla.core.identifiers import Uuid
 from storage.checkpoints.cache import Checkpoints
 from storage.directories.directory import LogDirectory
 from storage.log.log import Log
-from storage.log.retention import NO_HOLD, Hold
-from storage.manager.agenda import Agenda
+from storage.log.retention import NO_ARCHIVE_HOLD, ArchiveHold
+from storage.manager.agenda import HousekeepingSchedule
 
 PartitionKey: TypeAlias = tuple[Uuid, int]
 
-_KEY = attrgetter("key")
+_GET_LOG_KEY = attrgetter("key")
 
 
 class OpenLogs:
     """The open logs of a broker, with their recent changes and high watermarks."""
 
     def __init__(self, checkpoints: Checkpoints, directories: Iterable[LogDirectory]) -> None:
-        self.hold: Callable[[Log], Hold] = lambda _: NO_HOLD
+        self.hold: Callable[[Log], ArchiveHold] = lambda _: NO_ARCHIVE_HOLD
         """Returns what retention and compaction must leave in a log. Only the event loop calls it.
         """
         self._checkpoints = checkpoints
@@ -44,7 +44,7 @@ class OpenLogs:
         self._opening: set[PartitionKey] = set()
         self._high_watermarks: dict[Log, int] = {}
         self._counts: Counter[LogDirectory] = Counter()
-        self.agendas = {directory: Agenda(self.is_open) for directory in directories}
+        self.agendas = {directory: HousekeepingSchedule(self.is_open) for directory in directories}
         self._compacted: dict[Log, None] = {}
 
     def __len__(self) -> int:
@@ -74,7 +74,7 @@ class OpenLogs:
     def in_directory(self, directory: LogDirectory) -> list[Log]:
         return [log for log in self.all() if log.directory is directory]
 
-    def agenda(self, directory: LogDirectory) -> Agenda:
+    def agenda(self, directory: LogDirectory) -> HousekeepingSchedule:
         """Return the agenda of a directory, after it has collected the changes of its logs."""
         agenda = self.agendas[directory]
         agenda.collect()
@@ -85,7 +85,7 @@ class OpenLogs:
         with self._lock:
             return [*self._compacted]
 
-    def _note_settings(self, log: Log) -> None:
+    def _on_config_changed(self, log: Log) -> None:
         with self._lock:
             if log.config.compacts and self.is_open(log):
                 self._compacted[log] = None
@@ -110,12 +110,12 @@ class OpenLogs:
         """Add a log, or replace the log with this key."""
         agenda = self.agendas[log.directory]
         log.on_change, log.appended = agenda.changed.setdefault, agenda.appended
-        log.on_configured, log.high_watermarks = self._note_settings, self._high_watermarks
+        log.on_configured, log.high_watermarks = self._on_config_changed, self._high_watermarks
         with self._lock:
             replaced, self._logs[key] = self._logs.get(key), log
             self._detach(replaced)
             self._counts[log.directory] += 1
-        self._note_settings(log)
+        self._on_config_changed(log)
         log.on_change(log)
 
     def remove(self, key: PartitionKey) -> Log | None:
@@ -149,7 +149,7 @@ class OpenLogs:
         with self._lock:
             moved = self._high_watermarks.copy()
             self._checkpoints.note_high_watermarks(
-                zip(map(_KEY, moved), moved.values(), strict=True)
+                zip(map(_GET_LOG_KEY, moved), moved.values(), strict=True)
             )
             self._high_watermarks.clear()
         # A replica that nobody reads would otherwise remember every transaction.

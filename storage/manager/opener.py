@@ -28,14 +28,14 @@ from storage.vfs import Vfs
 
 _log = logging.getLogger(__name__)
 
-PREFERRED_MAX = 10_000  # partitions for whose logs a directory was chosen
+PREFERRED_DIRECTORIES_MAX = 10_000  # partitions for whose logs a directory was chosen
 
 
 class LogOpener:
     """Decides which folder holds a partition's log, and loads the log from it.
 
     It owns the directories that operators have chosen for logs that do not exist yet. `lock` guards
-    the names of folders. `rename_away` durably adds an ending to the name of a log's folder, and
+    the names of folders. `rename_with_ending` durably adds an ending to the name of a log's folder, and
     returns the new path.
     """
 
@@ -112,7 +112,7 @@ class LogOpener:
                         self._directories.check_all_online(f"{topic}-{partition}")
                     if not may_create:
                         raise NoFolder(f"{topic}-{partition} has no folder")
-                    last_directory = self._settle_absent(
+                    last_directory = self._check_may_create(
                         topic,
                         partition,
                         topic_id,
@@ -120,23 +120,23 @@ class LogOpener:
                         is_replicated=is_replicated,
                         accepts_loss=accepts_loss,
                     )
-                    directory = last_directory or self.directory_for_new(topic, partition, copy)
+                    directory = last_directory or self.choose_directory(topic, partition, copy)
                     directory.check_not_hanging()
                     self._folders.create(directory, topic, partition, topic_id)
                 directory.check_online()
                 directory.check_not_hanging()
-                self._directories.use_manifests(directory)
+                self._directories.enable_manifests(directory)
                 self._unused.note_used((topic_id, partition))
-                self._moving.check_settled(directory, topic, partition)
+                self._moving.check_not_unresolved_copy(directory, topic, partition)
                 if directory.suspect:
-                    self._folders.write_identity_again(directory, topic, partition, topic_id)
+                    self._folders.rewrite_partition_metadata(directory, topic, partition, topic_id)
                 other_directories = self._folders.other_directories_with(
                     self._directories.all, directory, topic, partition, topic_id
                 )
             log = self._load(directory, topic, partition, topic_id, config, is_replicated)
             for directory in other_directories:
                 other = self._load(directory, topic, partition, topic_id, config, is_replicated)
-                log = self._longer(log, other)
+                log = self._keep_longer_log(log, other)
             return log
         except NewerFormat as error:
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, str(error)) from error
@@ -153,7 +153,7 @@ class LogOpener:
                 ErrorCode.KAFKA_STORAGE_ERROR, f"{topic}-{partition}: {error}"
             ) from error
 
-    def _settle_absent(
+    def _check_may_create(
         self,
         topic: str,
         partition: int,
@@ -170,17 +170,20 @@ class LogOpener:
         absent = self._absent
         if is_new:
             absent.forget(topic_id, partition)
-        elif (directory := absent.lost_from(topic_id, partition)) is not None:
+        elif (directory := absent.directory_with_lost_records(topic_id, partition)) is not None:
             name = names.folder_name(topic, partition)
             if accepts_loss and not is_replicated:
                 _log.error("%s has lost its folder, and unclean elections are enabled", name)
                 absent.forget(topic_id, partition, accepts_loss=True)
             # With other replicas, recovery reports synced records as missing.
-            elif not (is_replicated and (accepts_loss or absent.synced_in(topic_id, partition))):
+            elif not (
+                is_replicated
+                and (accepts_loss or absent.directory_with_synced_records(topic_id, partition))
+            ):
                 key = LogKey(directory.directory_id, topic_id, partition)
                 raise absent.refusal(directory, name, key)
-        absent.save_forgetting(topic_id, partition)
-        return absent.synced_in(topic_id, partition)
+        absent.commit_pending_removal(topic_id, partition)
+        return absent.directory_with_synced_records(topic_id, partition)
 
     def _load(
         self,
@@ -207,7 +210,7 @@ class LogOpener:
         # Retention frees nothing of a log that is not open.
         return with_ballast(self._vfs, directory.path, load, is_routine=True)
 
-    def _longer(self, first: Log, other: Log) -> Log:
+    def _keep_longer_log(self, first: Log, other: Log) -> Log:
         """Keep the later of two logs of one partition, and set the other aside.
 
         A broker creates a second log while the directory of the first is missing. The shorter log
@@ -220,11 +223,13 @@ class LogOpener:
         if not shorter.size_bytes:
             ending = names.DELETE_ENDING
         else:
-            ending = names.STRAY_ENDING if _continues(longer, shorter) else names.DIVERGED_ENDING
+            ending = (
+                names.STRAY_ENDING if _starts_with_log(longer, shorter) else names.DIVERGED_ENDING
+            )
         shorter.abandon("another directory has a longer log")
         path = self._rename_away(shorter.directory, first.topic, first.partition, ending)
         self._checkpoints.forget(shorter.key)
-        shorter.directory.forget_used((shorter.topic_id, shorter.partition))
+        shorter.directory.remove_from_used_logs((shorter.topic_id, shorter.partition))
         if ending == names.DELETE_ENDING:
             self._retired.add(self._clock.now_ms(), path)
         _log.warning(
@@ -232,7 +237,7 @@ class LogOpener:
         )
         return longer
 
-    def directory_for_new(
+    def choose_directory(
         self, topic: str, partition: int, copy: NewCopy | None = None
     ) -> LogDirectory:
         """Choose the directory for a new log.
@@ -243,16 +248,16 @@ class LogOpener:
         if preferred is not None and not (preferred.offline or preferred.is_cordoned):
             return preferred
         if copy is not None:
-            return self._directories.for_copy(copy.directory_id)
-        return self._directories.for_new(self._logs.counts())
+            return self._directories.choose_for_copy(copy.directory_id)
+        return self._directories.choose_for_new_log(self._logs.counts())
 
     def prefer(self, topic: str, partition: int, directory: LogDirectory) -> None:
         """If this process creates the partition's log, create it in `directory`."""
-        if len(self._preferred) < PREFERRED_MAX:
+        if len(self._preferred) < PREFERRED_DIRECTORIES_MAX:
             self._preferred[topic, partition] = directory
 
 
-def _continues(longer: Log, shorter: Log) -> bool:
+def _starts_with_log(longer: Log, shorter: Log) -> bool:
     """Whether `shorter` is a prefix of `longer`. Blocks. Returns False if that is uncertain.
 
     Two logs that have the same batch at one offset and leader epoch have the same history up to

@@ -12,8 +12,8 @@ from storage import ballast
 from storage.directories.directories import Directories
 from storage.directories.directory import LogDirectory
 from storage.log.log import Log
-from storage.log.reclaiming import Rewrite, plan_rewrite, replace_segments, write_copy
-from storage.manager.ageing import Ageing
+from storage.log.reclaiming import RewritePlan, plan_rewrite, replace_segments, write_copy
+from storage.manager.ageing import ExpiryScheduler
 from storage.manager.checkpoint_writer import CheckpointWriter
 from storage.manager.directory_threads import DirectoryThreads
 from storage.manager.open_logs import OpenLogs
@@ -41,7 +41,7 @@ class Reclaimer:
         clock: Clock,
         vfs: Vfs,
         *,
-        ageing: Ageing,
+        ageing: ExpiryScheduler,
         threads: DirectoryThreads,
         checkpoint_writer: CheckpointWriter,
         counts: WorkCounts,
@@ -62,12 +62,12 @@ class Reclaimer:
         """Apply retention in a full directory, and shorten segments until it has space."""
         rewritable: list[Log] = []
         spare_bytes = await self._threads.run(
-            directory, ballast.spare_bytes, self._vfs, directory.path
+            directory, ballast.spare_ballast_bytes, self._vfs, directory.path
         )
 
         def delete_old(log: Log) -> None:
             if log.health.usable:
-                self._ageing.delete_old(log, expiry_timestamp_ms(self._clock))
+                self._ageing.delete_expired_segments(log, expiry_timestamp_ms(self._clock))
                 if self._plan_rewrite(log, spare_bytes) is not None:
                     rewritable.append(log)
 
@@ -85,26 +85,26 @@ class Reclaimer:
             elif spare_bytes and self._plan_rewrite(log, spare_bytes):
                 with contextlib.suppress(OSError):
                     await self._threads.run(
-                        directory, ballast.free_spare, self._vfs, directory.path
+                        directory, ballast.free_spare_ballast, self._vfs, directory.path
                     )
                 if plan := self._plan_rewrite(log, spare_bytes):
                     await self._rewrite(log, plan)
                 spare_bytes = 0
 
-    def _plan_rewrite(self, log: Log, spare_bytes: int = 0) -> Rewrite | None:
+    def _plan_rewrite(self, log: Log, spare_bytes: int = 0) -> RewritePlan | None:
         if not log.health.usable or log.rewrites.is_running or not log.directory.free_space.full:
             return None
         try:
             high_watermark, hold = self._logs.high_watermark(log), self._logs.hold(log)
             return plan_rewrite(log, self._clock, high_watermark, hold, spare_bytes=spare_bytes)
         except DecodeError as error:
-            log.reader.fail_damaged(error)
+            log.reader.report_decode_error(error)
         except OSError as error:
             with contextlib.suppress(ProtocolError):
                 log.reader.fail_reading(error)
         return None
 
-    async def _rewrite(self, log: Log, plan: Rewrite) -> None:
+    async def _rewrite(self, log: Log, plan: RewritePlan) -> None:
         truncations, first_offset = log.truncations, plan.segment.base_offset
         log.rewrites.is_running = True
         try:

@@ -42,7 +42,7 @@ logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-SHOWN_MAX: Final = 3
+PATHS_SHOWN_MAX: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,14 +108,18 @@ class UnusedFolders:
         self._is_synced: dict[PartitionKey, bool] = {}
         """Whether this process could close each log that it has released."""
         for directory in directories:
-            self._guarded(directory, self._index_kept, directory)
+            self._run_if_online(directory, self._index_kept, directory)
 
     def problems(self) -> Iterator[Problem]:
         if unreadable := [folder for folder in self.unknown if folder.read_error]:
             yield _unreadable_problem(unreadable)
         elif unknown := self.unknown:
-            paths = ", ".join(folder.path for folder in unknown[:SHOWN_MAX])
-            more = f" and {len(unknown) - SHOWN_MAX} more" if len(unknown) > SHOWN_MAX else ""
+            paths = ", ".join(folder.path for folder in unknown[:PATHS_SHOWN_MAX])
+            more = (
+                f" and {len(unknown) - PATHS_SHOWN_MAX} more"
+                if len(unknown) > PATHS_SHOWN_MAX
+                else ""
+            )
             yield Problem.with_steps(
                 ProblemKind.UNKNOWN_LOGS,
                 f"the cluster's metadata has never named the logs in {paths}{more}",
@@ -145,7 +149,7 @@ class UnusedFolders:
         """Take an open log out of use. The directory's writer renames its folder for deletion."""
 
         def rename() -> None:
-            self._guarded(log.directory, partial(self._rename_deleted, why=why), log)
+            self._run_if_online(log.directory, partial(self._rename_deleted, why=why), log)
             del self._deleted[log]
 
         self._deleted[log] = None
@@ -160,7 +164,7 @@ class UnusedFolders:
     def _rename_deleted(self, log: Log, why: str) -> None:
         path = self._folders.rename(log.folder, log.topic, log.partition, names.DELETE_ENDING)
         self._checkpoints.forget(log.key)
-        log.directory.forget_used((log.topic_id, log.partition))
+        log.directory.remove_from_used_logs((log.topic_id, log.partition))
         self._retired.add(self._clock.now_ms() + log.config.file_delete_delay_ms, path)
         logger.info(
             "%s is removed with %d bytes, from offset %d to %d: %s",
@@ -195,7 +199,9 @@ class UnusedFolders:
         was_clean = directory.stop_state is StopState.CLEAN
         if was_clean and all(self._is_synced.values()):
             return True
-        return all(self._is_synced.get(folder.key, was_clean) for folder in self._in(directory))
+        return all(
+            self._is_synced.get(folder.key, was_clean) for folder in self._list_unused_in(directory)
+        )
 
     # Finding
 
@@ -204,16 +210,16 @@ class UnusedFolders:
         self.close_released()
         unused: list[UnusedFolder] = []
         for directory in self._directories:
-            self._guarded(
+            self._run_if_online(
                 directory,
-                lambda online_directory: unused.extend(self._in(online_directory)),
+                lambda online_directory: unused.extend(self._list_unused_in(online_directory)),
                 directory,
             )
         return unused
 
-    def _in(self, directory: LogDirectory) -> Iterator[UnusedFolder]:
+    def _list_unused_in(self, directory: LogDirectory) -> Iterator[UnusedFolder]:
         opened = {log.folder for log in (*self._logs.all(), *self._deleted.copy())}
-        for topic, partition in self._folders.all_in(directory):
+        for topic, partition in self._folders.list_partitions(directory):
             path = self._folders.path(directory, topic, partition)
             if path in opened:
                 continue
@@ -246,7 +252,7 @@ class UnusedFolders:
 
     def _index_all(self) -> None:
         for directory in self._directories:
-            for folder in self._in(directory):
+            for folder in self._list_unused_in(directory):
                 if not self._logs.is_in_use(folder.key):
                     self._by_key.setdefault(folder.key, folder)
         self._is_indexed = True
@@ -277,7 +283,7 @@ class UnusedFolders:
             return not isinstance(error, PermissionError)
         for directory in self._directories:  # old checkpoints would make a new log look damaged
             self._checkpoints.forget(LogKey(directory.directory_id, *key))
-            directory.forget_used(key)
+            directory.remove_from_used_logs(key)
         return True
 
     def has_records(self, folder: UnusedFolder) -> bool:
@@ -292,7 +298,7 @@ class UnusedFolders:
     def displace(self, directory: LogDirectory, topic: str, partition: int, topic_id: Uuid) -> None:
         """Rename the folder of `topic_id`, since another topic needs its name."""
         path = self._folders.path(directory, topic, partition)
-        self._keep(UnusedFolder(directory, path, topic, partition, topic_id))
+        self._rename_to_kept(UnusedFolder(directory, path, topic, partition, topic_id))
         self.on_displaced()
 
     def restore(self, topic: str, partition: int, topic_id: Uuid) -> LogDirectory | None:
@@ -320,7 +326,7 @@ class UnusedFolders:
     def keep(self, folder: UnusedFolder) -> UnusedFolder:
         """Keep the folder of a deleted topic for an undeletion. Returns it with its new path."""
         if not folder.is_kept:
-            self._change(folder, self._keep)
+            self._change_if_unused(folder, self._rename_to_kept)
         return self._by_key.get(folder.key, folder)
 
     def remove(self, folder: UnusedFolder, why: str) -> None:
@@ -334,7 +340,7 @@ class UnusedFolders:
             self._retired.add(self._clock.now_ms(), path)
             logger.warning("%s is removed: %s", folder.path, why)
 
-        self._change(folder, rename_for_deletion)
+        self._change_if_unused(folder, rename_for_deletion)
 
     def set_aside(self, folder: UnusedFolder, why: str) -> None:
         """Rename a folder to end in -stray. It is never opened or removed."""
@@ -346,7 +352,7 @@ class UnusedFolders:
             self._forget(folder)
             logger.warning("%s is renamed to %s: %s", folder.path, path, why)
 
-        self._change(folder, rename_to_stray)
+        self._change_if_unused(folder, rename_to_stray)
 
     def unlink_removed(self) -> None:
         """Remove the files of the folders that are due, before housekeeping does. Blocks."""
@@ -356,7 +362,9 @@ class UnusedFolders:
             except OSError as error:
                 logger.error("%s could not be removed: %s", path, error)
 
-    def _change(self, folder: UnusedFolder, change: Callable[[UnusedFolder], None]) -> None:
+    def _change_if_unused(
+        self, folder: UnusedFolder, change: Callable[[UnusedFolder], None]
+    ) -> None:
         def apply_if_unchanged(folder: UnusedFolder) -> None:
             if folder.read_error:
                 return
@@ -371,9 +379,9 @@ class UnusedFolders:
                 change(folder)
 
         with self._lock:
-            self._guarded(folder.directory, apply_if_unchanged, folder)
+            self._run_if_online(folder.directory, apply_if_unchanged, folder)
 
-    def _keep(self, folder: UnusedFolder) -> None:
+    def _rename_to_kept(self, folder: UnusedFolder) -> None:
         name = names.retired_name(
             folder.topic, folder.partition, folder.topic_id, names.KEPT_ENDING
         )
@@ -385,10 +393,10 @@ class UnusedFolders:
     def _forget(self, folder: UnusedFolder) -> None:
         self.note_used(folder.key)
         self._checkpoints.forget(LogKey(folder.directory.directory_id, *folder.key))
-        folder.directory.forget_used(folder.key)
+        folder.directory.remove_from_used_logs(folder.key)
 
     @staticmethod
-    def _guarded(directory: LogDirectory, work: Callable[[T], None], argument: T) -> None:
+    def _run_if_online(directory: LogDirectory, work: Callable[[T], None], argument: T) -> None:
         """Call `work` if the directory is online. The directory goes offline if its disk fails."""
         try:
             if not directory.offline:

@@ -18,7 +18,7 @@ from ottla.core.clock import Clock
 from storage.config import NEVER
 
 
-class Removed(NamedTuple):
+class RemovedDeletions(NamedTuple):
     """The offset below which a log may have removed tombstones and transaction markers.
 
     The log also lacks the records that those concern. `version` changes with every removal. A copy
@@ -29,7 +29,7 @@ class Removed(NamedTuple):
     version: int = 0
 
 
-class Pending(NamedTuple):
+class PendingDeletions(NamedTuple):
     """The deletions that the last pass kept, and that only wait for a time or for other replicas.
 
     All lie below `end_offset`. The deletions whose horizon had passed lie below `expired_offset`.
@@ -49,11 +49,11 @@ class Pending(NamedTuple):
 
 
 class DeletionState(NamedTuple):
-    removed: Removed = Removed()
-    pending: Pending = Pending()
+    removed: RemovedDeletions = RemovedDeletions()
+    pending: PendingDeletions = PendingDeletions()
 
 
-class Limits(NamedTuple):
+class DeletionLimits(NamedTuple):
     """Which tombstones and markers the other replicas allow compaction to remove.
 
     The defaults suit a log without other replicas.
@@ -69,17 +69,17 @@ class Limits(NamedTuple):
     wait_ms_max: int = NEVER
 
 
-ALONE: Final = Limits()
-KEEP_ALL: Final = Limits(agreed_offset=0)
+NO_REPLICA_LIMITS: Final = DeletionLimits()
+KEEP_ALL: Final = DeletionLimits(agreed_offset=0)
 
 
-class Compacted(NamedTuple):
+class CompactionProgress(NamedTuple):
     """How far a replica is compacted: its clean offset, and the end of its removed deletions."""
 
     clean_offset: int
     removed_offset: int
 
-    def accepts(self, source: Compacted, base_offset: int, end_offset: int) -> bool:
+    def accepts(self, source: CompactionProgress, base_offset: int, end_offset: int) -> bool:
         """Whether the batches of `source` may replace this copy's [base_offset, end_offset).
 
         They must not bring back records that this copy has removed. And they must not lack a
@@ -112,20 +112,20 @@ class Deletions:
         self._identity = identity
         self._clock = clock
 
-    def assume_worst(self, log_end_offset: int) -> DeletionState:
+    def assume_all_removed(self, log_end_offset: int) -> DeletionState:
         """Assume that any deletion may be removed or due, because the state is lost.
 
         The caller records the result.
         """
-        self.removed = self._next(log_end_offset)
-        self.pending = Pending(log_end_offset, log_end_offset, 0, 0)
+        self.removed = self._new_removal(log_end_offset)
+        self.pending = PendingDeletions(log_end_offset, log_end_offset, 0, 0)
         return DeletionState(self.removed, self.pending)
 
     def note_removal(self, end_offset: int) -> None:
         """Note that deletions below `end_offset` are about to be removed."""
-        self.inherit(self._next(max(end_offset, self.removed.end_offset)))
+        self.inherit(self._new_removal(max(end_offset, self.removed.end_offset)))
 
-    def note_repair(self, source: Compacted, base_offset: int, end_offset: int) -> None:
+    def note_repair(self, source: CompactionProgress, base_offset: int, end_offset: int) -> None:
         """Note that batches of `source` are about to replace [base_offset, end_offset)."""
         if source.removed_offset > base_offset:
             self.note_removal(min(source.removed_offset, end_offset))
@@ -133,15 +133,15 @@ class Deletions:
     def note_complete_from(self, log_end_offset: int) -> None:
         """Note that the batches which are appended from now on lack no deletion."""
         if log_end_offset < self.removed.end_offset:
-            self.inherit(self._next(log_end_offset))
+            self.inherit(self._new_removal(log_end_offset))
 
-    def inherit(self, removed: Removed) -> None:
+    def inherit(self, removed: RemovedDeletions) -> None:
         """Adopt and save `removed`. An empty log does this before it copies another log."""
         if removed != self.removed:
             self.removed = removed
             self.save()
 
-    def note_pending(self, pending: Pending) -> None:
+    def note_pending(self, pending: PendingDeletions) -> None:
         if pending != self.pending:
             self.pending = pending
             self.save()
@@ -149,6 +149,8 @@ class Deletions:
     def save(self) -> None:
         self.record(DeletionState(self.removed, self.pending))
 
-    def _next(self, end_offset: int) -> Removed:
+    def _new_removal(self, end_offset: int) -> RemovedDeletions:
         seed = b"%b %d %d" % (self._identity, self.removed.version, self._clock.timestamp_ms())
-        return Removed(end_offset, int.from_bytes(blake2b(seed, digest_size=7).digest(), "big"))
+        return RemovedDeletions(
+            end_offset, int.from_bytes(blake2b(seed, digest_size=7).digest(), "big")
+        )

@@ -33,7 +33,7 @@ FILE_BYTES_MAX: Final = 256 << 20
 """The largest valid file, enough for a million segments. A larger file is not a manifest, and is
 not read.
 """
-_FRAME_BYTES: Final = 8
+_SLOT_HEADER_BYTES: Final = 8
 
 
 class ManifestFile:
@@ -66,8 +66,10 @@ class ManifestFile:
                 raise
             return None
         half = size // 2
-        slots = [_unframe(data[:half]), _unframe(data[half:])]
-        for number in (1, 0) if _age_order(slots[1]) > _age_order(slots[0]) else (0, 1):
+        slots = [_decode_slot(data[:half]), _decode_slot(data[half:])]
+        for number in (
+            (1, 0) if _generation_sort_key(slots[1]) > _generation_sort_key(slots[0]) else (0, 1)
+        ):
             with contextlib.suppress(DecodeError):
                 manifest = decode(slots[number], self.path)
                 self._next_slot, self._slot_bytes = 1 - number, half
@@ -94,7 +96,7 @@ class ManifestFile:
         If a full disk has no room for larger slots, the last segments are left out. They then count
         as the tail. A failed write may be repeated, since it rewrites its whole slot.
         """
-        slot = _frame(manifest)
+        slot = _encode_slot(manifest)
         if len(slot) <= self._slot_bytes and self._overwrite(slot, is_durable=is_durable):
             return
         try:
@@ -104,7 +106,7 @@ class ManifestFile:
                 raise
             surplus = (len(slot) - self._slot_bytes) // ENTRY_BYTES + 1
             shorter = replace(manifest, segments=manifest.segments[:-surplus])
-            if not self._overwrite(_frame(shorter), is_durable=is_durable):
+            if not self._overwrite(_encode_slot(shorter), is_durable=is_durable):
                 raise
 
     def _overwrite(self, slot: bytes, *, is_durable: bool) -> bool:
@@ -147,7 +149,7 @@ class ManifestFile:
         self._slot_bytes, self._next_slot, self._is_synced = slot_bytes, 1, True
 
 
-def _age_order(encoded: bytes) -> tuple[bool, bytes]:
+def _generation_sort_key(encoded: bytes) -> tuple[bool, bytes]:
     """Return a key that sorts the newer manifest last.
 
     In the encoding, the generation follows the two bytes of the version.
@@ -155,13 +157,16 @@ def _age_order(encoded: bytes) -> tuple[bool, bytes]:
     return int.from_bytes(encoded[:2]) > VERSION, encoded[2:]
 
 
-def _frame(manifest: Manifest) -> bytes:
+def _encode_slot(manifest: Manifest) -> bytes:
     data = encode(manifest)
     covered = len(data).to_bytes(4) + data
     return crc32c(covered).to_bytes(4) + covered
 
 
-def _unframe(slot: bytes) -> bytes:
+def _decode_slot(slot: bytes) -> bytes:
     """Return the encoded manifest in a slot, or no bytes if the slot is not valid."""
-    crc, end = int.from_bytes(slot[:4]), _FRAME_BYTES + int.from_bytes(slot[4:_FRAME_BYTES])
-    return slot[_FRAME_BYTES:end] if crc32c(slot[4:end]) == crc else b""
+    crc, end = (
+        int.from_bytes(slot[:4]),
+        _SLOT_HEADER_BYTES + int.from_bytes(slot[4:_SLOT_HEADER_BYTES]),
+    )
+    return slot[_SLOT_HEADER_BYTES:end] if crc32c(slot[4:end]) == crc else b""

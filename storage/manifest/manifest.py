@@ -31,20 +31,25 @@ from typing import Any, Final
 from ottla.core.errors import DecodeError
 from ottla.core.identifiers import Uuid
 from storage.errors import NewerFormat
-from storage.manifest.deletions import DeletionState, Pending, Removed
-from storage.manifest.standing import Standing
-from storage.segments.entries import NO_BATCHES, Content, SegmentEntry, TransactionSum
+from storage.manifest.deletions import DeletionState, PendingDeletions, RemovedDeletions
+from storage.manifest.standing import LogTrust
+from storage.segments.entries import (
+    NO_BATCHES,
+    SegmentContent,
+    SegmentEntry,
+    TransactionIndexChecksum,
+)
 
 VERSION: Final = 2
-_HEAD: Final = struct.Struct(">HQ16sI qqI B? qq qq ?6q HI")
+_HEADER: Final = struct.Struct(">HQ16sI qqI B? qq qq ?6q HI")
 _OFFSET: Final = struct.Struct(">q")
 _ENTRY: Final = struct.Struct(">qq qIIII iI")
-_ENTRY_2: Final = struct.Struct(_ENTRY.format + "?")
+_ENTRY_V2: Final = struct.Struct(_ENTRY.format + "?")
 ENTRY_BYTES: Final = _ENTRY.size
 """The smallest size of a segment's entry."""
 _NONE: Final = -1
-_UNKNOWN_CONTENT: Final = Content(size=-1)
-_UNKNOWN_SUM: Final = TransactionSum(size=-2)
+_UNKNOWN_CONTENT: Final = SegmentContent(size=-1)
+_UNKNOWN_SUM: Final = TransactionIndexChecksum(size=-2)
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +76,7 @@ class Manifest:
     """How often the log start was lowered or reset. That makes the start of older copies
     invalid.
     """
-    standing: Standing = Standing.SOUND
+    standing: LogTrust = LogTrust.SOUND
     is_refilling: bool = False
     """Whether the log may lack records that the archive has, however its broker stops."""
     gap_offset: int = 0
@@ -113,7 +118,7 @@ class Manifest:
             deleted_below=max(self.deleted_below, deleted_below),
         )
 
-    def started_below(self, offset: int) -> Manifest:
+    def with_start_lowered(self, offset: int) -> Manifest:
         """Return the manifest with its start lowered to `offset`, if the start is above it."""
         return (
             self.with_start_reset(offset, self.deleted_below)
@@ -128,12 +133,12 @@ class Manifest:
     def with_gap(self, gap_offset: int) -> Manifest:
         return self.changed(gap_offset=max(self.gap_offset, gap_offset))
 
-    def without_oldest(self, offset: int) -> Manifest:
+    def without_segments_below(self, offset: int) -> Manifest:
         """Return the manifest after retention has deleted the segments below `offset`."""
         kept = tuple(entry for entry in self.segments if entry.base_offset >= offset)
         return self.started_at(offset, offset).changed(segments=kept)
 
-    def truncated(self, offset: int, content: Content | None) -> Manifest:
+    def truncated(self, offset: int, content: SegmentContent | None) -> Manifest:
         """Return the manifest after a truncation to `offset`.
 
         `content` describes the rest of the cut segment.
@@ -141,7 +146,7 @@ class Manifest:
         kept = [entry for entry in self.segments if entry.base_offset < offset]
         if kept and kept[-1].end_offset > offset:
             kept[-1] = kept[-1]._replace(end_offset=offset, content=content)
-        return self.started_below(offset).changed(segments=tuple(kept))
+        return self.with_start_lowered(offset).changed(segments=tuple(kept))
 
     def swapped(self, entry: SegmentEntry) -> Manifest:
         """Return the manifest after `entry` has replaced the segments in its range.
@@ -178,7 +183,7 @@ def empty_entry(base_offset: int) -> SegmentEntry:
 def encode(manifest: Manifest) -> bytes:
     deletions = manifest.deletions or DeletionState()
     has_blocks = any(entry.content and entry.content.has_blocks for entry in manifest.segments)
-    head = _HEAD.pack(
+    head = _HEADER.pack(
         VERSION if has_blocks else 1,
         manifest.generation,
         manifest.topic_id,
@@ -198,7 +203,7 @@ def encode(manifest: Manifest) -> bytes:
         len(manifest.segments),
     )
     damaged = map(_OFFSET.pack, manifest.damaged_offsets)
-    entry_bytes = _ENTRY_2.size if has_blocks else _ENTRY.size
+    entry_bytes = _ENTRY_V2.size if has_blocks else _ENTRY.size
     entries = (_encode_entry(entry)[:entry_bytes] for entry in manifest.segments)
     return b"".join((head, *damaged, *entries))
 
@@ -206,7 +211,7 @@ def encode(manifest: Manifest) -> bytes:
 def _encode_entry(entry: SegmentEntry) -> bytes:
     content, transactions = entry.content or _UNKNOWN_CONTENT, entry.transactions or _UNKNOWN_SUM
     offsets = entry.base_offset, entry.end_offset
-    return _ENTRY_2.pack(*offsets, *content[:5], *transactions, content.has_blocks)
+    return _ENTRY_V2.pack(*offsets, *content[:5], *transactions, content.has_blocks)
 
 
 def decode(data: bytes, name: str = "a manifest") -> Manifest:
@@ -221,17 +226,17 @@ def decode(data: bytes, name: str = "a manifest") -> Manifest:
 
 @lru_cache(maxsize=1)  # a start decodes a file, and then its equal copy in the checkpoints
 def _decode(data: bytes) -> Manifest:
-    fields = _HEAD.unpack_from(data)
+    fields = _HEADER.unpack_from(data)
     version, generation, topic_id, partition, start, deleted_below, resets = fields[:7]
     standing, is_refilling, gap_offset, replay_offset, swap_base, swap_end = fields[7:13]
     knows_deletions = fields[13]
-    deletions = DeletionState(Removed(*fields[14:16]), Pending(*fields[16:20]))
+    deletions = DeletionState(RemovedDeletions(*fields[14:16]), PendingDeletions(*fields[16:20]))
     damaged_count, segment_count = fields[20:]
-    entries_start = _HEAD.size + damaged_count * _OFFSET.size
-    entry = _ENTRY if version < 2 else _ENTRY_2
+    entries_start = _HEADER.size + damaged_count * _OFFSET.size
+    entry = _ENTRY if version < 2 else _ENTRY_V2
     if len(data) != entries_start + segment_count * entry.size:
         raise ValueError(f"it has {len(data)} bytes")
-    damaged = _OFFSET.iter_unpack(data[_HEAD.size : entries_start])
+    damaged = _OFFSET.iter_unpack(data[_HEADER.size : entries_start])
     segments = tuple(_decode_entries(entry.iter_unpack(data[entries_start:])))
     if any(
         previous.end_offset != following.base_offset for previous, following in pairwise(segments)
@@ -244,7 +249,7 @@ def _decode(data: bytes) -> Manifest:
         start_offset=start,
         deleted_below=deleted_below,
         resets=resets,
-        standing=Standing(standing),
+        standing=LogTrust(standing),
         is_refilling=is_refilling,
         gap_offset=gap_offset,
         replay_offset=None if replay_offset == _NONE else replay_offset,
@@ -257,7 +262,10 @@ def _decode(data: bytes) -> Manifest:
 
 def _decode_entries(rows: Iterable[tuple[Any, ...]]) -> Iterable[SegmentEntry]:
     for base_offset, end_offset, *rest in rows:
-        content, transactions = Content(*rest[:5], *rest[7:]), TransactionSum(*rest[5:7])
+        content, transactions = (
+            SegmentContent(*rest[:5], *rest[7:]),
+            TransactionIndexChecksum(*rest[5:7]),
+        )
         yield SegmentEntry(
             base_offset,
             end_offset,

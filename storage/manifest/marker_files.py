@@ -30,11 +30,11 @@ from crc32c import crc32c
 from ottla.core.errors import DecodeError
 from storage import names
 from storage.errors import DISK_FULL
-from storage.manifest.deletions import DeletionState, Pending, Removed
+from storage.manifest.deletions import DeletionState, PendingDeletions, RemovedDeletions
 from storage.manifest.manifest import Manifest
-from storage.manifest.store import Edit
+from storage.manifest.store import ManifestEdit
 from storage.segments import swap
-from storage.segments.entries import DAMAGED_SUM, SegmentEntry, TransactionSum
+from storage.segments.entries import DAMAGED_INDEX_CHECKSUM, SegmentEntry, TransactionIndexChecksum
 from storage.segments.scan import read_pages, walk_headers
 from storage.vfs import OpenMode, Vfs, read_file, read_file_uncached, replace_file, write_all
 
@@ -45,20 +45,20 @@ REFILLING_FILE: Final = "refilling"
 _STATE: Final = Struct(">6q")
 _SUM: Final = Struct(">II")
 _SWAPPED_LOG: Final = names.LOG_SUFFIX + names.SWAP_SUFFIX
-_ENDINGS: Final = (
+_MARKER_SUFFIXES: Final = (
     names.TRANSACTION_SUM_SUFFIX,
     names.DELETED_START_SUFFIX,
     *names.DAMAGE_SUFFIXES,
     names.GAP_SUFFIX,
     STATE_FILE,
     REFILLING_FILE,
-    names.UNCLEAN,
+    names.UNCLEAN_MARKER,
 )
-_MEANINGS: Final = {
+_MARKER_EXPLANATIONS: Final = {
     names.DAMAGE_SUFFIX: "damage was found at this offset; a start looks again",
     names.REPLAY_SUFFIX: "a start reads the producers again from this offset",
     REFILLING_FILE: "the log may lack records that the archive has",
-    names.UNCLEAN: "the log was not opened since an unclean stop",
+    names.UNCLEAN_MARKER: "the log was not opened since an unclean stop",
 }
 
 
@@ -72,7 +72,7 @@ def decode_state(data: bytes) -> DeletionState:
     if len(data) != 4 + _STATE.size or int.from_bytes(data[:4], "big") != crc32c(data[4:]):
         raise DecodeError("its size or its CRC is wrong")
     fields = _STATE.unpack_from(data, 4)
-    return DeletionState(Removed(*fields[:2]), Pending(*fields[2:]))
+    return DeletionState(RemovedDeletions(*fields[:2]), PendingDeletions(*fields[2:]))
 
 
 class MarkerFiles:
@@ -87,7 +87,7 @@ class MarkerFiles:
         self._vfs = vfs
         self._folder = folder
         self._written = Manifest(b"", 0)
-        self._sums: dict[int, TransactionSum] = {}
+        self._sums: dict[int, TransactionIndexChecksum] = {}
         self._starts: list[int] = []  # the marked start offsets, the current one last
         self.is_staging = False
 
@@ -118,14 +118,14 @@ class MarkerFiles:
             logger.warning("%s is damaged, and is replaced: %s", path, error)
             return None
 
-    def read_sums(self, found: Collection[str]) -> dict[int, TransactionSum]:
+    def read_sums(self, found: Collection[str]) -> dict[int, TransactionIndexChecksum]:
         """Return the checksums of the transaction indexes, by base offset."""
         for base_offset in names.offsets_of(found, names.TRANSACTION_SUM_SUFFIX):
             file = self._vfs.open(self._sum_path(base_offset), OpenMode.READ)
             data = read_pages(file, min(file.size(), _SUM.size + 1), 0)
             is_whole = len(data) == _SUM.size
             self._sums[base_offset] = (
-                TransactionSum(*_SUM.unpack(data)) if is_whole else DAMAGED_SUM
+                TransactionIndexChecksum(*_SUM.unpack(data)) if is_whole else DAMAGED_INDEX_CHECKSUM
             )
         return dict(self._sums)
 
@@ -146,7 +146,7 @@ class MarkerFiles:
         if manifest.deletions is not None and manifest.deletions != written.deletions:
             self._write_state(encode_state(manifest.deletions))
         if manifest.is_refilling != written.is_refilling:
-            self._set(REFILLING_FILE, manifest.is_refilling)
+            self._set_marker(REFILLING_FILE, manifest.is_refilling)
             self._vfs.fsync_dir(self._folder)
         self._written = written.changed(
             deletions=manifest.deletions, is_refilling=manifest.is_refilling
@@ -161,11 +161,11 @@ class MarkerFiles:
         return True
 
     def _write_hints(self, manifest: Manifest) -> None:
-        before, wanted = _hints(self._written), _hints(manifest)
+        before, wanted = _hint_file_names(self._written), _hint_file_names(manifest)
         for name in sorted(wanted - before):
-            self._set(name, True)
+            self._set_marker(name, True)
         for name in sorted(before - wanted):
-            self._set(name, False)
+            self._set_marker(name, False)
         self._written = manifest
 
     def _write_sums(self, manifest: Manifest) -> None:
@@ -175,7 +175,9 @@ class MarkerFiles:
         for base_offset, wanted in listed.items():
             if wanted is not None and wanted != self._sums.get(base_offset):
                 has_created |= base_offset not in self._sums
-                self._write_sum(base_offset, b"" if wanted == DAMAGED_SUM else _SUM.pack(*wanted))
+                self._write_sum(
+                    base_offset, b"" if wanted == DAMAGED_INDEX_CHECKSUM else _SUM.pack(*wanted)
+                )
                 self._sums[base_offset] = wanted
         if has_created:
             self._vfs.fsync_dir(self._folder)
@@ -205,7 +207,7 @@ class MarkerFiles:
                 file.fsync()
 
     @property
-    def has_start(self) -> bool:
+    def has_pending_start_marker(self) -> bool:
         return bool(self._starts)
 
     def mark_start(self, offset: int) -> None:
@@ -223,7 +225,7 @@ class MarkerFiles:
         kept = [] if is_saved and newest <= offset else [newest]
         with contextlib.suppress(OSError):  # the next call tries again
             for start in kept:
-                self._set(names.segment_name(start) + names.DELETED_START_SUFFIX, True)
+                self._set_marker(names.segment_name(start) + names.DELETED_START_SUFFIX, True)
             for start in {*self._starts} - {*kept}:
                 self._unlink(names.segment_name(start) + names.DELETED_START_SUFFIX)
             self._starts = kept
@@ -239,7 +241,7 @@ class MarkerFiles:
 
     # Compaction
 
-    def begin_swap(self, entry: SegmentEntry, *, is_one_file: bool) -> Edit:
+    def begin_swap(self, entry: SegmentEntry, *, is_one_file: bool) -> ManifestEdit:
         self.is_staging = True
         if not is_one_file:
             self.stage(entry.base_offset)
@@ -248,7 +250,7 @@ class MarkerFiles:
     def stage(self, base_offset: int) -> None:
         """Rename the `*.cleaned` files of a segment to `*.swap`."""
         path = self._path(names.segment_name(base_offset))
-        for suffix in swap.LOG_LAST:
+        for suffix in swap.SUFFIXES_IN_RENAME_ORDER:
             self._vfs.rename(
                 path + suffix + names.CLEANED_SUFFIX, path + suffix + names.SWAP_SUFFIX
             )
@@ -269,7 +271,7 @@ class MarkerFiles:
         for base_offset in names.offsets_of(staged, _SWAPPED_LOG):
             stem = names.segment_name(base_offset)
             end_offset = self._end_offset(stem + _SWAPPED_LOG)
-            for suffix in names.CHECK_SUFFIXES:
+            for suffix in names.VERIFICATION_SUFFIXES:
                 self._unlink(stem + suffix)
             swap.complete(self._vfs, self._folder, base_offset, end_offset, names.SWAP_SUFFIX)
         for name in staged:
@@ -287,7 +289,7 @@ class MarkerFiles:
             raise DecodeError(f"{file.path} contains no batch")
         return end_offset
 
-    def _set(self, name: str, exists: bool) -> None:
+    def _set_marker(self, name: str, exists: bool) -> None:
         if exists:
             self._vfs.open(self._path(name), OpenMode.CREATE).close()
         else:
@@ -305,22 +307,22 @@ class MarkerFiles:
 
 
 def is_marker(name: str) -> bool:
-    return name.endswith(_ENDINGS)
+    return name.endswith(_MARKER_SUFFIXES)
 
 
-def says_unclean(found: Collection[str]) -> bool:
+def has_unclean_marker(found: Collection[str]) -> bool:
     """Whether the files `found` say that the log was not opened since an unclean stop."""
-    return names.UNCLEAN in found
+    return names.UNCLEAN_MARKER in found
 
 
 def is_transient(name: str) -> bool:
     """Whether this marker stands in for the checkpoints, until they hold its fact."""
-    return name == names.UNCLEAN or name.endswith(names.DELETED_START_SUFFIX)
+    return name == names.UNCLEAN_MARKER or name.endswith(names.DELETED_START_SUFFIX)
 
 
-def is_spent(name: str, imported: Manifest, saved_start_offset: int | None) -> bool:
+def is_obsolete(name: str, imported: Manifest, saved_start_offset: int | None) -> bool:
     """Whether a start removes a transient marker, if the checkpoints have this log start."""
-    if name == names.UNCLEAN:
+    if name == names.UNCLEAN_MARKER:
         return True
     return saved_start_offset is not None and saved_start_offset >= imported.start_offset
 
@@ -330,22 +332,22 @@ def unreadable_paths(folder: str, imported: Manifest) -> list[str]:
     return [os.path.join(folder, STATE_FILE)] if imported.deletions is None else []
 
 
-def is_routine(name: str) -> bool:
+def is_routine_marker(name: str) -> bool:
     """Whether a healthy log has this marker, so that `log verify` does not mention it."""
     return name == STATE_FILE or os.path.splitext(name)[1] == names.GAP_SUFFIX
 
 
-def explain(name: str, found: Collection[str]) -> str | None:
+def explain_marker(name: str, found: Collection[str]) -> str | None:
     """Return what a marker among the files `found` means, for `log verify`."""
     stem, suffix = os.path.splitext(name)
     if suffix != names.SWAP_SUFFIX:
-        return _MEANINGS.get(suffix if "." in name else name)
+        return _MARKER_EXPLANATIONS.get(suffix if "." in name else name)
     if stem.partition(".")[0] + _SWAPPED_LOG in found:
         return "a finished file of a compaction; the next start puts it in place"
     return "a file of an interrupted compaction; removed at the next start"
 
 
-def _hints(manifest: Manifest) -> set[str]:
+def _hint_file_names(manifest: Manifest) -> set[str]:
     """Return the names of the marker files that point recovery to an offset."""
     hints = {
         names.segment_name(offset) + names.DAMAGE_SUFFIX for offset in manifest.damaged_offsets

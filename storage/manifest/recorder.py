@@ -29,16 +29,16 @@ from storage.errors import DISK_FULL
 from storage.manifest.file import ManifestFile
 from storage.manifest.manifest import Manifest, empty_entry, encode
 from storage.manifest.marker_files import MarkerFiles
-from storage.manifest.standing import Standing
-from storage.manifest.store import Edit, FileStore, Store
+from storage.manifest.standing import LogTrust
+from storage.manifest.store import FileStore, ManifestEdit, ManifestStore
 from storage.segments.entries import SegmentEntry
 from storage.segments.segment import Segment
 from storage.vfs import Vfs
 
-__all__ = ["Edit", "Recorder"]
+__all__ = ["ManifestEdit", "ManifestRecorder"]
 
 
-class Recorder:
+class ManifestRecorder:
     """Keeps the manifest of one log, and commits its changes.
 
     `markers` is None if the folder has a manifest. `may_import` returns whether the folder may get
@@ -60,11 +60,14 @@ class Recorder:
         self.manifest = manifest
         self._committed = written
         self._file = FileStore(vfs, folder, file)
-        self._store: Store = markers or self._file
+        self._store: ManifestStore = markers or self._file
         self._may_import = may_import
         self._sync_folder_name = partial(vfs.fsync_dir, os.path.dirname(folder))
         self._is_closed = False
-        self._cached: tuple[object, bytes] = None, b""  # the arguments and the result of `cached`
+        self._checkpoint_copy: tuple[object, bytes] = (
+            None,
+            b"",
+        )  # the arguments and the result of `cached`
         self._lock = threading.RLock()
 
     @property
@@ -90,22 +93,22 @@ class Recorder:
     @property
     def has_start_marker(self) -> bool:
         """Whether `note_start_saved` has something to do."""
-        return self._store.has_start
+        return self._store.has_pending_start_marker
 
     @property
     def _is_import_due(self) -> bool:
         return not self.has_manifest and not self._store.is_staging and self._may_import()
 
-    def cached(self, start_offset: int, deleted_below: int, standing: Standing) -> bytes | None:
+    def cached(self, start_offset: int, deleted_below: int, standing: LogTrust) -> bytes | None:
         """Return the manifest's copy for the checkpoints, with these newer values.
 
         Returns None if the checkpoints need no copy.
         """
         committed = self._committed if self.has_manifest else None
-        if committed is None and deleted_below == start_offset and standing is Standing.SOUND:
+        if committed is None and deleted_below == start_offset and standing is LogTrust.SOUND:
             return None
         key = committed.generation if committed else 0, start_offset, deleted_below, standing
-        if key != self._cached[0]:
+        if key != self._checkpoint_copy[0]:
             copy = replace(
                 committed or Manifest(self.manifest.topic_id, self.manifest.partition),
                 start_offset=start_offset,
@@ -113,8 +116,8 @@ class Recorder:
                 standing=standing,
                 pending_swap=None,
             )
-            self._cached = key, encode(copy)
-        return self._cached[1]
+            self._checkpoint_copy = key, encode(copy)
+        return self._checkpoint_copy[1]
 
     def close(self) -> None:
         """Write nothing more. The folder's name may soon belong to another log."""
@@ -122,13 +125,13 @@ class Recorder:
 
     # Changes
 
-    def change(self, edit: Edit, *, is_durable: bool = True) -> None:
+    def change(self, edit: ManifestEdit, *, is_durable: bool = True) -> None:
         """Commit a change. If that fails, the next commit includes it."""
         with self._lock:
             self.manifest = edit(self.manifest)
             self.commit(is_durable=is_durable)
 
-    def try_change(self, edit: Edit, *, is_durable: bool = True) -> None:
+    def try_change(self, edit: ManifestEdit, *, is_durable: bool = True) -> None:
         """Commit a change, but ignore a full disk.
 
         Otherwise a full disk would block the steps that free space.
@@ -139,7 +142,7 @@ class Recorder:
             if error.errno not in DISK_FULL:
                 raise
 
-    def shorten(self, edit: Edit) -> None:
+    def record_truncation(self, edit: ManifestEdit) -> None:
         """Commit the change for a truncation, before the truncation.
 
         Most truncations concern only the tail, and then nothing is committed.
@@ -177,7 +180,7 @@ class Recorder:
 
     def remove_oldest(self, offset: int) -> None:
         """Record the removal of the segments below `offset`. Call this before they are removed."""
-        self.try_change(lambda manifest: manifest.without_oldest(offset))
+        self.try_change(lambda manifest: manifest.without_segments_below(offset))
         self._mark_start(offset)
 
     def begin_anew(self, start_offset: int, deleted_below: int) -> None:
@@ -224,15 +227,15 @@ class Recorder:
         with self._lock:
             if self._is_closed or self._store.is_staging or not self.is_dirty:
                 return
-            if not (self._is_import_due and self._import()):
+            if not (self._is_import_due and self._import_marker_files()):
                 self._write(self._store, is_durable=is_durable)
 
-    def _write(self, store: Store, *, is_durable: bool) -> None:
+    def _write(self, store: ManifestStore, *, is_durable: bool) -> None:
         self.manifest = store.with_next_generation(self.manifest)
         if store.write(self.manifest, is_durable=is_durable):
             self._committed = self.manifest
 
-    def _import(self) -> bool:
+    def _import_marker_files(self) -> bool:
         """Replace the marker files with a manifest.
 
         Returns False if the disk has no space for the manifest. The markers then stay in use.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import IntEnum
 
 
-class Standing(IntEnum):
+class LogTrust(IntEnum):
     """How far a log can be trusted. A later member is worse. The value is stored in the manifest.
 
     A replica whose log is not SOUND leaves the ISR and the ELR, if the partition has other

@@ -18,10 +18,10 @@ from storage.segments import swap
 from storage.segments.entries import SegmentEntry
 from storage.vfs import Vfs, read_uncached
 
-Edit: TypeAlias = Callable[[Manifest], Manifest]
+ManifestEdit: TypeAlias = Callable[[Manifest], Manifest]
 
 
-class Store(Protocol):
+class ManifestStore(Protocol):
     """The place that holds a log's manifest: a `FileStore` or `MarkerFiles` (marker_files.py)."""
 
     @property
@@ -29,7 +29,7 @@ class Store(Protocol):
         """Whether the names of files describe a swap. Nothing may be written until it ends."""
 
     @property
-    def has_start(self) -> bool:
+    def has_pending_start_marker(self) -> bool:
         """Whether a start marker is waiting for `note_start_saved` to remove it."""
 
     def with_next_generation(self, manifest: Manifest) -> Manifest:
@@ -44,10 +44,10 @@ class Store(Protocol):
     def note_start_saved(self, offset: int, *, is_saved: bool) -> None:
         """Note the outcome of writing the log start `offset` to the checkpoints."""
 
-    def begin_swap(self, entry: SegmentEntry, *, is_one_file: bool) -> Edit:
+    def begin_swap(self, entry: SegmentEntry, *, is_one_file: bool) -> ManifestEdit:
         """Prepare the `*.cleaned` files of `entry`. They count once the result is committed."""
 
-    def finish_swap(self, base_offset: int) -> Edit | None:
+    def finish_swap(self, base_offset: int) -> ManifestEdit | None:
         """Rename the `*.cleaned` files to their final names.
 
         Returns the change of the manifest that is still to be committed, or None.
@@ -63,7 +63,7 @@ class FileStore:
     __slots__ = ("_file", "_folder", "_vfs")
 
     is_staging = False
-    has_start = False
+    has_pending_start_marker = False
 
     def __init__(self, vfs: Vfs, folder: str, file: ManifestFile) -> None:
         self._vfs = vfs
@@ -87,23 +87,23 @@ class FileStore:
     def note_start_saved(self, offset: int, *, is_saved: bool) -> None:
         pass
 
-    def begin_swap(self, entry: SegmentEntry, *, is_one_file: bool) -> Edit:
+    def begin_swap(self, entry: SegmentEntry, *, is_one_file: bool) -> ManifestEdit:
         self._vfs.fsync_dir(self._folder)
         pending = entry.base_offset, entry.end_offset
         return lambda manifest: manifest.swapped(entry).changed(pending_swap=pending)
 
-    def finish_swap(self, base_offset: int) -> Edit:
+    def finish_swap(self, base_offset: int) -> ManifestEdit:
         swap.install(self._vfs, os.path.join(self._folder, names.segment_name(base_offset)))
         self._vfs.fsync_dir(self._folder)
         return lambda manifest: manifest.changed(pending_swap=None)
 
     def find_damaged(self, manifest: Manifest, *, is_written: bool) -> list[str]:
-        if not is_written or self._holds(manifest):
+        if not is_written or self._file_matches(manifest):
             return []
         self._file.forget()
         return [self._file.path]
 
-    def _holds(self, manifest: Manifest) -> bool:
+    def _file_matches(self, manifest: Manifest) -> bool:
         stored = ManifestFile(self._vfs, self._folder).read(read_uncached)
         # A full disk may have left the last segments out.
         return stored is not None and stored == manifest.changed(

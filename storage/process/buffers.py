@@ -11,7 +11,7 @@ _M_ARENA_MAX: Final = -8  # malloc.h of glibc
 
 
 class _HeapBuffer(bytearray):
-    """A buffer on the heap. Its type shows `lasting` that the content does not change."""
+    """A buffer on the heap. Its type shows `retain_or_copy` that the content does not change."""
 
     __slots__ = ()
 
@@ -64,7 +64,7 @@ def return_freed_memory() -> None:
         trim(ctypes.c_size_t(0))
 
 
-def lasting(batch: memoryview) -> bytes | memoryview:
+def retain_or_copy(batch: memoryview) -> bytes | memoryview:
     """Return a borrowed batch in a form that the caller may keep.
 
     The batch is copied, unless it fills most of a buffer from `single_use_buffer`.

@@ -10,23 +10,25 @@ from storage.errors import NO_DESCRIPTOR
 
 Arguments = TypeVarTuple("Arguments")
 
-PAUSE_MS: Final = 100
+RETRY_PAUSE_MS: Final = 100
 WAIT_MS_MAX: Final = 60_000
 
 
-def with_descriptors(step: Callable[[*Arguments], object], *arguments: *Arguments) -> None:
+def retry_on_descriptor_shortage(
+    step: Callable[[*Arguments], object], *arguments: *Arguments
+) -> None:
     """Call `step`, and repeat it while no file descriptor is free.
 
     Blocks, so the event loop must not call it. Raises the error for a lack of descriptors after
     `WAIT_MS_MAX`, and every other OSError at once.
     """
-    for _ in range(WAIT_MS_MAX // PAUSE_MS):
+    for _ in range(WAIT_MS_MAX // RETRY_PAUSE_MS):
         try:
             step(*arguments)
         except OSError as error:
             if error.errno not in NO_DESCRIPTOR:
                 raise
-            time.sleep(PAUSE_MS / 1000)
+            time.sleep(RETRY_PAUSE_MS / 1000)
         else:
             return
     step(*arguments)

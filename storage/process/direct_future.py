@@ -27,21 +27,21 @@ class DirectFuture(asyncio.Future[T]):
         """Set the result and call `on_done`. Does nothing if the future is cancelled."""
         if not self.done():
             self.set_result(result)
-            self._report()
+            self._call_on_done()
 
     def fail(self, error: Exception) -> None:
         """Set the exception and call `on_done`. Does nothing if the future is cancelled."""
         if not self.done():
             self.set_exception(error)
-            self._report()
+            self._call_on_done()
 
     def cancel(self, msg: Any = None) -> bool:
         is_cancelled = super().cancel(msg)
         if is_cancelled:
-            self._report()
+            self._call_on_done()
         return is_cancelled
 
-    def _report(self) -> None:
+    def _call_on_done(self) -> None:
         # The waiter refers to this future. In a cycle, each request would wait for the collector.
         on_done, self.on_done = self.on_done, None
         if on_done is not None:

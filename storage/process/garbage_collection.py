@@ -25,7 +25,7 @@ _PAUSED_GC_SECONDS: Final = 2.0
 controller.
 """
 
-_reset: asyncio.TimerHandle | None = None
+_reset_timer: asyncio.TimerHandle | None = None
 
 
 def tune_collector() -> None:
@@ -35,11 +35,11 @@ def tune_collector() -> None:
 
 
 def _on_paused_work(is_paused: bool) -> None:
-    global _reset
-    if _reset is not None:
-        _reset.cancel()
+    global _reset_timer
+    if _reset_timer is not None:
+        _reset_timer.cancel()
     if is_paused:
         gc.set_threshold(*_PAUSED_GC_THRESHOLDS)
     else:
         loop = asyncio.get_running_loop()
-        _reset = loop.call_later(_PAUSED_GC_SECONDS, gc.set_threshold, *GC_THRESHOLDS)
+        _reset_timer = loop.call_later(_PAUSED_GC_SECONDS, gc.set_threshold, *GC_THRESHOLDS)

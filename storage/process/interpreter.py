@@ -12,40 +12,40 @@ from typing import Final, TypeVar
 
 T = TypeVar("T")
 
-SWITCH_SECONDS: Final = 0.00025
+GIL_SWITCH_SECONDS: Final = 0.00025
 
 _usual_switch_seconds: Final = sys.getswitchinterval()
-_computing = 0
+_computing_threads = 0
 _lock: Final = threading.Lock()
 
 
 @contextlib.contextmanager
-def computing() -> Iterator[None]:
+def short_gil_switch_interval() -> Iterator[None]:
     """Shorten the GIL's switch interval while a thread runs long Python code.
 
     After each system call, the event loop waits one switch interval for the interpreter's lock.
     That is 5 ms by default, several times for one request, so it is lowered meanwhile.
     """
-    global _computing
+    global _computing_threads
     with _lock:
-        _computing += 1
-        sys.setswitchinterval(SWITCH_SECONDS)
+        _computing_threads += 1
+        sys.setswitchinterval(GIL_SWITCH_SECONDS)
     try:
         yield
     finally:
         with _lock:
-            _computing -= 1
-            if not _computing:
+            _computing_threads -= 1
+            if not _computing_threads:
                 sys.setswitchinterval(_usual_switch_seconds)
 
 
 async def compute_in_thread(function: Callable[[], T]) -> T:
     """Run Python code that cannot pause, such as an import, in a thread."""
-    with computing():
+    with short_gil_switch_interval():
         return await asyncio.to_thread(function)
 
 
-untrack: Final[Callable[[object], None]] = ctypes.PYFUNCTYPE(None, ctypes.py_object)(
+gc_untrack: Final[Callable[[object], None]] = ctypes.PYFUNCTYPE(None, ctypes.py_object)(
     ("PyObject_GC_UnTrack", ctypes.pythonapi)
 )
 """Hide an object from the garbage collector, which stops all threads for 25 ms for each 100,000

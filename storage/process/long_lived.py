@@ -5,7 +5,7 @@ from __future__ import annotations
 import gc
 
 
-class LongLived:
+class GcFreezer:
     """Calls `gc.freeze` as the number of long-lived things, such as replicas, grows.
 
     A full collection visits all objects and stops every thread meanwhile. So the collector's
@@ -18,12 +18,12 @@ class LongLived:
 
     def __init__(self, per_freeze: int) -> None:
         self._per_freeze = per_freeze
-        self._frozen = 0
+        self._count_at_last_freeze = 0
 
     def note(self, count: int) -> None:
         """Freeze the collector's objects if `count` has grown enough since the last freeze."""
-        if count >= self._frozen + self._per_freeze:
-            self._frozen = count
+        if count >= self._count_at_last_freeze + self._per_freeze:
+            self._count_at_last_freeze = count
             # Saves a pause of about 20 ms for each 1,000 replicas in each full collection. To
             # measure: time gc.collect() in a broker that has opened its replicas.
             gc.collect()

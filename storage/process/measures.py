@@ -16,7 +16,7 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class Durations:
+class DurationHistogram:
     """A histogram of durations.
 
     `note` costs a fraction of a microsecond. Code on a hot path updates the fields directly.
@@ -35,12 +35,12 @@ class Durations:
         return sum(self.buckets)
 
 
-_REFUSALS: Final = frozenset(
+_AUTHORIZATION_ERRORS: Final = frozenset(
     int(code) for code in ErrorCode if code.name.endswith("_AUTHORIZATION_FAILED")
 )
 
 
-Subject: TypeAlias = tuple[str | bytes, int] | str
+ErrorSubject: TypeAlias = tuple[str | bytes, int] | str
 """A partition by its topic's name or id and its index, or a group, or a transactional id."""
 
 
@@ -53,12 +53,12 @@ class ErrorCounts:
         self.counts: Counter[tuple[ApiKey, int]] = Counter()
         self.refusals = 0
         """How many of the errors refused a client that lacks a right."""
-        self.on_error: Callable[[ApiKey, int, Subject], None] = lambda *_: None
+        self.on_error: Callable[[ApiKey, int, ErrorSubject], None] = lambda *_: None
         """Receives the errors whose subject is known, also those that are not counted."""
 
-    def note(self, api_key: ApiKey, error_code: int, subject: Subject | None = None) -> None:
+    def note(self, api_key: ApiKey, error_code: int, subject: ErrorSubject | None = None) -> None:
         self.counts[api_key, error_code] += 1
-        if error_code in _REFUSALS:
+        if error_code in _AUTHORIZATION_ERRORS:
             self.refusals += 1
         if subject is not None:
             self.on_error(api_key, error_code, subject)
@@ -76,7 +76,7 @@ class LoopLag:
     def __init__(self) -> None:
         self.last_ms = 0.0
         self.worst_ms = 0.0
-        self.durations = Durations()
+        self.durations = DurationHistogram()
         self.stalls = 0
         """How often the lag was WARN_MS or more."""
 

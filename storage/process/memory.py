@@ -16,12 +16,12 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 MIB: Final = 1024 * 1024
 UNLIMITED: Final = sys.maxsize
-REPORTED_MS: Final = 30_000
+SHORTAGE_REPORT_MS: Final = 30_000
 """How long a memory shortage is still reported after its end, so that a scrape sees it."""
 _IN_FLIGHT_BYTES_MIN: Final = 4 * MIB
 
 
-class Use(Enum):
+class BufferKind(Enum):
     """The kinds of buffers. docs/reference/limits.md says what happens at each bound."""
 
     CONNECTIONS = auto()
@@ -44,23 +44,23 @@ class Use(Enum):
 
 
 DIVISORS: Final = {
-    Use.CONNECTIONS: 2,
-    Use.SOCKETS: 4,
-    Use.RECEIVE_BUFFERS: 64,
-    Use.REQUESTS: 8,
-    Use.RESPONSES: 8,
-    Use.UNWRITTEN: 8,
-    Use.DECOMPRESSION: 16,
-    Use.REPLICATION_TAILS: 32,
-    Use.REPLICATION_CREDIT: 64,
-    Use.PRODUCER_STATE: 6,
-    Use.SESSIONS: 16,
-    Use.KEY_MAP: 16,
-    Use.ARCHIVE_CACHE: 16,
-    Use.ARCHIVE_UPLOADS: 8,
-    Use.HTTP_BODIES: 64,
-    Use.HTTP_READERS: 4,
-    Use.WRITE_BACK: 8,
+    BufferKind.CONNECTIONS: 2,
+    BufferKind.SOCKETS: 4,
+    BufferKind.RECEIVE_BUFFERS: 64,
+    BufferKind.REQUESTS: 8,
+    BufferKind.RESPONSES: 8,
+    BufferKind.UNWRITTEN: 8,
+    BufferKind.DECOMPRESSION: 16,
+    BufferKind.REPLICATION_TAILS: 32,
+    BufferKind.REPLICATION_CREDIT: 64,
+    BufferKind.PRODUCER_STATE: 6,
+    BufferKind.SESSIONS: 16,
+    BufferKind.KEY_MAP: 16,
+    BufferKind.ARCHIVE_CACHE: 16,
+    BufferKind.ARCHIVE_UPLOADS: 8,
+    BufferKind.HTTP_BODIES: 64,
+    BufferKind.HTTP_READERS: 4,
+    BufferKind.WRITE_BACK: 8,
 }
 """The bound of each kind is the node's limit divided by this."""
 
@@ -84,15 +84,15 @@ class MemoryBudget:
         low while many responses wait for their clients."""
         self._caches: list[WeakMethod[Callable[[], object]]] = []
 
-    def bytes_for(self, use: Use, at_most: int = UNLIMITED) -> int:
-        """Return the memory limit for one kind of buffer, which never exceeds `at_most`."""
+    def bytes_for(self, use: BufferKind, at_most: int = UNLIMITED) -> int:
+        """Return the memory limit for one kind of buffer, which never exceeds `count_check`."""
         return min(at_most, self.limit_bytes // DIVISORS[use])
 
-    def count_for(self, use: Use, bytes_each: int, at_most: int = UNLIMITED) -> int:
+    def count_for(self, use: BufferKind, bytes_each: int, at_most: int = UNLIMITED) -> int:
         """Return how many items of `bytes_each` fit into the bound. The result is at least one."""
         return min(at_most, max(1, self.bytes_for(use) // bytes_each))
 
-    def within_free(self, bytes_max: int) -> int:
+    def limit_to_free(self, bytes_max: int) -> int:
         """Return `bytes_max`, lowered if little memory is free.
 
         This limits buffers that could fill up between two measurements.
@@ -107,7 +107,7 @@ class MemoryBudget:
                 f"the broker is short of memory, and accepts no new {what}; try again later",
             )
 
-    def when_short(self, free: Callable[[], object]) -> None:
+    def register_cache(self, free: Callable[[], object]) -> None:
         """Register a bound method that empties a cache when memory is short.
 
         The registration ends when the method's object is freed.

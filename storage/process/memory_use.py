@@ -19,7 +19,7 @@ from typing import Final
 from ottla.core.system.operating_system import PROCESS_FOLDER
 
 _PROCESSES: Final = Path(PROCESS_FOLDER)
-_OWN: Final = _PROCESSES / "self"
+_OWN_PROCESS: Final = _PROCESSES / "self"
 _NO_LIMIT: Final = 1 << 60
 """Version 1 writes "no limit" as a number above this, which depends on the size of a page."""
 
@@ -34,11 +34,11 @@ class Cgroup:
     def limit_bytes(self) -> int | None:
         if self.version == 1:  # this includes the parents that a container cannot see
             limits = [
-                self._statistics("hierarchical_memory_limit"),
-                self._number("memory.limit_in_bytes"),
+                self._sum_statistics("hierarchical_memory_limit"),
+                self._read_number("memory.limit_in_bytes"),
             ]
         else:  # above memory.high, the kernel nearly stops a process
-            limits = [self._number("memory.max"), self._number("memory.high")]
+            limits = [self._read_number("memory.max"), self._read_number("memory.high")]
         return min((limit for limit in limits if 0 < limit < _NO_LIMIT), default=None)
 
     def used_bytes(self) -> int:
@@ -47,21 +47,21 @@ class Cgroup:
         In version 2, socket buffers count too.
         """
         if self.version == 1:
-            return self._statistics("total_rss", "total_shmem")
-        return self._statistics(
+            return self._sum_statistics("total_rss", "total_shmem")
+        return self._sum_statistics(
             "anon", "shmem", "sock", "slab_unreclaimable", "kernel_stack", "pagetables"
         )
 
-    def _statistics(self, *names: str) -> int:
+    def _sum_statistics(self, *names: str) -> int:
         words = _read(f"{self.folder}/memory.stat").split()
         return sum(int(words[words.index(name) + 1]) for name in names if name in words)
 
-    def _number(self, name: str) -> int:
+    def _read_number(self, name: str) -> int:
         text = _read(f"{self.folder}/{name}").strip()
         return int(text) if text.isdigit() else 0
 
 
-def cgroups_of(process: Path = _OWN, controller: str = "memory") -> Iterator[Cgroup]:
+def cgroups_of(process: Path = _OWN_PROCESS, controller: str = "memory") -> Iterator[Cgroup]:
     """Return the cgroup of a process, and then its parents as far as they are visible."""
     return iter(_cgroups(_read(f"{process}/cgroup"), _read(f"{process}/mountinfo"), controller))
 
@@ -78,14 +78,14 @@ def _cgroups(memberships: str, mount_table: str, controller: str) -> tuple[Cgrou
     kind = rf"cgroup \S+ \S*\b{controller}\b" if version == 1 else "cgroup2 "
     mounts = re.findall(rf"(?m)^(?:\S+ ){{3}}(\S+) (\S+) .* - {kind}", mount_table)
     cgroups: list[Cgroup] = []
-    for root, point in (map(_unescaped, mount) for mount in mounts):
+    for root, point in (map(_unescape_mount_path, mount) for mount in mounts):
         if paths[version].is_relative_to(root) and ".." not in paths[version].parts:
             inner = paths[version].relative_to(root)
             cgroups += (Cgroup(Path(point, folder), version) for folder in (inner, *inner.parents))
     return tuple(cgroups)
 
 
-def limiting_cgroup(process: Path = _OWN) -> tuple[Cgroup, int] | None:
+def limiting_cgroup(process: Path = _OWN_PROCESS) -> tuple[Cgroup, int] | None:
     """Return the cgroup with the lowest limit, and that limit.
 
     If limits are equal, the outermost cgroup is chosen, since it is the fullest.
@@ -132,5 +132,5 @@ def _read(path: str) -> str:
         return ""
 
 
-def _unescaped(path: str) -> str:
+def _unescape_mount_path(path: str) -> str:
     return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), path)

@@ -36,7 +36,7 @@ TOPIC_DEFAULTS_FIELD: Final = "ottla.topic_defaults"
 """Key of a field's metadata: the field receives the defaults of topics."""
 LISTENER_VALUES_FIELD: Final = "ottla.listener_values"
 """Key of a field's metadata: the field receives the values that listeners have of their own."""
-GIVEN_FIELD: Final = "ottla.given"
+EXPLICIT_NAMES_FIELD: Final = "ottla.given"
 """Key of a field's metadata: the field receives the names of the settings that were set."""
 SECTION: Final = "ottla.section"
 """Key of a field's metadata: `role` and `needs` for the settings of the class that it holds."""
@@ -46,7 +46,7 @@ LISTENER_PREFIX: Final = "listener.name."
 BROKER_ROLE: Final = "broker"
 CONTROLLER_ROLE: Final = "controller"
 ANY_ROLE: Final = ""
-NOTHING: Final = ""
+NEEDS_NOTHING: Final = ""
 TLS_LISTENER: Final = "a listener with TLS"
 SASL_LISTENER: Final = "a listener with SASL"
 OAUTH_LISTENER: Final = "a listener with OAUTHBEARER in sasl.enabled.mechanisms"
@@ -193,9 +193,9 @@ def topic_defaults_of_node() -> Any:
     return dataclasses.field(default_factory=dict, metadata={TOPIC_DEFAULTS_FIELD: True})
 
 
-def given_names() -> Any:
+def explicit_setting_names() -> Any:
     """Return a field that receives the names of the settings in the file or the environment."""
-    return dataclasses.field(default=frozenset(), metadata={GIVEN_FIELD: True})
+    return dataclasses.field(default=frozenset(), metadata={EXPLICIT_NAMES_FIELD: True})
 
 
 def listener_values() -> Any:

@@ -11,7 +11,7 @@ T = TypeVar("T")
 
 
 @contextmanager
-def single_error() -> Iterator[None]:
+def unwrap_single_error() -> Iterator[None]:
     """Replace an exception group that has only one exception with that exception.
 
     Use this around a TaskGroup.
@@ -20,21 +20,21 @@ def single_error() -> Iterator[None]:
         yield
     except BaseExceptionGroup as group:
         # If a failed task was also awaited inside the group, the group contains its error twice.
-        errors = list({id(error): error for error in _leaves(group)}.values())
+        errors = list({id(error): error for error in _leaf_exceptions(group)}.values())
         if len(errors) == 1:
             raise errors[0] from None
         raise
 
 
-def _leaves(group: BaseExceptionGroup[BaseException]) -> Iterator[BaseException]:
+def _leaf_exceptions(group: BaseExceptionGroup[BaseException]) -> Iterator[BaseException]:
     for error in group.exceptions:
         if isinstance(error, BaseExceptionGroup):
-            yield from _leaves(error)
+            yield from _leaf_exceptions(error)
         else:
             yield error
 
 
-def start_in(
+def start_in_group(
     group: asyncio.TaskGroup | None, work: Coroutine[Any, Any, T]
 ) -> asyncio.Task[T] | None:
     """Start `work` in `group`. If the group accepts no more tasks, close `work` and return None.

@@ -17,68 +17,68 @@ from ottla.record.compression import (
     decompress,
     decompress_to_view,
 )
-from storage.process.memory import MIB, Use, budget
+from storage.process.memory import MIB, BufferKind, budget
 from storage.process.slicing import SLICED, Pace, wait
-from storage.vfs import NotCached, from_cache
+from storage.vfs import NotCached, run_from_page_cache
 
 T = TypeVar("T")
 
-READ_BYTES_MAX: Final = 128 * 1024
+INLINE_READ_BYTES_MAX: Final = 128 * 1024
 """A larger read is made by a thread, even from the page cache."""
-PACKED_BYTES_MAX: Final = 16 * 1024
-UNPACKED_BYTES_MAX: Final = 128 * 1024
+INLINE_COMPRESSED_BYTES_MAX: Final = 16 * 1024
+INLINE_DECOMPRESSED_BYTES_MAX: Final = 128 * 1024
 """Records within this limit and PACKED_BYTES_MAX are decompressed on the event loop, which is
 cheaper than a thread.
 """
-UNPACKED_BATCHES_MAX: Final = 4
+CONCURRENT_DECOMPRESSIONS_MAX: Final = 4
 """How many larger batches are decompressed in memory at a time. The others wait."""
 _USUAL_BYTES_MAX: Final = 17 * MIB
 """A size that covers a decompressed batch of a topic with the default `max.message.bytes`."""
 _BYTES_PER_STEP: Final = 256
 
-readers: Final = ThreadPoolExecutor(4, "look-up")  # the threads start with the first work
-codecs: Final = ThreadPoolExecutor(2, "codec")
-_memory: Final[WeakValueDictionary[tuple[asyncio.AbstractEventLoop, int], asyncio.Semaphore]] = (
-    WeakValueDictionary()
-)
+reader_pool: Final = ThreadPoolExecutor(4, "look-up")  # the threads start with the first work
+codec_pool: Final = ThreadPoolExecutor(2, "codec")
+_decompression_semaphores: Final[
+    WeakValueDictionary[tuple[asyncio.AbstractEventLoop, int], asyncio.Semaphore]
+] = WeakValueDictionary()
 
 
 def read_bytes(read: Callable[[], T], size: int, pace: Pace) -> T:
     """Call a function that reads `size` bytes of an open file."""
-    if size <= READ_BYTES_MAX:
+    if size <= INLINE_READ_BYTES_MAX:
         if pace is not SLICED:
             return read()
         with contextlib.suppress(NotCached):
-            return from_cache(read)
-    return pace.in_thread(readers, read)
+            return run_from_page_cache(read)
+    return pace.in_thread(reader_pool, read)
 
 
 @contextlib.contextmanager
-def unpacked(
+def decompressed_records(
     packed: memoryview, codec: Compression, bytes_max: int, pace: Pace
 ) -> Iterator[Buffer]:
     """Provide the decompressed records of a batch. Raises the errors of `decompress`."""
     data: Buffer | None = None
     if codec is Compression.NONE:
         data = decompress_to_view(packed, codec, bytes_max)
-    elif len(packed) <= PACKED_BYTES_MAX:
+    elif len(packed) <= INLINE_COMPRESSED_BYTES_MAX:
         with contextlib.suppress(TooLarge):
-            data = decompress(packed, codec, min(bytes_max, UNPACKED_BYTES_MAX))
+            data = decompress(packed, codec, min(bytes_max, INLINE_DECOMPRESSED_BYTES_MAX))
             pace.step(len(data) // _BYTES_PER_STEP)
     if data is not None:
         yield data
     else:
-        with _reserved(bytes_max) if pace is SLICED else contextlib.nullcontext():
-            yield pace.in_thread(codecs, lambda: decompress_to_view(packed, codec, bytes_max))
+        with _reserve_memory(bytes_max) if pace is SLICED else contextlib.nullcontext():
+            yield pace.in_thread(codec_pool, lambda: decompress_to_view(packed, codec, bytes_max))
 
 
 @contextlib.contextmanager
-def _reserved(bytes_max: int) -> Iterator[None]:
+def _reserve_memory(bytes_max: int) -> Iterator[None]:
     """Wait until another large batch may be in memory."""
     loop = asyncio.get_running_loop()
     size = _USUAL_BYTES_MAX if bytes_max <= _USUAL_BYTES_MAX else DECOMPRESSED_BYTES_MAX
-    count = budget.count_for(Use.DECOMPRESSION, size, UNPACKED_BATCHES_MAX)
-    batches = _memory.setdefault((loop, count), asyncio.Semaphore(count))
+    count = budget.count_for(BufferKind.DECOMPRESSION, size, CONCURRENT_DECOMPRESSIONS_MAX)
+    batches = _decompression_semaphores.setdefault((loop, count), asyncio.Semaphore(count))
     with contextlib.ExitStack() as undo:
 
         async def acquire() -> None:

@@ -9,8 +9,8 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import BatchHeader
 from storage.producers.markers import Marker, note_batch, read_marker
 from storage.producers.state import ProducerState
-from storage.segments.checked_batches import Batches, Damage
-from storage.segments.locating import start_for
+from storage.segments.checked_batches import BatchWalker, Damage
+from storage.segments.locating import find_walk_start
 from storage.segments.segment import Segment
 from storage.segments.transaction_index import AbortedTransaction
 
@@ -18,7 +18,7 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Unreplayed:
+class UnreplayedRange:
     """Offsets that a replay could not read. The end is exclusive."""
 
     base_offset: int
@@ -27,7 +27,7 @@ class Unreplayed:
     """The first offset of the oldest transaction that may have ended there."""
 
 
-def marker_at(batches: Batches, position: int, header: BatchHeader) -> Marker | None:
+def marker_at(batches: BatchWalker, position: int, header: BatchHeader) -> Marker | None:
     try:
         return read_marker(batches.read(position, header.size), 0, header)
     except DecodeError as error:  # the batch is stored as it was sent, so do not stop
@@ -41,12 +41,12 @@ class Replayer:
     def __init__(self, offset: int, producers: ProducerState, timestamp_ms: int) -> None:
         self.offset = offset
         self.producers = producers
-        self.unreplayed: list[Unreplayed] = []
+        self.unreplayed: list[UnreplayedRange] = []
         self.aborted: dict[Segment, list[AbortedTransaction]] = {}
         self._timestamp_ms = timestamp_ms
 
     def note(
-        self, segment: Segment, batches: Batches, position: int, header: BatchHeader
+        self, segment: Segment, batches: BatchWalker, position: int, header: BatchHeader
     ) -> AbortedTransaction | None:
         """Apply one batch. Its producer counts as seen when the segment was last written."""
         seen_ms = self._timestamp_ms
@@ -57,18 +57,20 @@ class Replayer:
 
     def note_damage(self, damage: Damage) -> None:
         open_offset = self.producers.first_open_offset() if damage.may_hold_marker else None
-        self.unreplayed.append(Unreplayed(damage.base_offset, damage.end_offset, open_offset))
+        self.unreplayed.append(UnreplayedRange(damage.base_offset, damage.end_offset, open_offset))
 
     def replay_segment(self, segment: Segment) -> None:
         """Apply the rest of a segment, and add new damage to it. Blocks."""
         if self.offset < segment.next_offset:
             segment.add_damage(self.read(segment, segment.batches(), segment.next_offset))
 
-    def read(self, segment: Segment, batches: Batches, end_offset: int) -> list[Damage]:
+    def read(self, segment: Segment, batches: BatchWalker, end_offset: int) -> list[Damage]:
         """Apply the batches of `segment` below `end_offset`, and return the damage. Blocks."""
         damage, offset = [], self.offset
         aborted = self.aborted.setdefault(segment, [])
-        for position, item in batches.walk(*start_for(segment, batches, offset), resolves=True):
+        for position, item in batches.walk(
+            *find_walk_start(segment, batches, offset), resolves=True
+        ):
             if item.base_offset >= end_offset or segment.removed:
                 break
             if isinstance(item, Damage):

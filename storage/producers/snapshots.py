@@ -22,26 +22,26 @@ _log = logging.getLogger(__name__)
 
 INTERVAL_BYTES = 16 << 20
 _INTERVAL_BYTES_PER_PRODUCER = 4096  # keeps snapshots far cheaper than appends
-_KEPT_BELOW = 2
-_KEPT_ABOVE = 4
+_KEPT_BELOW_RECOVERY_POINT = 2
+_KEPT_ABOVE_RECOVERY_POINT = 4
 
 
 class ProducerSnapshots:
     """The snapshots of one log, in the checkpoints."""
 
-    __slots__ = ("_checkpoints", "_key", "bytes_since")
+    __slots__ = ("_checkpoints", "_key", "bytes_since_snapshot")
 
     def __init__(self, checkpoints: Checkpoints, key: LogKey) -> None:
         self._checkpoints = checkpoints
         self._key = key
-        self.bytes_since = 0  # bytes appended since the last snapshot
+        self.bytes_since_snapshot = 0  # bytes appended since the last snapshot
 
     def take(self, producers: ProducerState, offset: int, data: bytes | None = None) -> None:
         """Note a snapshot of `producers`, which covers all records below `offset`.
 
         `data` is that snapshot, if the caller has encoded it.
         """
-        self.bytes_since = 0
+        self.bytes_since_snapshot = 0
         self._checkpoints.note_snapshot(self._key, offset, data or producers.encode())
 
     def maybe_take(self, producers: ProducerState, offset: int) -> bool:
@@ -50,7 +50,7 @@ class ProducerSnapshots:
         Returns whether it was taken.
         """
         count = len(producers)
-        if not count or self.bytes_since <= max(
+        if not count or self.bytes_since_snapshot <= max(
             INTERVAL_BYTES, count * _INTERVAL_BYTES_PER_PRODUCER
         ):
             return False
@@ -66,7 +66,7 @@ class ProducerSnapshots:
         offsets = self._checkpoints.snapshot_offsets(self._key)
         below = [offset for offset in offsets if offset <= recovery_point]
         above = [offset for offset in offsets if offset > recovery_point]
-        kept = {*below[-_KEPT_BELOW:], *above[-_KEPT_ABOVE:]}
+        kept = {*below[-_KEPT_BELOW_RECOVERY_POINT:], *above[-_KEPT_ABOVE_RECOVERY_POINT:]}
         kept.update(offset for offset in above if offset in segment_starts)
         self._checkpoints.drop_snapshots(self._key, [o for o in offsets if o not in kept])
 

@@ -39,20 +39,20 @@ from ottla.record.batch import TRANSACTIONAL_BIT, BatchHeader
 BATCHES_KEPT = 5
 MIRRORED_ID_MIN = 1 << 48  # controllers allocate the ids below
 DERIVED_ID_MIN = 1 << 62
-DERIVED_KEPT = 10_000
+DERIVED_PRODUCERS_MAX = 10_000
 _SEQUENCE_MAX = 2**31 - 1
 _EPOCH_MAX = 2**15 - 1
 _NONE = -1
 _ENCODED_PER_STEP = 1_000
 
 _VERSION = 1
-_HEAD = Struct(">BI")
+_SNAPSHOT_HEADER = Struct(">BI")
 _PRODUCER = Struct(">qhiqqB")
 _BATCH = Struct(">iiqqq")
 _COUNT = Struct(">I")
 _DECIDED = Struct(">qq")
 
-_kept_fields = attrgetter("base_sequence", "last_offset_delta", "base_offset", "max_timestamp")
+_batch_metadata = attrgetter("base_sequence", "last_offset_delta", "base_offset", "max_timestamp")
 
 
 @dataclass(slots=True)
@@ -83,7 +83,7 @@ class Producer:
         self.seen_ms = seen_ms
         self.transaction_first_offset: int | None = None
         self.batch_metadata: tuple[tuple[int, int, int, int], ...] = ()
-        """The `_kept_fields` of the last batches, oldest first."""
+        """The `_batch_metadata` of the last batches, oldest first."""
 
     @property
     def batches(self) -> list[AppendedBatch]:
@@ -119,16 +119,23 @@ class Producer:
 class ProducerState:
     """The producers of one log. `check` only decides; `update` and `end_transaction` mutate."""
 
-    __slots__ = ("_changed", "_decided", "_derived", "_open", "_producers", "has_transactions")
+    __slots__ = (
+        "_changed_while_encoding",
+        "_derived_ids",
+        "_ended_transactions",
+        "_open",
+        "_producers",
+        "has_transactions",
+    )
 
     def __init__(self) -> None:
         self._producers: dict[int, Producer] = {}
-        self._derived: OrderedDict[int, None] = OrderedDict()  # ascending by their last append
+        self._derived_ids: OrderedDict[int, None] = OrderedDict()  # ascending by their last append
         self._open: dict[int, int] = {}  # producer id -> first offset, ascending by offset
         # (first offset, marker offset) of transactions that ended, until the marker is committed.
         # Both offsets ascend.
-        self._decided: deque[tuple[int, int]] = deque()
-        self._changed: dict[int, Producer] | None = None  # during `encode_in_steps`
+        self._ended_transactions: deque[tuple[int, int]] = deque()
+        self._changed_while_encoding: dict[int, Producer] | None = None  # during `encode_in_steps`
         self.has_transactions = False
         """If False, no transaction is open or undecided."""
 
@@ -170,12 +177,12 @@ class ProducerState:
             return None
         first = header.base_sequence
         if header.producer_epoch < producer.producer_epoch:
-            raise _replaced(header.producer_id, header.producer_epoch, producer)
+            raise _stale_epoch_error(header.producer_id, header.producer_epoch, producer)
         if first == _NONE or is_coordinators:
             return None
         if header.producer_epoch != producer.producer_epoch:
             if first != 0:
-                raise _out_of_order(header, "a new producer epoch begins with sequence 0")
+                raise _out_of_order_error(header, "a new producer epoch begins with sequence 0")
             return None
         if producer.transaction_first_offset is not None and not header.is_transactional:
             raise ProtocolError(
@@ -188,7 +195,7 @@ class ProducerState:
         for batch in producer.batches:
             if batch.first_sequence == first and batch.last_sequence == last_sequence:
                 return batch
-        raise _out_of_order(header, f"sequence {producer.last_sequence} was the last")
+        raise _out_of_order_error(header, f"sequence {producer.last_sequence} was the last")
 
     def check_marker(
         self, producer_id: int, producer_epoch: int, coordinator_epoch: int, *, is_bumped: bool
@@ -208,14 +215,14 @@ class ProducerState:
         is_open = producer.transaction_first_offset is not None
         lowest = min(producer.producer_epoch + (is_bumped and is_open), _EPOCH_MAX)
         if producer_epoch < lowest:
-            raise _replaced(producer_id, producer_epoch, producer)
+            raise _stale_epoch_error(producer_id, producer_epoch, producer)
         if coordinator_epoch < producer.coordinator_epoch:
             raise ProtocolError(
                 ErrorCode.TRANSACTION_COORDINATOR_FENCED,
                 f"a coordinator of epoch {producer.coordinator_epoch} has already written a marker",
             )
 
-    def has_open(self, producer_id: int, producer_epoch: int) -> bool:
+    def has_open_transaction(self, producer_id: int, producer_epoch: int) -> bool:
         """Whether this incarnation of the producer has an open transaction in this log."""
         producer = self._producers.get(producer_id)
         return (
@@ -234,12 +241,12 @@ class ProducerState:
         if producer is None or header.producer_epoch != producer.producer_epoch:
             producer = self._begin_epoch(header.producer_id, header.producer_epoch)
         producer.seen_ms = seen_ms
-        if self._changed is not None:
-            self._changed[header.producer_id] = producer
+        if self._changed_while_encoding is not None:
+            self._changed_while_encoding[header.producer_id] = producer
         if header.base_sequence != _NONE:
             producer.batch_metadata = (
                 *producer.batch_metadata[1 - BATCHES_KEPT :],
-                _kept_fields(header),
+                _batch_metadata(header),
             )
         if header.attributes & TRANSACTIONAL_BIT and producer.transaction_first_offset is None:
             producer.transaction_first_offset = header.base_offset
@@ -254,10 +261,10 @@ class ProducerState:
         return producer
 
     def _note_derived(self, producer_id: int) -> None:
-        self._derived[producer_id] = None
-        self._derived.move_to_end(producer_id)
-        if len(self._derived) > DERIVED_KEPT:
-            oldest, _ = self._derived.popitem(last=False)
+        self._derived_ids[producer_id] = None
+        self._derived_ids.move_to_end(producer_id)
+        if len(self._derived_ids) > DERIVED_PRODUCERS_MAX:
+            oldest, _ = self._derived_ids.popitem(last=False)
             if oldest not in self._open:
                 del self._producers[oldest]
 
@@ -277,8 +284,8 @@ class ProducerState:
         if producer is None or producer_epoch != producer.producer_epoch:
             producer = self._begin_epoch(producer_id, producer_epoch)
         producer.seen_ms = seen_ms
-        if self._changed is not None:
-            self._changed[producer_id] = producer
+        if self._changed_while_encoding is not None:
+            self._changed_while_encoding[producer_id] = producer
         producer.coordinator_epoch = max(producer.coordinator_epoch, coordinator_epoch)
         first_offset = producer.transaction_first_offset
         if first_offset is not None:
@@ -288,7 +295,7 @@ class ProducerState:
         return first_offset
 
     def _note_decided(self, first_offset: int, marker_offset: int) -> None:
-        decided = self._decided
+        decided = self._ended_transactions
         # A transaction that began later and ended earlier is never the oldest undecided one.
         while decided and decided[-1][0] > first_offset:
             decided.pop()
@@ -316,7 +323,7 @@ class ProducerState:
         """
         if not self.has_transactions:
             return None
-        if decided := self._decided:
+        if decided := self._ended_transactions:
             self.forget_decided(high_watermark)
         oldest = self.first_open_offset()
         if decided and (oldest is None or decided[0][0] < oldest):
@@ -325,7 +332,7 @@ class ProducerState:
 
     def forget_decided(self, high_watermark: int) -> None:
         """Forget the transactions whose markers are below `high_watermark`."""
-        decided = self._decided
+        decided = self._ended_transactions
         while decided and decided[0][1] < high_watermark:
             decided.popleft()
         self.has_transactions = bool(decided or self._open)
@@ -355,11 +362,11 @@ class ProducerState:
     def forget(self, producer_id: int) -> None:
         """Forget a producer that has no open transaction."""
         del self._producers[producer_id]
-        self._derived.pop(producer_id, None)
+        self._derived_ids.pop(producer_id, None)
 
     def encode(self) -> bytes:
         """Return a snapshot in the format that the module's docstring describes."""
-        return self._snapshot(len(self._producers), [_encode(self._producers.items())])
+        return self._assemble_snapshot(len(self._producers), [_encode(self._producers.items())])
 
     def encode_in_steps(self) -> Generator[bytes | None]:
         """Yield None after each short step, and at last a snapshot of the state at that moment.
@@ -368,7 +375,7 @@ class ProducerState:
         later entry counts. A producer that was forgotten meanwhile may remain.
         """
         ids, producers, parts = [*self._producers], [*self._producers.values()], []
-        changed = self._changed = {}
+        changed = self._changed_while_encoding = {}
         try:
             for start in range(0, len(ids), _ENCODED_PER_STEP):
                 if start:
@@ -376,12 +383,12 @@ class ProducerState:
                 step = slice(start, start + _ENCODED_PER_STEP)
                 parts.append(_encode(zip(ids[step], producers[step], strict=True)))
         finally:
-            self._changed = None
-        yield self._snapshot(len(ids) + len(changed), [*parts, _encode(changed.items())])
+            self._changed_while_encoding = None
+        yield self._assemble_snapshot(len(ids) + len(changed), [*parts, _encode(changed.items())])
 
-    def _snapshot(self, count: int, entries: list[bytearray]) -> bytes:
-        decided = [_DECIDED.pack(*pair) for pair in self._decided]
-        head = _HEAD.pack(_VERSION, count)
+    def _assemble_snapshot(self, count: int, entries: list[bytearray]) -> bytes:
+        decided = [_DECIDED.pack(*pair) for pair in self._ended_transactions]
+        head = _SNAPSHOT_HEADER.pack(_VERSION, count)
         return b"".join([head, *entries, _COUNT.pack(len(decided)), *decided])
 
     @classmethod
@@ -394,11 +401,11 @@ class ProducerState:
 
     @classmethod
     def _decode(cls, data: bytes) -> ProducerState:
-        version, count = _HEAD.unpack_from(data)
+        version, count = _SNAPSHOT_HEADER.unpack_from(data)
         if version != _VERSION:
             raise DecodeError(f"producer snapshot version {version}")
         state = cls()
-        position = _HEAD.size
+        position = _SNAPSHOT_HEADER.size
         for _ in range(count):
             producer_id, producer_epoch, coordinator_epoch, seen_ms, first_offset, batch_count = (
                 _PRODUCER.unpack_from(data, position)
@@ -412,13 +419,13 @@ class ProducerState:
                 first, _, offset, last_offset, timestamp = _BATCH.unpack_from(data, position)
                 producer.batch_metadata += ((first, last_offset - offset, offset, timestamp),)
                 position += _BATCH.size
-        state._open = dict(_by_first_offset(state._producers))
+        state._open = dict(_open_transactions_by_offset(state._producers))
         derived = [
             (producer.last_offset, producer_id)
             for producer_id, producer in state._producers.items()
             if producer_id >= MIRRORED_ID_MIN and producer.batch_metadata
         ]
-        state._derived = OrderedDict((producer_id, None) for _, producer_id in sorted(derived))
+        state._derived_ids = OrderedDict((producer_id, None) for _, producer_id in sorted(derived))
         (decided_count,) = _COUNT.unpack_from(data, position)
         position += _COUNT.size
         for _ in range(decided_count):
@@ -427,7 +434,7 @@ class ProducerState:
             position += _DECIDED.size
         if position != len(data):
             raise DecodeError("bytes are left over after a producer snapshot")
-        state.has_transactions = bool(state._decided or state._open)
+        state.has_transactions = bool(state._ended_transactions or state._open)
         return state
 
     def summary(self) -> dict[int, tuple[object, ...]]:
@@ -460,7 +467,7 @@ def _encode(producers: Iterable[tuple[int, Producer]]) -> bytearray:
     return out
 
 
-def _by_first_offset(producers: dict[int, Producer]) -> list[tuple[int, int]]:
+def _open_transactions_by_offset(producers: dict[int, Producer]) -> list[tuple[int, int]]:
     pairs = [
         (producer_id, producer.transaction_first_offset)
         for producer_id, producer in producers.items()
@@ -469,7 +476,7 @@ def _by_first_offset(producers: dict[int, Producer]) -> list[tuple[int, int]]:
     return sorted(pairs, key=itemgetter(1))
 
 
-def _replaced(producer_id: int, producer_epoch: int, producer: Producer) -> ProtocolError:
+def _stale_epoch_error(producer_id: int, producer_epoch: int, producer: Producer) -> ProtocolError:
     return ProtocolError(
         ErrorCode.INVALID_PRODUCER_EPOCH,
         f"producer {producer_id} has epoch {producer.producer_epoch}; "
@@ -477,7 +484,7 @@ def _replaced(producer_id: int, producer_epoch: int, producer: Producer) -> Prot
     )
 
 
-def _out_of_order(header: BatchHeader, why: str) -> ProtocolError:
+def _out_of_order_error(header: BatchHeader, why: str) -> ProtocolError:
     return ProtocolError(
         ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER,
         f"producer {header.producer_id} sent sequence {header.base_sequence}; {why}",

@@ -20,27 +20,27 @@ from storage.manifest.file import ManifestFile
 from storage.manifest.manifest import Manifest
 from storage.manifest.marker_files import (
     MarkerFiles,
+    has_unclean_marker,
     is_marker,
-    is_spent,
+    is_obsolete,
     is_transient,
-    says_unclean,
 )
-from storage.manifest.recorder import Recorder
-from storage.manifest.standing import Standing
+from storage.manifest.recorder import ManifestRecorder
+from storage.manifest.standing import LogTrust
 from storage.producers.snapshots import ProducerSnapshots
 from storage.recovery.loading import LoadedLog, SegmentLoader
-from storage.recovery.survey import Circumstances, Source, Survey, take_survey
+from storage.recovery.survey import FolderSurvey, ManifestSource, RecoveryContext, take_survey
 from storage.recovery.tail_scan import EndMissing
 from storage.recovery.verdict import Finding, Judgement, Verdict, judge
 from storage.segments import swap
-from storage.segments.cut_files import CutFile, Keeper
+from storage.segments.cut_files import CutFile, CutFileWriter
 from storage.segments.entries import SegmentEntry
-from storage.segments.transaction_index import refuse_newer
+from storage.segments.transaction_index import refuse_newer_format
 from storage.vfs import OpenMode, Vfs
 
 logger = logging.getLogger(__name__)
 
-_LEFTOVERS = (names.DELETED_SUFFIX, names.TEMPORARY_SUFFIX, names.CLEANED_SUFFIX)
+_LEFTOVER_SUFFIXES = (names.DELETED_SUFFIX, names.TEMPORARY_SUFFIX, names.CLEANED_SUFFIX)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,7 @@ class RecoveredLog:
     """
 
     loaded: LoadedLog
-    recorder: Recorder
+    recorder: ManifestRecorder
     cut_files: list[CutFile]
     is_changed: bool
     """Whether the manifest must be committed before the log changes again."""
@@ -74,14 +74,14 @@ def recover_log(
     file, and OSError if the disk fails.
     """
     file, markers = ManifestFile(vfs, folder), MarkerFiles(vfs, folder)
-    file_names = _without_old_swaps(vfs, folder, markers)
+    file_names = _complete_old_swaps(vfs, folder, markers)
     stop = directory.stop_state
     if stop is StopState.PROCESS_CRASH and (
-        checkpoints.is_unclean(key) or says_unclean(file_names)
+        checkpoints.is_unclean(key) or has_unclean_marker(file_names)
     ):
         stop = StopState.UNCLEAN
-    is_sealed = directory.knows_log_ends and directory.has_manifests
-    circumstances = Circumstances(
+    is_sealed = directory.can_detect_short_logs and directory.has_manifests
+    circumstances = RecoveryContext(
         key.topic_id,
         key.partition,
         stop,
@@ -92,12 +92,14 @@ def recover_log(
         expects_blocks=directory.has_blocks,
         is_replicated=is_replicated,
         compacts=config.compacts,
-        sealed_timestamp_ms=checkpoints.stop_timestamp_ms(key.directory_id) if is_sealed else None,
+        clean_stop_timestamp_ms=checkpoints.stop_timestamp_ms(key.directory_id)
+        if is_sealed
+        else None,
     )
     survey = take_survey(vfs, folder, circumstances, found=file_names, file=file, markers=markers)
     for base_offset in names.offsets_of(file_names, names.TRANSACTION_INDEX_SUFFIX):
         path = _path(folder, base_offset, names.TRANSACTION_INDEX_SUFFIX)
-        refuse_newer(vfs, path, survey.transaction_sums.get(base_offset))
+        refuse_newer_format(vfs, path, survey.transaction_sums.get(base_offset))
     judgement = judge(survey)
     if judgement.stays_closed:
         what = "lacks its last records" if survey.files else "has no segments"
@@ -105,8 +107,8 @@ def recover_log(
 
     if stop is not StopState.CLEAN:
         _sync_newest_manifest(survey, file)
-    keeper = Keeper(vfs, folder, clock.timestamp_ms(), file_names)
-    bases = _change_files(vfs, folder, survey, judgement, keeper)
+    keeper = CutFileWriter(vfs, folder, clock.timestamp_ms(), file_names)
+    bases = _apply_verdicts(vfs, folder, survey, judgement, keeper)
     snapshots = ProducerSnapshots(checkpoints, key)
 
     def load() -> LoadedLog:
@@ -116,7 +118,7 @@ def recover_log(
     try:
         loaded = load()
     except EndMissing as missing:
-        if is_replicated or survey.source is Source.MARKERS or missing.offset in bases:
+        if is_replicated or survey.source is ManifestSource.MARKERS or missing.offset in bases:
             raise
         # The only replica serves the rest. A new segment makes the missing end a damaged range.
         logger.error("%s", missing.what)
@@ -125,16 +127,16 @@ def recover_log(
         bases = sorted([*bases, missing.offset])
         loaded = replace(load(), is_shortened=True)
 
-    manifest = _describe(loaded, judgement)
-    if survey.source is not Source.MANIFEST:
+    manifest = _build_manifest(loaded, judgement)
+    if survey.source is not ManifestSource.MANIFEST:
         file.forget()
-    recorder = Recorder(
+    recorder = ManifestRecorder(
         vfs,
         folder,
         manifest,
-        written=None if survey.source is Source.COPY else survey.record,
+        written=None if survey.source is ManifestSource.COPY else survey.record,
         file=file,
-        markers=markers if survey.source is Source.MARKERS else None,
+        markers=markers if survey.source is ManifestSource.MARKERS else None,
         may_import=lambda: directory.has_manifests,
     )
     checkpoints.note_unclean(key, False)
@@ -142,19 +144,19 @@ def recover_log(
         manifest.standing is not survey.record.standing
         or manifest.resets != survey.record.resets
         or survey.record.pending_swap is not None
-        or survey.source is Source.COPY
+        or survey.source is ManifestSource.COPY
     )
     return RecoveredLog(loaded, recorder, keeper.files, is_changed)
 
 
-def _sync_newest_manifest(survey: Survey, file: ManifestFile) -> None:
+def _sync_newest_manifest(survey: FolderSurvey, file: ManifestFile) -> None:
     """Sync a manifest that is newer than its copy, since it may be only in the page cache.
 
     The log is about to act on that manifest and to copy it. If a power cut then undid the write,
     the next start would mistake the older manifest for a restored file.
     """
     copied = survey.copy.generation if survey.copy else 0
-    if survey.source is Source.MANIFEST and survey.record.generation > copied:
+    if survey.source is ManifestSource.MANIFEST and survey.record.generation > copied:
         try:
             file.sync()
         except OSError as error:
@@ -162,7 +164,7 @@ def _sync_newest_manifest(survey: Survey, file: ManifestFile) -> None:
                 raise
 
 
-def _without_old_swaps(vfs: Vfs, folder: str, markers: MarkerFiles) -> list[str]:
+def _complete_old_swaps(vfs: Vfs, folder: str, markers: MarkerFiles) -> list[str]:
     """Complete a compaction that marker files describe. Returns the names in the folder."""
     file_names = vfs.listdir(folder)
     try:
@@ -172,8 +174,8 @@ def _without_old_swaps(vfs: Vfs, folder: str, markers: MarkerFiles) -> list[str]
     return vfs.listdir(folder) if has_changed else file_names
 
 
-def _change_files(
-    vfs: Vfs, folder: str, survey: Survey, judgement: Judgement, keeper: Keeper
+def _apply_verdicts(
+    vfs: Vfs, folder: str, survey: FolderSurvey, judgement: Judgement, keeper: CutFileWriter
 ) -> list[int]:
     """Apply the verdicts to the files.
 
@@ -183,17 +185,19 @@ def _change_files(
         swap.complete(vfs, folder, *survey.record.pending_swap)
     bases = set(survey.files)
     for finding in judgement.findings:
-        _apply(vfs, folder, finding, keeper, bases)
+        _apply_finding(vfs, folder, finding, keeper, bases)
     has_changed = survey.record.pending_swap is not None or bool(judgement.findings)
     for name in vfs.listdir(folder) if has_changed else survey.names:
-        if _is_needless(name, bases, survey):
+        if _is_obsolete_file(name, bases, survey):
             vfs.unlink(os.path.join(folder, name))
     if has_changed:
         vfs.fsync_dir(folder)
     return sorted(bases)
 
 
-def _apply(vfs: Vfs, folder: str, finding: Finding, keeper: Keeper, bases: set[int]) -> None:
+def _apply_finding(
+    vfs: Vfs, folder: str, finding: Finding, keeper: CutFileWriter, bases: set[int]
+) -> None:
     verdict, base_offset = finding.verdict, finding.base_offset
     path = _path(folder, base_offset, names.LOG_SUFFIX)
     if verdict is Verdict.DELETED:
@@ -213,18 +217,18 @@ def _apply(vfs: Vfs, folder: str, finding: Finding, keeper: Keeper, bases: set[i
         bases.add(base_offset)
 
 
-def _is_needless(name: str, bases: set[int], survey: Survey) -> bool:
-    if is_marker(name) and survey.source is not Source.MARKERS:
+def _is_obsolete_file(name: str, bases: set[int], survey: FolderSurvey) -> bool:
+    if is_marker(name) and survey.source is not ManifestSource.MARKERS:
         return True  # a crash has interrupted the import
     if is_transient(name):
         checkpoint = survey.circumstances.checkpoint
-        return is_spent(name, survey.record, checkpoint.log_start_offset if checkpoint else None)
+        return is_obsolete(name, survey.record, checkpoint.log_start_offset if checkpoint else None)
     stem, suffix = os.path.splitext(name)
     is_orphan = suffix in names.DERIVED_SUFFIXES and not (stem.isdecimal() and int(stem) in bases)
-    return is_orphan or suffix in _LEFTOVERS
+    return is_orphan or suffix in _LEFTOVER_SUFFIXES
 
 
-def _describe(loaded: LoadedLog, judgement: Judgement) -> Manifest:
+def _build_manifest(loaded: LoadedLog, judgement: Judgement) -> Manifest:
     """Return the manifest that describes the loaded log.
 
     If the folder had no manifest, this lists its segments for the first time.
@@ -242,8 +246,8 @@ def _describe(loaded: LoadedLog, judgement: Judgement) -> Manifest:
         if entry is None:
             break
         entries.append(entry)
-    shortened = Standing.SHORTENED if loaded.is_shortened else Standing.SOUND
-    return manifest.started_below(loaded.log_start_offset).changed(
+    shortened = LogTrust.SHORTENED if loaded.is_shortened else LogTrust.SOUND
+    return manifest.with_start_lowered(loaded.log_start_offset).changed(
         start_offset=loaded.log_start_offset,
         standing=max(manifest.standing, shortened),
         gap_offset=max(manifest.gap_offset, loaded.gap_offset),

@@ -9,9 +9,9 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, BatchHeader, read_header
-from storage.segments.checked_batches import CHUNK_BYTES, Batches, Damage
+from storage.segments.checked_batches import CHUNK_BYTES, BatchWalker, Damage
 from storage.segments.epochs import LeaderEpochCache
-from storage.segments.indexing import Walked
+from storage.segments.indexing import WalkedTail
 from storage.segments.locating import walk_from
 from storage.segments.scan import read_pages
 from storage.segments.segment import Segment
@@ -20,7 +20,7 @@ from storage.vfs import VfsFile
 logger = logging.getLogger(__name__)
 
 
-class FoundEpochs:
+class EpochCollector:
     """Collects a log's leader epochs during a start.
 
     `entries` are the checkpoint's epochs. They count only below `recovery_point`.
@@ -33,12 +33,12 @@ class FoundEpochs:
         self.unconfirmed: list[tuple[int, int]] = []
         """The last entries, if only one batch supports each."""
         newest = self.cache.latest()
-        self._newest = -1 if newest is None else newest
+        self._latest_epoch = -1 if newest is None else newest
         self._first_read: BatchHeader | None = None
         self._last_read: BatchHeader | None = None
         """The intact batches that this start has read first and last."""
 
-    def note_walked(self, walked: Walked) -> None:
+    def note_walked(self, walked: WalkedTail) -> None:
         """Note batches below the recovery point, whose epochs the checkpoint has."""
         self._first_read = self._first_read or walked.first
         self._last_read = walked.last or self._last_read
@@ -48,18 +48,18 @@ class FoundEpochs:
         if self._first_read is None:
             self._first_read = header
         self._last_read = header
-        if header.leader_epoch > self._newest:
+        if header.leader_epoch > self._latest_epoch:
             self.note_start(header.leader_epoch, header.base_offset)
         elif self.unconfirmed:
             self.unconfirmed.clear()
 
     def note_start(self, leader_epoch: int, offset: int) -> None:
-        if leader_epoch > self._newest and offset >= self.recovery_point:
-            self._newest = leader_epoch
+        if leader_epoch > self._latest_epoch and offset >= self.recovery_point:
+            self._latest_epoch = leader_epoch
             self.unconfirmed.append((leader_epoch, offset))
             self.cache.assign(leader_epoch, offset)
 
-    def last_synced(self, segments: Sequence[Segment]) -> int:
+    def last_synced_epoch(self, segments: Sequence[Segment]) -> int:
         """Return the leader epoch at the end of `segments`, or -1.
 
         If the last batch and the cache differ, the lower epoch is returned, since either may be
@@ -67,7 +67,7 @@ class FoundEpochs:
         """
         last = self._last_read
         if last is None or last.next_offset != segments[-1].next_offset:
-            last = next(_backwards(segments), None)
+            last = next(_iter_batches_reversed(segments), None)
         cached_epoch = self.cache.epoch_at(segments[-1].next_offset - 1)
         return -1 if last is None or cached_epoch is None else min(last.leader_epoch, cached_epoch)
 
@@ -80,9 +80,9 @@ class FoundEpochs:
         self.cache.truncate_to(log_end_offset)
         walks = []
         if not self._confirms(self._first_read, log_start_offset):
-            walks.append(_forwards(segments, log_start_offset))
+            walks.append(_iter_batches_from(segments, log_start_offset))
         if not self._confirms(self._last_read, log_end_offset - 1):
-            walks.append(_backwards(segments))
+            walks.append(_iter_batches_reversed(segments))
         suspects = []
         for headers in walks:
             first = next(headers, None)
@@ -113,21 +113,27 @@ class FoundEpochs:
     def _rebuild(self, segments: Sequence[Segment]) -> None:
         folder = os.path.dirname(segments[0].path)
         logger.warning("rebuilding the leader epochs of %s from the log", folder)
-        self.cache, self._newest = LeaderEpochCache(), -1
+        self.cache, self._latest_epoch = LeaderEpochCache(), -1
         for segment, following in zip(segments, [*segments[1:], None], strict=True):
-            batches = batches_before(segment, following.file) if following else segment.batches()
-            for _, item in batches.walk(resolves=True, is_quick=True, leader_epoch=self._newest):
+            batches = (
+                batches_with_following_header(segment, following.file)
+                if following
+                else segment.batches()
+            )
+            for _, item in batches.walk(
+                resolves=True, is_quick=True, leader_epoch=self._latest_epoch
+            ):
                 if isinstance(item, Damage):
                     segment.add_damage([item])
-                elif item.leader_epoch > self._newest:
-                    self._newest = item.leader_epoch
+                elif item.leader_epoch > self._latest_epoch:
+                    self._latest_epoch = item.leader_epoch
                     self.cache.assign(item.leader_epoch, item.base_offset)
                     self.unconfirmed.append((item.leader_epoch, item.base_offset))
                 else:
                     self.unconfirmed.clear()
 
 
-def batches_before(segment: Segment, following: VfsFile) -> Batches:
+def batches_with_following_header(segment: Segment, following: VfsFile) -> BatchWalker:
     """Return a segment's batches, set up to check their last epoch against the next file."""
     batches = segment.batches(CHUNK_BYTES)
     with contextlib.suppress(DecodeError):
@@ -135,7 +141,7 @@ def batches_before(segment: Segment, following: VfsFile) -> Batches:
     return batches
 
 
-def _forwards(segments: Sequence[Segment], offset: int) -> Iterator[BatchHeader]:
+def _iter_batches_from(segments: Sequence[Segment], offset: int) -> Iterator[BatchHeader]:
     """Yield the headers of the intact batches that end above `offset`."""
     for segment in segments:
         if segment.next_offset > offset:
@@ -144,7 +150,7 @@ def _forwards(segments: Sequence[Segment], offset: int) -> Iterator[BatchHeader]
                     yield item
 
 
-def _backwards(segments: Sequence[Segment]) -> Iterator[BatchHeader]:
+def _iter_batches_reversed(segments: Sequence[Segment]) -> Iterator[BatchHeader]:
     """Yield the headers of the intact batches, the last one first."""
     for segment in reversed(segments):
         offset = segment.next_offset

@@ -16,19 +16,19 @@ from ottla.core.errors import DecodeError
 from storage import names
 from storage.config import NEVER, LogConfig
 from storage.directories.directory import StopState
-from storage.producers.replayer import Replayer, Unreplayed
+from storage.producers.replayer import Replayer, UnreplayedRange
 from storage.producers.snapshots import ProducerSnapshots
 from storage.producers.state import ProducerState
-from storage.recovery.found_epochs import FoundEpochs
-from storage.recovery.survey import Survey
+from storage.recovery.found_epochs import EpochCollector
+from storage.recovery.survey import FolderSurvey
 from storage.recovery.tail_scan import EndMissing, TailScan, cut_off
 from storage.recovery.verdict import Judgement
-from storage.segments.cut_files import Keeper
+from storage.segments.cut_files import CutFileWriter
 from storage.segments.entries import NO_BATCHES
 from storage.segments.epochs import LeaderEpochCache
-from storage.segments.indexing import adopt_or_rebuild_indexes, open_indexes, rebuild_indexes
+from storage.segments.indexing import open_indexes, rebuild_indexes, use_or_rebuild_indexes
 from storage.segments.locating import boundary_at
-from storage.segments.segment import Expected, Segment
+from storage.segments.segment import BatchExpectations, Segment
 from storage.vfs import OpenMode, Vfs
 
 logger = logging.getLogger(__name__)
@@ -51,12 +51,12 @@ class LoadedLog:
     """Whether acknowledged records may have followed the end."""
     gap_offset: int = 0
     """The end of the last gap in the tail, or 0 if the manifest need not record a gap."""
-    unreplayed: list[Unreplayed] = field(default_factory=list)
+    unreplayed: list[UnreplayedRange] = field(default_factory=list)
     replay_offset: int | None = None
     """If set, producers and aborted transactions are still to be derived from this offset on."""
-    knows_producers: bool = False
+    has_snapshot_producers: bool = False
     """Whether a snapshot has supplied the producers of removed first segments
-    (`LogDamage.knows_producers`).
+    (`LogDamage.has_snapshot_producers`).
     """
     suspects: list[int] = field(default_factory=list)
     """Offsets whose batches are still to be examined."""
@@ -73,9 +73,9 @@ class SegmentLoader:
         folder: str,
         config: LogConfig,
         clock: Clock,
-        survey: Survey,
+        survey: FolderSurvey,
         judgement: Judgement,
-        keeper: Keeper,
+        keeper: CutFileWriter,
     ) -> None:
         self._vfs = vfs
         self._folder = folder
@@ -84,9 +84,9 @@ class SegmentLoader:
         self._judgement = judgement
         self._keeper = keeper
         # The leader epochs follow when they are checked.
-        self._expected = Expected(config, has_blocks=survey.circumstances.expects_blocks)
+        self._expected = BatchExpectations(config, has_blocks=survey.circumstances.expects_blocks)
         self._entries = {entry.base_offset: entry for entry in judgement.manifest.segments}
-        self._open: list[Segment] = []
+        self._open_segments: list[Segment] = []
 
     def load(
         self, bases: Sequence[int], snapshots: ProducerSnapshots, *, rewrites_tail: bool
@@ -96,7 +96,7 @@ class SegmentLoader:
         `rewrites_tail` means that a sync has failed, so the scanned bytes have to be written again.
         """
         if not bases:
-            return self._begin_empty()
+            return self._create_empty_log()
         manifest, checkpoint = self._judgement.manifest, self._survey.circumstances.checkpoint
         first = bases[0]
         provisional = [] if manifest.replay_offset is None else [manifest.replay_offset]
@@ -107,7 +107,7 @@ class SegmentLoader:
         trusted = checkpoint.recovery_point if checkpoint else -1
         snapshot = snapshots.latest(first, trusted) if uses_snapshot else (NEVER, ProducerState())
         replayer = Replayer(*snapshot, self._clock.timestamp_ms())
-        epochs = FoundEpochs(checkpoint.epochs if checkpoint else (), max(first, trusted))
+        epochs = EpochCollector(checkpoint.epochs if checkpoint else (), max(first, trusted))
         scan = TailScan(
             self._vfs, self._clock, self._survey, self._judgement, self._keeper, epochs, replayer
         )
@@ -137,12 +137,14 @@ class SegmentLoader:
             gap_offset=scan.gap_offset if self._expected.config.compacts else 0,
             unreplayed=replayer.unreplayed,
             replay_offset=min(*provisional, epochs.recovery_point) if provisional else None,
-            knows_producers=uses_snapshot and {*provisional} == {first} and not replayer.unreplayed,
+            has_snapshot_producers=uses_snapshot
+            and {*provisional} == {first}
+            and not replayer.unreplayed,
             suspects=[*manifest.damaged_offsets, *suspects],
             unconfirmed_epochs=epochs.unconfirmed,
         )
 
-    def _begin_empty(self) -> LoadedLog:
+    def _create_empty_log(self) -> LoadedLog:
         start_offset = self._judgement.manifest.start_offset
         if self._judgement.synced_offset > start_offset:
             raise EndMissing(self._folder, "has no segments", self._judgement.synced_offset)
@@ -157,15 +159,15 @@ class SegmentLoader:
         recovery_point = scan.epochs.recovery_point
         for number, base_offset in enumerate(bases):
             following = bases[number + 1] if number + 1 < len(bases) else None
-            segments.append(segment := self._segment(base_offset))
+            segments.append(segment := self._new_segment(base_offset))
             if following is not None and following <= recovery_point:
                 self._load_sealed(segment, following, recovery_point)
                 scan.replayer.replay_segment(segment)
-            elif following is None and self._open_cleanly(segment, scan.epochs):
+            elif following is None and self._try_open_without_scan(segment, scan.epochs):
                 scan.replayer.replay_segment(segment)
             else:
                 scan.run(segments, bases[number + 1 :], rewrites=rewrites_tail)
-            self._adopt_content(segment)
+            self._expect_recorded_content(segment)
             if segment.next_offset != following:
                 break
         return segments
@@ -174,7 +176,7 @@ class SegmentLoader:
         name = names.segment_name(base_offset) + names.LOG_SUFFIX
         return self._vfs.open(os.path.join(self._folder, name), OpenMode.READ).size()
 
-    def _segment(self, base_offset: int) -> Segment:
+    def _new_segment(self, base_offset: int) -> Segment:
         """Return a segment with the size of its file, and no offsets yet."""
         surveyed = self._survey.files.get(base_offset)
         size = (
@@ -192,11 +194,11 @@ class SegmentLoader:
         return segment
 
     def _note_open(self, segment: Segment) -> None:
-        self._open.append(segment)
-        if len(self._open) > _OPEN_SEGMENTS_MAX:
-            self._open.pop(0).sync_and_close()
+        self._open_segments.append(segment)
+        if len(self._open_segments) > _OPEN_SEGMENTS_MAX:
+            self._open_segments.pop(0).sync_and_close()
 
-    def _adopt_content(self, segment: Segment) -> None:
+    def _expect_recorded_content(self, segment: Segment) -> None:
         """Set the size and digest that the segment should have, from the log manifest.
 
         A scrub compares the file with them.
@@ -215,7 +217,7 @@ class SegmentLoader:
         segment.next_offset, segment.sealed = following, True
         interval = self._expected.config.index_interval_bytes
         if circumstances.checkpoint and following <= circumstances.checkpoint.index_point:
-            adopt_or_rebuild_indexes(segment, interval)
+            use_or_rebuild_indexes(segment, interval)
         else:
             rebuild_indexes(segment, interval)
         # A segment that ends at the recovery point may have been truncated without a sync.
@@ -224,7 +226,7 @@ class SegmentLoader:
         cut_off(segment, size, self._keeper, names.TORN_SUFFIX)
         segment.transactions.load(segment.base_offset, recovery_point)
 
-    def _open_cleanly(self, segment: Segment, epochs: FoundEpochs) -> bool:
+    def _try_open_without_scan(self, segment: Segment, epochs: EpochCollector) -> bool:
         """Open the last segment without a scan, if the stop was clean and the end offset fits."""
         if self._survey.circumstances.stop is not StopState.CLEAN:
             return False

@@ -8,12 +8,12 @@ from crc32c import crc32c
 
 from ottla.record.batch import ATTRIBUTES_POSITION, HEADER, HEADER_SIZE, MAGIC, BatchHeader
 from storage.recovery.verdict import BadBatches
-from storage.segments.checked_batches import Batches, Damage
+from storage.segments.checked_batches import BatchWalker, Damage
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
 from storage.segments.placeholders import PLACEHOLDER_CRC_MASK
 
 
-def measure_bad_batches(batches: Batches, damage: Damage, *, is_last_file: bool) -> BadBatches:
+def measure_bad_batches(batches: BatchWalker, damage: Damage, *, is_last_file: bool) -> BadBatches:
     """Measure bad batches for a verdict. `is_last_file` means that no later segment has bytes."""
     whole = complete_batches(batches, damage)
     return BadBatches(
@@ -25,9 +25,9 @@ def measure_bad_batches(batches: Batches, damage: Damage, *, is_last_file: bool)
     )
 
 
-def is_torn(batches: Batches, position: int, offset: int) -> bool:
+def is_torn(batches: BatchWalker, position: int, offset: int) -> bool:
     """Whether the file ends within the batch at `position`, as after an interrupted write."""
-    header = batches.fields_at(position)
+    header = batches.unchecked_header_at(position)
     if header is None:
         return True
     left = batches.size - position
@@ -40,11 +40,11 @@ def is_torn(batches: Batches, position: int, offset: int) -> bool:
     )
 
 
-def complete_batches(batches: Batches, damage: Damage) -> Damage:
+def complete_batches(batches: BatchWalker, damage: Damage) -> Damage:
     """Return the first part of `damage`: whole batches whose number of offsets is certain."""
     position, offset = damage.position, damage.base_offset
     while position < damage.position + damage.size:
-        header, size = batches.fields_at(position), batches.size_at(position)
+        header, size = batches.unchecked_header_at(position), batches.size_at(position)
         if header is None or size is None:
             break
         count = _offset_count(batches, position, size, header)
@@ -54,7 +54,7 @@ def complete_batches(batches: Batches, damage: Damage) -> Damage:
     return replace(damage, end_offset=offset, size=position - damage.position)
 
 
-def _offset_count(batches: Batches, position: int, size: int, header: BatchHeader) -> int:
+def _offset_count(batches: BatchWalker, position: int, size: int, header: BatchHeader) -> int:
     """Return the number of offsets in a damaged batch, or 0 if it is unknown.
 
     The header states that number twice. If the two values differ, the CRC decides.

@@ -21,13 +21,13 @@ from storage.directories.directory import StopState
 from storage.manifest.file import ManifestFile
 from storage.manifest.manifest import Manifest, decode
 from storage.manifest.marker_files import MarkerFiles
-from storage.segments.checked_batches import Batches
-from storage.segments.entries import Content, TransactionSum
+from storage.segments.checked_batches import BatchWalker
+from storage.segments.entries import SegmentContent, TransactionIndexChecksum
 from storage.vfs import OpenMode, Vfs
 
 
 @dataclass(frozen=True, slots=True)
-class Circumstances:
+class RecoveryContext:
     """What recovery knows about a log from outside its folder, such as the checkpoints."""
 
     topic_id: Uuid
@@ -44,11 +44,11 @@ class Circumstances:
     """Whether the directory's new segments get block checksums."""
     is_replicated: bool = False
     compacts: bool = False
-    sealed_timestamp_ms: int | None = None
+    clean_stop_timestamp_ms: int | None = None
     """The time of the last stop, if it was clean and the checkpoints are those of that stop."""
 
 
-class Source(Enum):
+class ManifestSource(Enum):
     """Where recovery has found the newest version of a log's manifest."""
 
     MANIFEST = "its manifest"
@@ -56,7 +56,7 @@ class Source(Enum):
     MARKERS = "its marker files"
 
 
-class Match(Enum):
+class BatchMatch(Enum):
     """How a batch in a file compares with the recorded one."""
 
     SAME = "the same"
@@ -69,8 +69,8 @@ class SegmentFile:
     """The size of a segment's file, and whether its first and last batch are as recorded."""
 
     size: int
-    first: Match = Match.SAME
-    last: Match = Match.SAME
+    first: BatchMatch = BatchMatch.SAME
+    last: BatchMatch = BatchMatch.SAME
     modified_ms: int | None = None
     first_timestamp_ms: int | None = None
     """The newest timestamp of the file's first batch.
@@ -80,12 +80,12 @@ class SegmentFile:
 
 
 @dataclass(frozen=True, slots=True)
-class Survey:
+class FolderSurvey:
     """The files in a log's folder, and the newest manifest (`record`) that describes them."""
 
-    circumstances: Circumstances
+    circumstances: RecoveryContext
     record: Manifest
-    source: Source
+    source: ManifestSource
     copy: Manifest | None
     """The manifest's copy in the checkpoints. Below level 29 it holds only the start offsets and
     the trust level.
@@ -94,19 +94,19 @@ class Survey:
     files: Mapping[int, SegmentFile]
     """The segment files by base offset, ascending, as they are once a pending swap is complete."""
     completes_swap: bool
-    transaction_sums: Mapping[int, TransactionSum]
+    transaction_sums: Mapping[int, TransactionIndexChecksum]
     """The checksums of the transaction indexes, by base offset."""
 
 
 def take_survey(
     vfs: Vfs,
     folder: str,
-    circumstances: Circumstances,
+    circumstances: RecoveryContext,
     *,
     found: Sequence[str] | None = None,
     file: ManifestFile | None = None,
     markers: MarkerFiles | None = None,
-) -> Survey:
+) -> FolderSurvey:
     """Read what a log's folder holds, and what was recorded about it.
 
     A caller that will write afterwards passes its own `file` and `markers`, which then know what
@@ -115,51 +115,61 @@ def take_survey(
     found = vfs.listdir(folder) if found is None else found
     from_file = None
     if names.MANIFEST in found:
-        from_file = _if_ours((file or ManifestFile(vfs, folder)).read(), circumstances)
+        from_file = _if_for_this_log((file or ManifestFile(vfs, folder)).read(), circumstances)
     copy = _decode_copy(circumstances)
     if copy is not None and copy.generation > (from_file.generation if from_file else 0):
-        record, source, sums = copy, Source.COPY, _listed_sums(copy)
+        record, source, sums = copy, ManifestSource.COPY, _transaction_index_sums(copy)
     elif from_file is not None:
-        record, source, sums = from_file, Source.MANIFEST, _listed_sums(from_file)
+        record, source, sums = (
+            from_file,
+            ManifestSource.MANIFEST,
+            _transaction_index_sums(from_file),
+        )
     else:
         markers = markers or MarkerFiles(vfs, folder)
         empty = Manifest(circumstances.topic_id, circumstances.partition)
-        record, source, sums = markers.read(found, empty), Source.MARKERS, markers.read_sums(found)
+        record, source, sums = (
+            markers.read(found, empty),
+            ManifestSource.MARKERS,
+            markers.read_sums(found),
+        )
     paths = {
         base_offset: os.path.join(folder, name)
         for name in found
         if (base_offset := names.base_offset_of(name)) is not None
     }
-    completes_swap = _look_past_swap(vfs, folder, record, paths)
+    completes_swap = _apply_pending_swap_to_paths(vfs, folder, record, paths)
     contents = {entry.base_offset: entry.content for entry in record.segments}
     files = {base: _segment_file(vfs, paths[base], contents.get(base)) for base in sorted(paths)}
-    if circumstances.sealed_timestamp_ms is not None:
+    if circumstances.clean_stop_timestamp_ms is not None:
         for base in files.keys() - contents.keys():
             files[base] = _unlisted_file(vfs, paths[base])
-    return Survey(circumstances, record, source, copy, found, files, completes_swap, sums)
+    return FolderSurvey(circumstances, record, source, copy, found, files, completes_swap, sums)
 
 
-def _listed_sums(manifest: Manifest) -> dict[int, TransactionSum]:
+def _transaction_index_sums(manifest: Manifest) -> dict[int, TransactionIndexChecksum]:
     return {
         entry.base_offset: entry.transactions for entry in manifest.segments if entry.transactions
     }
 
 
-def _if_ours(manifest: Manifest | None, circumstances: Circumstances) -> Manifest | None:
+def _if_for_this_log(manifest: Manifest | None, circumstances: RecoveryContext) -> Manifest | None:
     expected_ids = circumstances.topic_id, circumstances.partition
     return (
         manifest if manifest and (manifest.topic_id, manifest.partition) == expected_ids else None
     )
 
 
-def _decode_copy(circumstances: Circumstances) -> Manifest | None:
+def _decode_copy(circumstances: RecoveryContext) -> Manifest | None:
     if circumstances.cached is not None:
         with contextlib.suppress(DecodeError):
-            return _if_ours(decode(circumstances.cached), circumstances)
+            return _if_for_this_log(decode(circumstances.cached), circumstances)
     return None
 
 
-def _look_past_swap(vfs: Vfs, folder: str, record: Manifest, paths: dict[int, str]) -> bool:
+def _apply_pending_swap_to_paths(
+    vfs: Vfs, folder: str, record: Manifest, paths: dict[int, str]
+) -> bool:
     """Change `paths` as if the pending swap were complete. Returns whether there is a valid one."""
     if record.pending_swap is None:
         return False
@@ -177,23 +187,23 @@ def _look_past_swap(vfs: Vfs, folder: str, record: Manifest, paths: dict[int, st
     return True
 
 
-def _segment_file(vfs: Vfs, path: str, content: Content | None) -> SegmentFile:
+def _segment_file(vfs: Vfs, path: str, content: SegmentContent | None) -> SegmentFile:
     with contextlib.closing(vfs.open(path, OpenMode.READ)) as file:
         size = file.size()
         if content is None or not content.size:
             return SegmentFile(size)
-        batches = Batches(file, size, 0, None, window_bytes=HEADER_SIZE)
+        batches = BatchWalker(file, size, 0, None, window_bytes=HEADER_SIZE)
         return SegmentFile(
             size,
-            first=_match(batches, 0, content.first_crc),
-            last=_match(batches, content.size - content.last_size, content.last_crc),
+            first=_match_batch(batches, 0, content.first_crc),
+            last=_match_batch(batches, content.size - content.last_size, content.last_crc),
         )
 
 
 def _unlisted_file(vfs: Vfs, path: str) -> SegmentFile:
     with contextlib.closing(vfs.open(path, OpenMode.READ)) as file:
         size = file.size()
-        header = Batches(file, size, 0, None, window_bytes=HEADER_SIZE).fields_at(0)
+        header = BatchWalker(file, size, 0, None, window_bytes=HEADER_SIZE).unchecked_header_at(0)
     return SegmentFile(
         size,
         modified_ms=vfs.modified_ms(path),
@@ -201,19 +211,19 @@ def _unlisted_file(vfs: Vfs, path: str) -> SegmentFile:
     )
 
 
-def _match(batches: Batches, position: int, crc: int) -> Match:
+def _match_batch(batches: BatchWalker, position: int, crc: int) -> BatchMatch:
     """Compare the batch at `position` with a recorded CRC.
 
     Only the CRC is compared. A flipped bit elsewhere damages one batch, not the whole file.
     """
-    header = batches.fields_at(position)
+    header = batches.unchecked_header_at(position)
     if header is None:
-        return Match.UNREADABLE
+        return BatchMatch.UNREADABLE
     if header.crc == crc:
-        return Match.SAME
+        return BatchMatch.SAME
     end = position + header.size
     is_intact = (
         position + HEADER_SIZE <= end <= batches.size
         and batches.crc_of(position + ATTRIBUTES_POSITION, end) == header.crc
     )
-    return Match.OTHER if is_intact else Match.UNREADABLE
+    return BatchMatch.OTHER if is_intact else BatchMatch.UNREADABLE

@@ -20,9 +20,9 @@ from storage import names
 from storage.directories.directory import StopState
 from storage.errors import DISK_FULL, LogDamaged
 from storage.producers.replayer import Replayer
-from storage.recovery.found_epochs import FoundEpochs, batches_before
+from storage.recovery.found_epochs import EpochCollector, batches_with_following_header
 from storage.recovery.log_tail import complete_batches, is_torn, measure_bad_batches
-from storage.recovery.survey import Survey
+from storage.recovery.survey import FolderSurvey
 from storage.recovery.verdict import (
     BadBatches,
     Judgement,
@@ -30,8 +30,8 @@ from storage.recovery.verdict import (
     is_from_another_program,
     judge_bad_batches,
 )
-from storage.segments.checked_batches import CHUNK_BYTES, Batches, Damage
-from storage.segments.cut_files import Keeper
+from storage.segments.checked_batches import CHUNK_BYTES, BatchWalker, Damage
+from storage.segments.cut_files import CutFileWriter
 from storage.segments.entries import NO_BATCHES
 from storage.segments.indexing import resume_indexes
 from storage.segments.scan import read_pages
@@ -59,10 +59,10 @@ class TailScan:
         self,
         vfs: Vfs,
         clock: Clock,
-        survey: Survey,
+        survey: FolderSurvey,
         judgement: Judgement,
-        keeper: Keeper,
-        epochs: FoundEpochs,
+        keeper: CutFileWriter,
+        epochs: EpochCollector,
         replayer: Replayer,
     ) -> None:
         self.epochs = epochs
@@ -75,7 +75,7 @@ class TailScan:
         self._survey = survey
         self._manifest = judgement.manifest
         self._keeper = keeper
-        self._report_ms = clock.now_ms() + _REPORT_INTERVAL_MS
+        self._next_report_ms = clock.now_ms() + _REPORT_INTERVAL_MS
         self._last_epoch = -1  # the leader epoch of the last batch that was read
         self._gap_end = 0  # of the last gap that the scan has accepted
 
@@ -94,9 +94,9 @@ class TailScan:
         size = segment.size
         self._skip_indexed(segment)
         if segment.next_offset <= recovery_point:
-            self._last_epoch = self.epochs.last_synced(segments)
+            self._last_epoch = self.epochs.last_synced_epoch(segments)
         if later:
-            batches = batches_before(segment, self._file_of(segment, later[0]))
+            batches = batches_with_following_header(segment, self._file_of(segment, later[0]))
         else:
             batches = segment.batches(CHUNK_BYTES)
         batches.size, batches.recovery_point = size, recovery_point
@@ -109,7 +109,7 @@ class TailScan:
         if rewrites:
             _write_again(segment.file, synced_bytes, segment.size)
         if later and segment.next_offset != later[0]:
-            self._set_aside(segment, later)
+            self._set_later_segments_aside(segment, later)
         suffix = names.CUT_SUFFIX if verdict is Verdict.UNPROVEN else names.TORN_SUFFIX
         cut_off(segment, size, self._keeper, suffix)
         # Seal the last segment too. A truncation in the last run may not be synced, and a power
@@ -129,7 +129,7 @@ class TailScan:
         segment.checksums.expect(None if segment.size else NO_BATCHES, segment.next_offset)
 
     def _walk(
-        self, segment: Segment, batches: Batches, later: Sequence[int]
+        self, segment: Segment, batches: BatchWalker, later: Sequence[int]
     ) -> tuple[int, Verdict]:
         """Note batches until the log or the file ends.
 
@@ -146,24 +146,26 @@ class TailScan:
             if recorded is not None and position == recorded.size:
                 segment.checksums.expect(recorded, segment.next_offset)  # for the bytes so far
             if not isinstance(item, Damage) and item.base_offset > segment.next_offset:
-                item = self._after_gap(segment, batches, item)
+                item = self._check_batch_after_gap(segment, batches, item)
             elif isinstance(item, Damage) and self._ends_at_wrong_offset(batches, item):
                 item = replace(item, end_offset=item.base_offset, size=batches.size - position)
             if not isinstance(item, Damage):
                 batch = batches.bytes_of(position, item)
                 self._note_batch(segment, batches, position, item)
                 segment.note(item, batch, interval)
-            elif (verdict := self._note_bad(segment, batches, item, later)) is not Verdict.DAMAGED:
+            elif (
+                verdict := self._handle_bad_batches(segment, batches, item, later)
+            ) is not Verdict.DAMAGED:
                 return synced_bytes, verdict
             if segment.next_offset <= recovery_point:
                 synced_bytes = segment.size
         return synced_bytes, Verdict.TORN
 
     def _note_batch(
-        self, segment: Segment, batches: Batches, position: int, header: BatchHeader
+        self, segment: Segment, batches: BatchWalker, position: int, header: BatchHeader
     ) -> None:
         if position & 0xFFFFF < header.size:  # about once for each MiB
-            self._report(segment, position)
+            self._log_progress(segment, position)
         self._last_epoch = header.leader_epoch
         self.epochs.note_batch(header)
         if header.producer_id >= 0 and header.base_offset >= self.replayer.offset:
@@ -171,15 +173,15 @@ class TailScan:
             if aborted is not None and aborted.last_offset >= self.epochs.recovery_point:
                 segment.transactions.append(aborted)
 
-    def _report(self, segment: Segment, position: int) -> None:
-        if (now_ms := self._clock.now_ms()) >= self._report_ms:
-            self._report_ms = now_ms + _REPORT_INTERVAL_MS
+    def _log_progress(self, segment: Segment, position: int) -> None:
+        if (now_ms := self._clock.now_ms()) >= self._next_report_ms:
+            self._next_report_ms = now_ms + _REPORT_INTERVAL_MS
             logger.info("recovering %s.log: %d MiB are read", segment.path, position >> 20)
 
     # Gaps
 
-    def _after_gap(
-        self, segment: Segment, batches: Batches, header: BatchHeader
+    def _check_batch_after_gap(
+        self, segment: Segment, batches: BatchWalker, header: BatchHeader
     ) -> BatchHeader | Damage:
         """Check the offset of a batch that follows a gap. Returns its header, or damage.
 
@@ -187,7 +189,7 @@ class TailScan:
         wrong by one bit, and compaction cannot explain the gap.
         """
         offset, position = segment.next_offset, segment.size
-        after = batches.fields_at(position + header.size)
+        after = batches.unchecked_header_at(position + header.size)
         is_last = batches.end_offset is None and (after is None or after.magic != header.magic)
         # No gap spans the end of a sync, since a batch ended there.
         is_impossible = offset < self.synced_offset < header.next_offset
@@ -209,12 +211,12 @@ class TailScan:
         is_confirmed = last.next_offset == self.synced_offset
         return is_confirmed or offset < recorded or self._gap_end > recorded
 
-    def _ends_at_wrong_offset(self, batches: Batches, damage: Damage) -> bool:
+    def _ends_at_wrong_offset(self, batches: BatchWalker, damage: Damage) -> bool:
         """Whether damaged batches are followed by a last batch whose offset has one wrong bit."""
         if batches.end_offset is not None:
             return False
         end = damage.position + damage.size
-        last = batches.fields_at(end)
+        last = batches.unchecked_header_at(end)
         if last is None or end + last.size != batches.size:
             return False
         if self._may_have_gap(damage.base_offset, last):
@@ -225,8 +227,8 @@ class TailScan:
 
     # Batches that fail
 
-    def _note_bad(
-        self, segment: Segment, batches: Batches, damage: Damage, later: Sequence[int]
+    def _handle_bad_batches(
+        self, segment: Segment, batches: BatchWalker, damage: Damage, later: Sequence[int]
     ) -> Verdict:
         """Note the part of `damage` that stays. The log ends here unless this returns DAMAGED."""
         circumstances = self._survey.circumstances
@@ -237,13 +239,13 @@ class TailScan:
             segment.note(read_header(filler), filler, interval)
             return Verdict.DAMAGED
         judged = judge_bad_batches(
-            self._measure(segment, batches, damage, later),
+            self._measure_bad_batches(segment, batches, damage, later),
             circumstances.stop,
             self.synced_offset,
             checkpoints_lost=circumstances.checkpoints_lost,
         )
         if judged.kept is not None:
-            self._keep(segment, batches, judged.kept)
+            self._record_damaged_range(segment, batches, judged.kept)
         if judged.verdict in (Verdict.TORN, Verdict.UNPROVEN):
             # Even if the recovery points are lost, a clean mark proves that all data was synced.
             was_synced = circumstances.stop is StopState.CLEAN and circumstances.checkpoints_lost
@@ -256,17 +258,17 @@ class TailScan:
             self.is_shortened |= judged.is_shortened
         return judged.verdict
 
-    def _measure(
-        self, segment: Segment, batches: Batches, damage: Damage, later: Sequence[int]
+    def _measure_bad_batches(
+        self, segment: Segment, batches: BatchWalker, damage: Damage, later: Sequence[int]
     ) -> BadBatches:
         # A full disk refuses batches, but may still create the files of later segments.
         is_last_file = not any(self._file_of(segment, base_offset).size() for base_offset in later)
         return measure_bad_batches(batches, damage, is_last_file=is_last_file)
 
-    def _keep(self, segment: Segment, batches: Batches, damage: Damage) -> None:
+    def _record_damaged_range(self, segment: Segment, batches: BatchWalker, damage: Damage) -> None:
         # If a leader epoch began in the range, followers must not be told to truncate it.
-        header, end = batches.fields_at(damage.position), damage.position + damage.size
-        after = batches.fields_at(end) or batches.following
+        header, end = batches.unchecked_header_at(damage.position), damage.position + damage.size
+        after = batches.unchecked_header_at(end) or batches.following
         if (
             header
             and (header.base_offset == damage.base_offset or batches.size_at(damage.position))
@@ -277,7 +279,7 @@ class TailScan:
         if damage.end_offset > self.replayer.offset:
             self.replayer.note_damage(damage)
 
-    def _set_aside(self, last: Segment, later: Sequence[int]) -> None:
+    def _set_later_segments_aside(self, last: Segment, later: Sequence[int]) -> None:
         """Keep the segments after the end of the log under other names, the last one first."""
         circumstances = self._survey.circumstances
         may_be_old = circumstances.stop is StopState.UNCLEAN and circumstances.checkpoints_lost
@@ -295,7 +297,7 @@ class TailScan:
         return self._vfs.open(os.path.join(os.path.dirname(sibling.path), name), OpenMode.READ)
 
 
-def cut_off(segment: Segment, size: int, keeper: Keeper, suffix: str) -> None:
+def cut_off(segment: Segment, size: int, keeper: CutFileWriter, suffix: str) -> None:
     """Shorten a file of `size` bytes to that of its segment, and keep the rest.
 
     On a full disk this fails, unless the rest is one unfinished write.
@@ -306,7 +308,7 @@ def cut_off(segment: Segment, size: int, keeper: Keeper, suffix: str) -> None:
     try:
         keeper.copy(segment.file, end, size, offset, suffix)
     except OSError as error:
-        rest = Batches(segment.file, size, segment.base_offset, None)
+        rest = BatchWalker(segment.file, size, segment.base_offset, None)
         if error.errno not in DISK_FULL or not is_torn(rest, end, offset):
             raise
         logger.warning("the disk has no room to keep the torn batch of %s.log", segment.path)

@@ -23,8 +23,8 @@ from typing import Final
 from storage import names
 from storage.directories.directory import StopState
 from storage.manifest.manifest import Manifest, empty_entry
-from storage.manifest.standing import Standing
-from storage.recovery.survey import Match, Source, Survey
+from storage.manifest.standing import LogTrust
+from storage.recovery.survey import BatchMatch, FolderSurvey, ManifestSource
 from storage.segments.checked_batches import Damage
 from storage.segments.entries import SegmentEntry
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
@@ -82,8 +82,8 @@ class Judgement:
     """
 
 
-def judge(survey: Survey) -> Judgement:
-    stale = _stale_after_end(survey)
+def judge(survey: FolderSurvey) -> Judgement:
+    stale = _stale_files_after_end(survey)
     if not stale:
         return _judge_files(survey)
     current_files = {base: file for base, file in survey.files.items() if base not in stale}
@@ -93,40 +93,40 @@ def judge(survey: Survey) -> Judgement:
     return replace(judgement, findings=[*judgement.findings, *leftovers])
 
 
-def _judge_files(survey: Survey) -> Judgement:
+def _judge_files(survey: FolderSurvey) -> Judgement:
     circumstances = survey.circumstances
-    manifest = _without_deleted(survey, _with_recorded_start(survey))
-    findings = [*_compare(survey, manifest), *_unlisted(survey, manifest)]
-    standing = max(manifest.standing, _standing_after(survey, manifest, findings))
+    manifest = _without_deleted_segments(survey, _with_recorded_start(survey))
+    findings = [*_judge_listed_segments(survey, manifest), *_judge_unlisted_files(survey, manifest)]
+    standing = max(manifest.standing, _trust_from_findings(survey, manifest, findings))
     is_current = circumstances.stop is StopState.CLEAN and not findings
-    may_be_outdated = survey.source is Source.COPY and not is_current
-    if is_lost := _has_lost_its_manifest(survey, manifest):
+    may_be_outdated = survey.source is ManifestSource.COPY and not is_current
+    if is_lost := _is_manifest_lost(survey, manifest):
         first = min(survey.files)
         findings.append(Finding(Verdict.UNPROVEN, first, None, "the manifest is lost"))
-        standing = Standing.UNPROVEN
-    elif not manifest.segments and (gap := [*_before_first_file(survey, manifest)]):
+        standing = LogTrust.UNPROVEN
+    elif not manifest.segments and (gap := [*_judge_missing_start(survey, manifest)]):
         findings += gap
-        standing = max(standing, _standing_without_start(survey, gap))
+        standing = max(standing, _trust_with_missing_start(survey, gap))
     if circumstances.compacts and (may_be_outdated or is_lost):
         manifest = manifest.changed(deletions=None)
     recovery_point = circumstances.checkpoint.recovery_point if circumstances.checkpoint else 0
     synced_offset = max(recovery_point, _end_of_listed(survey, manifest, findings))
-    stays_closed = _lacks_its_end(survey, manifest, findings, synced_offset)
+    stays_closed = _is_end_missing(survey, manifest, findings, synced_offset)
     return Judgement(manifest.changed(standing=standing), findings, synced_offset, stays_closed)
 
 
 # The end of a log after a clean stop
 
 
-def _stale_after_end(survey: Survey) -> list[int]:
+def _stale_files_after_end(survey: FolderSurvey) -> list[int]:
     """Return the base offsets of the files beyond the log's end that predate its clean stop.
 
     The record of a clean stop alone proves too little. Somebody may have put back the mark, the
     checkpoints and the manifest of an earlier stop together, and the later files then hold
     acknowledged records.
     """
-    sealed_ms = survey.circumstances.sealed_timestamp_ms
-    if sealed_ms is None or (last := _sealed_last_segment(survey)) is None:
+    sealed_ms = survey.circumstances.clean_stop_timestamp_ms
+    if sealed_ms is None or (last := _confirmed_last_segment(survey)) is None:
         return []
     later = {
         base: file
@@ -145,7 +145,7 @@ def _stale_after_end(survey: Survey) -> list[int]:
     return [base for base, file in later.items() if is_older(file.modified_ms)]
 
 
-def _sealed_last_segment(survey: Survey) -> SegmentEntry | None:
+def _confirmed_last_segment(survey: FolderSurvey) -> SegmentEntry | None:
     """Return the last segment if the manifest, the checkpoints and the file agree on its end.
 
     Returns None if they differ.
@@ -160,7 +160,8 @@ def _sealed_last_segment(survey: Survey) -> SegmentEntry | None:
         and checkpoint.recovery_point == last.end_offset
         and last.content is not None
         and file is not None
-        and (file.size, file.first, file.last) == (last.content.size, Match.SAME, Match.SAME)
+        and (file.size, file.first, file.last)
+        == (last.content.size, BatchMatch.SAME, BatchMatch.SAME)
     )
     return last if is_sealed else None
 
@@ -168,7 +169,7 @@ def _sealed_last_segment(survey: Survey) -> SegmentEntry | None:
 # The start
 
 
-def _with_recorded_start(survey: Survey) -> Manifest:
+def _with_recorded_start(survey: FolderSurvey) -> Manifest:
     """Return the manifest with the recorded log start.
 
     The checkpoints may have a later start than the folder.
@@ -178,26 +179,26 @@ def _with_recorded_start(survey: Survey) -> Manifest:
     # An older release moves the start without changing the copy.
     copy = copy if copy is not None and copy.start_offset == start else None
     deleted_below = copy.deleted_below if copy else start
-    if survey.source is not Source.MARKERS:
+    if survey.source is not ManifestSource.MARKERS:
         is_void = (copy.resets if copy else 0) < record.resets
         return record if is_void else record.started_at(start, deleted_below)
     removed = min(record.start_offset, min(survey.files, default=0))
     if removed > start:
         return record.changed(start_offset=removed, deleted_below=removed)
-    standing = copy.standing if copy else Standing.SOUND
+    standing = copy.standing if copy else LogTrust.SOUND
     return record.changed(start_offset=start, deleted_below=deleted_below, standing=standing)
 
 
-def _without_deleted(survey: Survey, manifest: Manifest) -> Manifest:
+def _without_deleted_segments(survey: FolderSurvey, manifest: Manifest) -> Manifest:
     """Drop faulty segments whose records are all deleted, since nothing needs them."""
     for entry in reversed(manifest.segments[:-1]):
         is_deleted = entry.end_offset <= manifest.deleted_below
         if is_deleted and _judge_listed(survey, entry, is_last=False) is not None:
-            return manifest.without_oldest(entry.end_offset)
+            return manifest.without_segments_below(entry.end_offset)
     return manifest
 
 
-def _before_first_file(survey: Survey, manifest: Manifest) -> Iterator[Finding]:
+def _judge_missing_start(survey: FolderSurvey, manifest: Manifest) -> Iterator[Finding]:
     """Yield verdicts on the offsets between the recorded start and the first file.
 
     Call this only if the manifest lists no segment.
@@ -216,26 +217,28 @@ def _before_first_file(survey: Survey, manifest: Manifest) -> Iterator[Finding]:
         yield Finding(Verdict.UNPROVEN, start, first, "no deletion of these records is recorded")
 
 
-def _standing_without_start(survey: Survey, gap: Sequence[Finding]) -> Standing:
+def _trust_with_missing_start(survey: FolderSurvey, gap: Sequence[Finding]) -> LogTrust:
     if gap[0].verdict is Verdict.MISSING:
-        return Standing.SHORTENED
-    return Standing.SOUND if is_from_another_program(survey) else Standing.START_UNPROVEN
+        return LogTrust.SHORTENED
+    return LogTrust.SOUND if is_from_another_program(survey) else LogTrust.START_UNPROVEN
 
 
-def is_from_another_program(survey: Survey) -> bool:
+def is_from_another_program(survey: FolderSurvey) -> bool:
     """Whether the log was put into a cleanly stopped directory, and Ottla has never opened it."""
     circumstances = survey.circumstances
     return (
-        survey.source is Source.MARKERS
+        survey.source is ManifestSource.MARKERS
         and circumstances.checkpoint is None
         and circumstances.stop is StopState.CLEAN
         and not circumstances.checkpoints_lost
     )
 
 
-def _has_lost_its_manifest(survey: Survey, manifest: Manifest) -> bool:
+def _is_manifest_lost(survey: FolderSurvey, manifest: Manifest) -> bool:
     circumstances, checkpoint = survey.circumstances, survey.circumstances.checkpoint
-    if survey.source is not Source.MARKERS or not any(file.size for file in survey.files.values()):
+    if survey.source is not ManifestSource.MARKERS or not any(
+        file.size for file in survey.files.values()
+    ):
         return False
     if names.MANIFEST in survey.names:  # a rename creates it, so no crash leaves a bad one
         return True
@@ -249,7 +252,7 @@ def _has_lost_its_manifest(survey: Survey, manifest: Manifest) -> bool:
 # Listed and unlisted segments
 
 
-def _compare(survey: Survey, manifest: Manifest) -> Iterator[Finding]:
+def _judge_listed_segments(survey: FolderSurvey, manifest: Manifest) -> Iterator[Finding]:
     for entry in manifest.segments:
         is_last = entry is manifest.segments[-1]
         if (judged := _judge_listed(survey, entry, is_last=is_last)) is not None:
@@ -258,7 +261,7 @@ def _compare(survey: Survey, manifest: Manifest) -> Iterator[Finding]:
 
 
 def _judge_listed(
-    survey: Survey, entry: SegmentEntry, *, is_last: bool
+    survey: FolderSurvey, entry: SegmentEntry, *, is_last: bool
 ) -> tuple[Verdict, str] | None:
     """Return a verdict and its reason, or None if the file's size and ends show no fault."""
     file, content = survey.files.get(entry.base_offset), entry.content
@@ -268,19 +271,19 @@ def _judge_listed(
         return Verdict.MISSING, "the file is empty"
     if content is None:
         return None
-    if Match.OTHER in (file.first, file.last):
+    if BatchMatch.OTHER in (file.first, file.last):
         return Verdict.FOREIGN, "the file has other batches than were written"
     size = f"the file has {file.size} bytes, not {content.size}"
     if file.size < content.size:
         # An older copy may begin with the same batch, and would bring deleted keys back.
         may_be_older = survey.circumstances.compacts and survey.circumstances.is_replicated
         return (Verdict.FOREIGN if may_be_older else Verdict.MISSING), size
-    if file.size > content.size and file.last is not Match.SAME and not is_last:
+    if file.size > content.size and file.last is not BatchMatch.SAME and not is_last:
         return Verdict.FOREIGN, size
     return None
 
 
-def _unlisted(survey: Survey, manifest: Manifest) -> Iterator[Finding]:
+def _judge_unlisted_files(survey: FolderSurvey, manifest: Manifest) -> Iterator[Finding]:
     listed = {entry.base_offset for entry in manifest.segments}
     first = min(listed, default=0)
     for base_offset in survey.files:
@@ -292,28 +295,30 @@ def _unlisted(survey: Survey, manifest: Manifest) -> Iterator[Finding]:
             yield Finding(Verdict.LEFTOVER, base_offset, None, "the manifest does not list it")
 
 
-def _standing_after(survey: Survey, manifest: Manifest, findings: Sequence[Finding]) -> Standing:
+def _trust_from_findings(
+    survey: FolderSurvey, manifest: Manifest, findings: Sequence[Finding]
+) -> LogTrust:
     """Return how far the log can be trusted, given the findings.
 
     A range in the middle is repaired while the replica serves. Other faults may also have lost the
     newest records or a newer log start, so the replica must first compare its log with a leader's.
     That also applies if the checkpoint lacks the leader epochs of the range.
     """
-    if survey.source is Source.COPY:
-        return Standing.SHORTENED
+    if survey.source is ManifestSource.COPY:
+        return LogTrust.SHORTENED
     ends = {entry.base_offset for entry in (*manifest.segments[:1], *manifest.segments[-1:])}
     checkpoint = survey.circumstances.checkpoint
     recovery_point = checkpoint.recovery_point if checkpoint else 0
     for finding in findings:
         if (finding.end_offset or 0) > recovery_point:
-            return Standing.SHORTENED
+            return LogTrust.SHORTENED
         is_new = finding.verdict is Verdict.FOREIGN or finding.base_offset not in survey.files
         if is_new and finding.base_offset in ends:
-            return Standing.SHORTENED
-    return Standing.SOUND
+            return LogTrust.SHORTENED
+    return LogTrust.SOUND
 
 
-def _end_of_listed(survey: Survey, manifest: Manifest, findings: Sequence[Finding]) -> int:
+def _end_of_listed(survey: FolderSurvey, manifest: Manifest, findings: Sequence[Finding]) -> int:
     """Return the end offset of the listed segments.
 
     On the only replica, the damaged range of a missing or foreign last segment reaches to the next
@@ -328,8 +333,8 @@ def _end_of_listed(survey: Survey, manifest: Manifest, findings: Sequence[Findin
     return min((base for base in survey.files if base >= last.end_offset), default=last.end_offset)
 
 
-def _lacks_its_end(
-    survey: Survey, manifest: Manifest, findings: Sequence[Finding], synced_offset: int
+def _is_end_missing(
+    survey: FolderSurvey, manifest: Manifest, findings: Sequence[Finding], synced_offset: int
 ) -> bool:
     """Whether the log stays closed because synced records are missing at its end.
 
@@ -337,7 +342,7 @@ def _lacks_its_end(
     if its last file was cut short after a clean stop, since the range is then known exactly.
     """
     is_replicated = survey.circumstances.is_replicated
-    if not survey.files and (is_replicated or survey.source is not Source.MANIFEST):
+    if not survey.files and (is_replicated or survey.source is not ManifestSource.MANIFEST):
         return synced_offset > manifest.start_offset
     if not is_replicated or not manifest.segments:
         return False

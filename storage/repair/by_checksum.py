@@ -13,9 +13,9 @@ from dataclasses import dataclass, replace
 
 from ottla.record.batch import iter_headers
 from storage.log.log import Log
-from storage.lookups import when_cached
+from storage.lookups import run_lookup
 from storage.repair.ranges import repair
-from storage.segments.blocks import Blocks, Boundary, checksum
+from storage.segments.blocks import BlockBoundary, BlockChecksums, checksum
 from storage.segments.checked_batches import Damage
 from storage.segments.scan import read_pages
 from storage.segments.segment import Segment
@@ -28,8 +28,8 @@ class DamagedBlocks:
     segment: Segment
     changes: int
     """The value of `Segment.changes` when the blocks were read."""
-    start: Boundary
-    end: Boundary
+    start: BlockBoundary
+    end: BlockBoundary
     stored: bytes
     """The bytes of the blocks in the file. Zeros stand for a missing end."""
     parts: Sequence[Damage]
@@ -55,14 +55,14 @@ class DamagedBlocks:
         return bytes(data) if checksum(data, self.start.crc) == self.end.crc else None
 
 
-async def damaged_blocks(log: Log, damage: Damage, bytes_max: int) -> DamagedBlocks | None:
+async def read_damaged_blocks(log: Log, damage: Damage, bytes_max: int) -> DamagedBlocks | None:
     """Read the first blocks of a damaged range, up to `bytes_max`. Raises KAFKA_STORAGE_ERROR.
 
     Returns None if the range has no checksums, or has changed.
     """
     segment = log.segment_at(damage.base_offset)
     try:
-        blocks = await when_cached(lambda: segment.checksums.blocks)
+        blocks = await run_lookup(lambda: segment.checksums.blocks)
         if blocks is None or segment.removed or damage not in segment.damage:
             return None
         segment.checksums.end_block()
@@ -86,14 +86,16 @@ async def damaged_blocks(log: Log, damage: Damage, bytes_max: int) -> DamagedBlo
         if segment.removed:
             return None
         log.reader.fail_reading(error)
-    parts, outside = _divided(ranges, start, end, segment.size)
+    parts, outside = _split_ranges(ranges, start, end, segment.size)
     stored = stored.ljust(size, b"\0")
-    differing = await asyncio.to_thread(_differing, blocks, start, end, stored, damage.reason)
+    differing = await asyncio.to_thread(
+        _find_differing_blocks, blocks, start, end, stored, damage.reason
+    )
     return DamagedBlocks(segment, changes, start, end, stored, parts, outside, differing)
 
 
-def _differing(
-    blocks: Blocks, start: Boundary, end: Boundary, stored: bytes, reason: str
+def _find_differing_blocks(
+    blocks: BlockChecksums, start: BlockBoundary, end: BlockBoundary, stored: bytes, reason: str
 ) -> Damage:
     """Return the blocks from the first to the last that differs, or all blocks if none does."""
     boundaries, before = [], start
@@ -106,8 +108,8 @@ def _differing(
     return Damage(first.offset, last.offset, first.position, last.position - first.position, reason)
 
 
-def _divided(
-    ranges: dict[Damage, Damage], start: Boundary, end: Boundary, file_size: int
+def _split_ranges(
+    ranges: dict[Damage, Damage], start: BlockBoundary, end: BlockBoundary, file_size: int
 ) -> tuple[list[Damage], list[Damage]]:
     """Return the parts of the ranges between `start` and `end`, and the parts outside.
 

@@ -28,28 +28,28 @@ from ottla.record.batch import (
 from ottla.record.build import empty_batch
 from ottla.record.control import end_transaction_batch
 from storage import names
-from storage.damage.block_check import matches_with
-from storage.damage.replaying import advance, transactions_before
+from storage.damage.block_check import matches_after_write
+from storage.damage.replaying import replay_up_to, replayer_before_segment
 from storage.log.log import Log
 from storage.log.validation import check_replicated
-from storage.lookups import when_cached
+from storage.lookups import run_lookup
 from storage.producers.markers import is_abort
-from storage.producers.replayer import Unreplayed
+from storage.producers.replayer import UnreplayedRange
 from storage.segments import swap
 from storage.segments.checked_batches import (
     CHUNK_BYTES,
     Damage,
     Epochs,
-    NoFile,
+    MissingFile,
     epoch_span,
     fits_epochs,
 )
-from storage.segments.cut_files import Keeper, copy_bytes
+from storage.segments.cut_files import CutFileWriter, copy_bytes
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
-from storage.segments.indexing import index_anew, install_indexes
+from storage.segments.indexing import build_indexes, install_indexes
 from storage.segments.locating import load_first_timestamp
-from storage.segments.placeholders import given_up, is_given_up, placeholder
+from storage.segments.placeholders import build_placeholder, given_up, is_given_up
 from storage.segments.scan import read_pages
 from storage.segments.segment import Segment
 from storage.vfs import Buffer, OpenMode, VfsFile, write_all
@@ -67,7 +67,7 @@ def may_be_compacted(log: Log, offset: int) -> bool:
     return log.config.compacts or offset < log.rewrites.clean_offset
 
 
-async def damaged_bytes(log: Log, damage: Damage, bytes_max: int) -> bytes:
+async def read_damaged_bytes(log: Log, damage: Damage, bytes_max: int) -> bytes:
     """Return the first bytes of a damaged range, or no bytes if the range has changed."""
     segment = log.segment_at(damage.base_offset)
     if segment.removed or damage not in segment.damage:
@@ -88,7 +88,7 @@ async def repair(
     if the range has changed, or if a compaction is under way. Raises CORRUPT_MESSAGE if the batches
     do not fit, and KAFKA_STORAGE_ERROR.
     """
-    segment, damage = _find(log, base_offset, end_offset)
+    segment, damage = _find_damage(log, base_offset, end_offset)
     if damage is None or log.rewrites.is_running or damage.end_offset > log.written_end_offset:
         return False
     if base_offset <= log.log_start_offset:  # no replica has to keep what lies below
@@ -97,8 +97,8 @@ async def repair(
     try:
         if keeps_bytes:
             if not damage.size:
-                await asyncio.to_thread(_check_not_put_back, log, segment)
-            await asyncio.to_thread(_keep, log, segment.batches().file, damage)
+                await asyncio.to_thread(_check_file_not_restored, log, segment)
+            await asyncio.to_thread(_save_damaged_bytes, log, segment.batches().file, damage)
         if base_offset < log.log_start_offset:
             if (whole := await _with_deleted_part(log, segment, damage, batches)) is None:
                 return False
@@ -112,7 +112,7 @@ async def repair(
         log.rewrites.is_running = False
 
 
-def _find(log: Log, base_offset: int, end_offset: int) -> tuple[Segment, Damage | None]:
+def _find_damage(log: Log, base_offset: int, end_offset: int) -> tuple[Segment, Damage | None]:
     log.health.check_readable()
     segment = log.segment_at(base_offset)
     for damage in segment.damage:
@@ -148,7 +148,7 @@ class _Repair:
         self._truncations = log.truncations
         self._epochs = log.epochs.entries
         self._may_be_compacted = may_be_compacted(log, base_offset)
-        self._corrected: list[BatchHeader] = []
+        self._epoch_corrections: list[BatchHeader] = []
         self._max_timestamp = -1
         self._abort_offsets: set[int] = set()
 
@@ -161,7 +161,7 @@ class _Repair:
     async def run(self, batches: Buffer) -> bool:
         log, segment, damage = self._log, self._segment, self._damage
         file = segment.batches().file
-        data = await asyncio.to_thread(self._fitted, memoryview(batches))
+        data = await asyncio.to_thread(self._fit_batches_to_range, memoryview(batches))
         if segment.size - damage.size + len(data) > RELATIVE_OFFSET_MAX:
             raise SegmentTooLarge(ErrorCode.KAFKA_STORAGE_ERROR, f"{file.path} would exceed 2 GiB")
         is_same = self._end_offset == damage.end_offset and len(data) == damage.size
@@ -171,12 +171,12 @@ class _Repair:
         is_written = (
             self._base_offset == damage.base_offset
             and (is_same or extends)
-            and not isinstance(file, NoFile)
+            and not isinstance(file, MissingFile)
             and await self._overwrite(file, data)
         )
         return is_written or await self._rewrite(file, data)
 
-    def _fitted(self, batches: memoryview) -> bytes:
+    def _fit_batches_to_range(self, batches: memoryview) -> bytes:
         """Check the batches, and return those to write. The last one ends at the end offset."""
         parts: list[Buffer] = []
         offset, end_offset = self._base_offset, self._end_offset
@@ -196,7 +196,7 @@ class _Repair:
             elif is_given_up(header):
                 parts.append(given_up(first, end, _epoch_at(self._epochs, first)))
             elif header.record_count:
-                raise _misfit(header, "reaches beyond the damaged range")
+                raise _mismatch_error(header, "reaches beyond the damaged range")
             else:
                 continue
             self._max_timestamp, offset = max(self._max_timestamp, header.max_timestamp), end
@@ -225,32 +225,34 @@ class _Repair:
         epochs = LeaderEpochCache(self._epochs)
         lowest = epochs.epoch_at(header.base_offset - 1) or 0
         if not lowest <= header.leader_epoch <= _epoch_at(self._epochs, self._damage.end_offset):
-            raise _misfit(header, f"has leader epoch {header.leader_epoch}, unlike this log")
+            raise _mismatch_error(
+                header, f"has leader epoch {header.leader_epoch}, unlike this log"
+            )
         epochs.correct(header.leader_epoch, header.base_offset, header.next_offset)
         self._epochs = epochs.entries
-        self._corrected.append(header)
+        self._epoch_corrections.append(header)
 
     def _finish(self) -> None:
         log, first, end = self._log, self._base_offset, self._end_offset
-        log.rewrites.note_repaired(self._corrected)
+        log.rewrites.note_repaired(self._epoch_corrections)
         # A copy that is compacted further, or was given up, may have other markers.
         indexed = self._segment.transactions.marker_offsets(first, end)
         is_other = indexed is not None and indexed != self._abort_offsets
-        log.damage.note_unreplayed([Unreplayed(first, end, None)] if is_other else [])
+        log.damage.note_unreplayed([UnreplayedRange(first, end, None)] if is_other else [])
 
-    async def _is_as_before(self, data: bytes) -> bool:
+    async def _is_original_content(self, data: bytes) -> bool:
         """Whether `data` is what the range held. Only then does the segment keep its digest.
 
         The checksums decide, if they can. Otherwise the size is the only evidence. Compaction may
         change a batch without changing its size, and a marker may be a new one.
         """
         segment, damage = self._segment, self._damage
-        if (blocks := await when_cached(lambda: segment.checksums.blocks)) is not None:
+        if (blocks := await run_lookup(lambda: segment.checksums.blocks)) is not None:
             segment.checksums.end_block()
-            compare = partial(matches_with, segment.batches(), blocks, damage.position, data)
+            compare = partial(matches_after_write, segment.batches(), blocks, damage.position, data)
             if (matches := await asyncio.to_thread(compare)) is not None:
                 return matches
-        if len(data) != damage.size or self._may_be_compacted or self._corrected:
+        if len(data) != damage.size or self._may_be_compacted or self._epoch_corrections:
             return False
         headers = [header for _, header in iter_headers(data)]
         is_gapless = sum(h.record_count for h in headers) == damage.end_offset - damage.base_offset
@@ -271,11 +273,11 @@ class _Repair:
             except OSError as error:
                 outcomes.append(error)
 
-        is_as_before = await self._is_as_before(data)
+        is_as_before = await self._is_original_content(data)
         if not self._is_current:
             return False
         if not is_as_before:
-            log.facts.forget_content(segment)
+            log.facts.forget_checksums(segment)
         log.queue_change(write)  # a truncation must not overtake it
         await asyncio.to_thread(log.flush)
         if outcomes and (error := outcomes[0]) is not None and error.errno != errno.EIO:
@@ -310,12 +312,12 @@ class _Repair:
 
         def keep_damaged(first: int, end_offset: int) -> None:
             if first < end_offset:
-                size = 0 if isinstance(source, NoFile) else damage.size
+                size = 0 if isinstance(source, MissingFile) else damage.size
                 known.append(
                     Damage(first, end_offset, target.size(), HEADER_SIZE + size, damage.reason)
                 )
                 leader_epoch = _epoch_at(self._epochs, first)
-                write_all(target, placeholder(first, end_offset, leader_epoch, size))
+                write_all(target, build_placeholder(first, end_offset, leader_epoch, size))
                 copy_bytes(source, damage.position, damage.position + size, target)
 
         keep_damaged(damage.base_offset, self._base_offset)
@@ -326,9 +328,9 @@ class _Repair:
         known += (replace(other, position=other.position + shift) for other in later)
         copy_bytes(source, end, segment.size, target)
         target.fsync()
-        copy = segment.with_file(target, known)
+        copy = segment.copy_with_file(target, known)
         batches = copy.batches(CHUNK_BYTES, self._epochs)
-        install_indexes(copy, index_anew(copy, batches, log.config.index_interval_bytes))
+        install_indexes(copy, build_indexes(copy, batches, log.config.index_interval_bytes))
         return copy
 
 
@@ -364,7 +366,7 @@ async def rewrite(
     return is_replaced
 
 
-def _misfit(header: BatchHeader, what: str) -> ProtocolError:
+def _mismatch_error(header: BatchHeader, what: str) -> ProtocolError:
     offsets = f"{header.base_offset} to {header.last_offset}"
     return ProtocolError(ErrorCode.CORRUPT_MESSAGE, f"the copy of offsets {offsets} {what}")
 
@@ -378,20 +380,20 @@ async def give_up(
     If the range was never replayed, their outcome is `marker`, by default an abort. The result and
     the errors are those of `repair`.
     """
-    segment, damage = _find(log, base_offset, end_offset)
+    segment, damage = _find_damage(log, base_offset, end_offset)
     if damage is None or log.rewrites.is_running:
         return False
     try:
-        markers = await _lost_markers(log, segment, damage, is_commit=marker == "commit")
+        markers = await _rebuild_lost_markers(log, segment, damage, is_commit=marker == "commit")
     except OSError as error:
         log.reader.fail_reading(error)
     if markers is None:
         return False
-    parts = _without_records(base_offset, end_offset, markers, log.epochs.entries)
+    parts = _build_empty_batches(base_offset, end_offset, markers, log.epochs.entries)
     return await repair(log, base_offset, end_offset, parts, keeps_bytes=True)
 
 
-def _without_records(
+def _build_empty_batches(
     base_offset: int, end_offset: int, markers: dict[int, bytearray], epochs: Epochs
 ) -> bytearray:
     parts = bytearray()
@@ -420,18 +422,22 @@ async def _with_deleted_part(
         return batches
     log.checkpointer.note()  # after a crash, readers must not find these offsets without records
     await asyncio.to_thread(log.checkpointer.commit)
-    markers = await _lost_markers(log, segment, replace(damage, end_offset=end), is_commit=False)
+    markers = await _rebuild_lost_markers(
+        log, segment, replace(damage, end_offset=end), is_commit=False
+    )
     if markers is None:
         return None
     # The log has forgotten the leader epochs below its start, but epochs must not decrease within
     # the file.
     leader_epoch = _epoch_at(log.epochs.entries, first)
-    after = await asyncio.to_thread(segment.batches().fields_at, damage.position + damage.size)
+    after = await asyncio.to_thread(
+        segment.batches().unchecked_header_at, damage.position + damage.size
+    )
     if after is not None and after.base_offset == end:
         leader_epoch = after.leader_epoch
     if len(batches) >= HEADER_SIZE:  # without its checkpoint, the log knows only later epochs
         leader_epoch = min(leader_epoch, read_header(batches).leader_epoch)
-    return _without_records(first, end, markers, [(leader_epoch, first)]) + batches
+    return _build_empty_batches(first, end, markers, [(leader_epoch, first)]) + batches
 
 
 async def with_needed_markers(
@@ -443,14 +449,14 @@ async def with_needed_markers(
     have such a batch, whose transaction would stay open for ever. Nothing is added if the outcomes
     are unknown.
     """
-    segment, damage = _find(log, base_offset, end_offset)
+    segment, damage = _find_damage(log, base_offset, end_offset)
     if damage is None:
         return None
     if base_offset > damage.base_offset or log.damage.replay_offset is not None:
         return batches
     part = replace(damage, end_offset=end_offset)
     try:
-        markers = await _lost_markers(log, segment, part, is_commit=False)
+        markers = await _rebuild_lost_markers(log, segment, part, is_commit=False)
     except OSError as error:
         log.reader.fail_reading(error)
     if markers is None:
@@ -482,7 +488,7 @@ def _with_markers(
     return b"".join(parts[offset] for offset in sorted(parts))
 
 
-def _check_not_put_back(log: Log, segment: Segment) -> None:
+def _check_file_not_restored(log: Log, segment: Segment) -> None:
     """Refuse to give up missing records if somebody has put their file back meanwhile."""
     path = segment.file_path(names.LOG_SUFFIX)
     with contextlib.suppress(FileNotFoundError):
@@ -491,14 +497,14 @@ def _check_not_put_back(log: Log, segment: Segment) -> None:
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, message)
 
 
-def _keep(log: Log, file: VfsFile, damage: Damage) -> None:
-    if damage.size and not isinstance(file, NoFile):
-        keeper = Keeper(log.vfs, log.folder, log.clock.timestamp_ms(), ())
+def _save_damaged_bytes(log: Log, file: VfsFile, damage: Damage) -> None:
+    if damage.size and not isinstance(file, MissingFile):
+        keeper = CutFileWriter(log.vfs, log.folder, log.clock.timestamp_ms(), ())
         end = damage.position + damage.size
         keeper.copy(file, damage.position, end, damage.base_offset, names.GIVEN_UP_SUFFIX)
 
 
-async def _lost_markers(
+async def _rebuild_lost_markers(
     log: Log, segment: Segment, damage: Damage, *, is_commit: bool
 ) -> dict[int, bytearray] | None:
     """Return the markers for a range by their offsets, or None if the log changed meanwhile.
@@ -507,9 +513,9 @@ async def _lost_markers(
     """
     if not damage.may_hold_marker:
         return {}
-    replayer = transactions_before(log, segment)
-    old = await damaged_bytes(log, damage, CHUNK_BYTES)
-    if not await advance(replayer, log, damage.base_offset):
+    replayer = replayer_before_segment(log, segment)
+    old = await read_damaged_bytes(log, damage, CHUNK_BYTES)
+    if not await replay_up_to(replayer, log, damage.base_offset):
         return None
     first, end = damage.base_offset, damage.end_offset
     open_producers = {

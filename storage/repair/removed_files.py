@@ -23,7 +23,7 @@ from storage import names
 from storage.directories import marks
 from storage.log.log import Log
 from storage.repair.ranges import rewrite
-from storage.segments.cut_files import Keeper, copy_bytes
+from storage.segments.cut_files import CutFileWriter, copy_bytes
 from storage.segments.indexing import rebuild_indexes
 from storage.segments.segment import Segment
 from storage.vfs import OpenMode, Vfs, VfsFile, replace_file, write_all
@@ -33,7 +33,7 @@ logger = logging.getLogger(__name__)
 CHUNK_BYTES = 1 << 20
 
 
-def is_removed(vfs: Vfs, log: Log) -> bool:
+def is_active_file_removed(vfs: Vfs, log: Log) -> bool:
     """Whether the file of the active segment is gone.
 
     In a thread the result can be wrong, because a truncation renames files.
@@ -50,10 +50,10 @@ def is_removed(vfs: Vfs, log: Log) -> bool:
 
 
 def find_removed(vfs: Vfs, logs: Iterable[Log]) -> list[Log]:
-    return [log for log in logs if is_removed(vfs, log)]
+    return [log for log in logs if is_active_file_removed(vfs, log)]
 
 
-def find_missing(vfs: Vfs, paths: Mapping[Log, str]) -> list[Log]:
+def find_removed_by_path(vfs: Vfs, paths: Mapping[Log, str]) -> list[Log]:
     """Return the logs whose active file is removed, faster than `find_removed` does.
 
     `paths` has the recent path of each log's active file.
@@ -86,7 +86,7 @@ def has_all_files(vfs: Vfs, log: Log) -> bool:
     )
 
 
-async def write_again(log: Log, segment: Segment) -> bool:
+async def rewrite_detached_file(log: Log, segment: Segment) -> bool:
     """Copy a detached file to its place, and return whether that was needed. Raises OSError."""
     if log.rewrites.is_running or (source := segment.files.log) is None:
         return False
@@ -95,11 +95,11 @@ async def write_again(log: Log, segment: Segment) -> bool:
     def write(target: VfsFile) -> Segment:
         if vfs.exists(path):  # it may be another segment's only file
             other = vfs.open(path, OpenMode.READ)
-            keeper = Keeper(vfs, log.folder, log.clock.timestamp_ms(), ())
+            keeper = CutFileWriter(vfs, log.folder, log.clock.timestamp_ms(), ())
             keeper.copy(other, 0, other.size(), segment.base_offset, names.REPLACED_SUFFIX)
         copy_bytes(source, 0, segment.size, target)
         target.fsync()
-        copy = segment.with_file(target, segment.damage)
+        copy = segment.copy_with_file(target, segment.damage)
         rebuild_indexes(copy, log.config.index_interval_bytes)
         return copy
 
@@ -113,7 +113,7 @@ async def write_again(log: Log, segment: Segment) -> bool:
         log.rewrites.is_running = False
 
 
-class Rescue:
+class RemovedFilesRescue:
     """Writes the open segments of a log to the disk again after somebody removed their files.
 
     `copy` and `sync` block. The log's own thread runs the other methods.
@@ -146,7 +146,7 @@ class Rescue:
     def finish(self) -> None:
         """Copy the latest appends, and stop the log."""
         self.copy()
-        self._log.reader.fail_damaged(
+        self._log.reader.report_decode_error(
             DecodeError(
                 f"somebody removed files from {self._log.folder}; {len(self._copies)} of its "
                 f"{len(self._log.segments)} segments were still open and are written again"

@@ -20,7 +20,7 @@ from storage import names
 from storage.directories import marks
 from storage.directories.directory import LogDirectory
 from storage.errors import NewerFormat
-from storage.segments.checked_batches import Batches, Damage
+from storage.segments.checked_batches import BatchWalker, Damage
 from storage.vfs import OpenMode, Vfs, VfsFile
 
 _INDEX_ENTRY: Final = struct.Struct(">II")
@@ -52,14 +52,14 @@ def intact_batches(vfs: Vfs, folder: str, offset: int) -> Iterator[tuple[BatchHe
     for base_offset in base_offsets[first:]:
         path = os.path.join(folder, names.segment_name(base_offset))
         with closing(vfs.open(path + names.LOG_SUFFIX, OpenMode.READ)) as file:
-            start = _start_before(vfs, path, file, base_offset, offset)
-            batches = Batches(file, file.size(), base_offset, None)
+            start = _find_scan_start(vfs, path, file, base_offset, offset)
+            batches = BatchWalker(file, file.size(), base_offset, None)
             for position, item in batches.walk(*start, resolves=True):
                 if not isinstance(item, Damage) and item.next_offset > offset:
                     yield item, file.pread(item.size, position)
 
 
-def _start_before(
+def _find_scan_start(
     vfs: Vfs, path: str, file: VfsFile, base_offset: int, offset: int
 ) -> tuple[int, int]:
     """Return the position and base offset of a batch before `offset`.

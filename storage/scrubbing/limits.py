@@ -8,27 +8,27 @@ from __future__ import annotations
 
 from typing import Final
 
-SHARE_USUAL: Final = 0.02
+CPU_SHARE_DEFAULT: Final = 0.02
 """The share of one core that scrubbing usually gets, for all log directories together."""
-SHARE_LATE: Final = 0.1
+CPU_SHARE_WHEN_LATE: Final = 0.1
 """The share of one core for a pass that has taken half of its interval."""
-SHARE_IDLE: Final = 0.5
+CPU_SHARE_WHEN_IDLE: Final = 0.5
 """The share of one core for a requested pass, while the rest of the broker uses less than
 IDLE_LOAD_MAX of a core.
 """
 IDLE_LOAD_MAX: Final = 0.1
 LOAD_WINDOW_MS: Final = 250
 CREDIT_MS_MAX: Final = 20.0
-TURN_MS: Final = 0.5
+JOB_OVERHEAD_MS: Final = 0.5
 """The approximate time that the event loop spends on one job of a thread."""
-PIECE_MS: Final = 8.0
+PIECE_CPU_MS: Final = 8.0
 """The CPU time to aim at for one piece.
 
 The event loop can interrupt a piece (`computing`). Smaller pieces cost more CPU in total.
 """
 PIECE_BYTES_MIN: Final = 32 << 10
 PIECE_BYTES_MAX: Final = 1 << 20
-RATE_MIN: Final = 1 << 20
+BYTES_PER_SECOND_MIN: Final = 1 << 20
 
 
 class CpuLimit:
@@ -37,13 +37,13 @@ class CpuLimit:
     def __init__(self, now_ms: int, process_ms: float) -> None:
         self.spent_ms = 0.0
         self._credit_ms = CREDIT_MS_MAX
-        self._filled_ms = now_ms
+        self._last_refill_ms = now_ms
         self._window = (now_ms, process_ms)  # its start, and the CPU time of other work until then
         self._is_idle = False
 
     def spend(self, cpu_ms: float) -> None:
-        self.spent_ms += cpu_ms + TURN_MS
-        self._credit_ms -= cpu_ms + TURN_MS
+        self.spent_ms += cpu_ms + JOB_OVERHEAD_MS
+        self._credit_ms -= cpu_ms + JOB_OVERHEAD_MS
 
     def pause_ms(
         self, now_ms: int, process_ms: float, *, is_requested: bool, is_late: bool
@@ -54,23 +54,25 @@ class CpuLimit:
             others_ms = process_ms - self.spent_ms
             self._is_idle = others_ms - others_before_ms < IDLE_LOAD_MAX * (now_ms - began_ms)
             self._window = (now_ms, others_ms)
-        share = SHARE_LATE if is_late else SHARE_USUAL
+        share = CPU_SHARE_WHEN_LATE if is_late else CPU_SHARE_DEFAULT
         if is_requested and self._is_idle:
-            share = SHARE_IDLE
-        self._credit_ms = min(self._credit_ms + share * (now_ms - self._filled_ms), CREDIT_MS_MAX)
-        self._filled_ms = now_ms
+            share = CPU_SHARE_WHEN_IDLE
+        self._credit_ms = min(
+            self._credit_ms + share * (now_ms - self._last_refill_ms), CREDIT_MS_MAX
+        )
+        self._last_refill_ms = now_ms
         return 0 if self._credit_ms >= 0 else min(1 - self._credit_ms / share, LOAD_WINDOW_MS)
 
 
 def next_piece_bytes(piece_bytes: int, read_bytes: int, cpu_ms: float, rate: int) -> int:
     """Return the size of the next piece to scrub.
 
-    A piece takes about `PIECE_MS` of CPU, and at most one second at `rate` bytes per second.
+    A piece takes about `PIECE_CPU_MS` of CPU, and at most one second at `rate` bytes per second.
     """
-    wanted = int(read_bytes * PIECE_MS / cpu_ms) if cpu_ms > 0 else PIECE_BYTES_MAX
+    wanted = int(read_bytes * PIECE_CPU_MS / cpu_ms) if cpu_ms > 0 else PIECE_BYTES_MAX
     return max(PIECE_BYTES_MIN, min(wanted, 4 * piece_bytes, rate, PIECE_BYTES_MAX))
 
 
 def scheduled_rate(total_bytes: int, interval_ms: int, rate_max: int) -> int:
     """Return the bytes per second with which a pass takes a quarter of its interval."""
-    return min(max(4_000 * total_bytes // interval_ms, RATE_MIN), rate_max)
+    return min(max(4_000 * total_bytes // interval_ms, BYTES_PER_SECOND_MIN), rate_max)

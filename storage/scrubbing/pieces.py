@@ -14,8 +14,8 @@ from storage import names
 from storage.damage.examining import check_piece
 from storage.directories import marks
 from storage.log.log import Log
-from storage.repair.ranges import damaged_bytes, repair
-from storage.repair.removed_files import is_detached, write_again
+from storage.repair.ranges import read_damaged_bytes, repair
+from storage.repair.removed_files import is_detached, rewrite_detached_file
 from storage.segments.segment import Segment
 from storage.vfs import VfsFile, read_uncached
 
@@ -60,7 +60,7 @@ async def scrub_folder(log: Log, is_ours: Callable[[], bool], in_thread: InThrea
     damaged, detached = await in_thread(partial(_check_folder, log, is_ours))
     if damaged and log.health.usable:
         log.queue_change(log.recorder.commit)
-    written = [segment for segment in detached if await write_again(log, segment)]
+    written = [segment for segment in detached if await rewrite_detached_file(log, segment)]
     return [*damaged, *(segment.file_path(names.LOG_SUFFIX) for segment in written)]
 
 
@@ -84,7 +84,7 @@ async def _repair_from_cache(log: Log, offset: int, end_offset: int) -> None:
     ]:
         if 0 < damage.size <= CACHED_RANGE_BYTES_MAX:
             file = log.segment_at(damage.base_offset).batches().file
-            cached = await damaged_bytes(log, damage, damage.size)
+            cached = await read_damaged_bytes(log, damage, damage.size)
             if len(cached) != damage.size:
                 continue
             stored = await asyncio.to_thread(read_uncached, file, damage.size, damage.position)

@@ -29,10 +29,10 @@ from storage.failing_work import Task
 from storage.log.log import Log
 from storage.manager.manager import LogManager
 from storage.manager.open_logs import PartitionKey
-from storage.process.interpreter import computing
+from storage.process.interpreter import short_gil_switch_interval
 from storage.scrubbing.limits import PIECE_BYTES_MIN, CpuLimit, next_piece_bytes, scheduled_rate
 from storage.scrubbing.pieces import scrub_folder, scrub_piece
-from storage.scrubbing.state import DAY_MS, STATE_NAME, Pass, ScrubState, load_state
+from storage.scrubbing.state import DAY_MS, STATE_FILE_NAME, ScrubPass, ScrubState, load_state
 from storage.vfs import replace_file
 
 logger = logging.getLogger(__name__)
@@ -40,14 +40,14 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 TICK_MS: Final = 5_000
-SAVE_MS_MIN: Final = 250
-SAVE_MS_MAX: Final = 30_000
+SAVE_INTERVAL_MS_MIN: Final = 250
+SAVE_INTERVAL_MS_MAX: Final = 30_000
 IDLE_SAVE_MS: Final = 3_600_000
 OVERDUE_GRACE_MS: Final = 600_000
 """The delay before the alert. It lets a small pass end after a long stop or a jump of the clock."""
 PASSES_MAX: Final = 16
 ATTEMPTS_MAX: Final = 5
-REPEATS_MAX: Final = 100
+STALLED_READS_MAX: Final = 100
 RETRY_MS: Final = 1_000
 EMPTY_PIECE_MS: Final = 10
 """The pause after a piece without bytes, as when its segment was replaced meanwhile."""
@@ -122,23 +122,23 @@ class Scrubber:
                 ErrorCode.POLICY_VIOLATION,
                 f"{PASSES_MAX} scrubs run already: wait for them, or run 'ottla scrub stop'",
             )
-        self._change(lambda state: state.request(topic))
+        self._change_all_states(lambda state: state.request(topic))
 
     def stop(self) -> None:
-        self._change(lambda state: state.stop(self.interval_ms))
+        self._change_all_states(lambda state: state.stop(self.interval_ms))
 
     def reset_count(self) -> None:
-        self._change(lambda state: state.damage.clear())
+        self._change_all_states(lambda state: state.damage.clear())
         for scrub in self.directories:
             scrub.directory.losses.clear()
 
-    async def until_saved(self) -> None:
+    async def wait_until_saved(self) -> None:
         """Wait up to a second until a change survives a crash."""
         for _ in range(100):
             if any(scrub.changed.is_set() or scrub.is_saving for scrub in self.directories):
                 await asyncio.sleep(0.01)
 
-    def _change(self, change: Callable[[ScrubState], None]) -> None:
+    def _change_all_states(self, change: Callable[[ScrubState], None]) -> None:
         for scrub in self.directories:
             change(scrub.current())
             scrub.changed.set()
@@ -169,13 +169,13 @@ class Scrubber:
 
 
 @dataclass(slots=True)
-class _Plan:
+class _PassPlan:
     """The logs that a pass still has to check, in reverse order.
 
     Logs that are created later wait for the next pass, so that this pass ends.
     """
 
-    walk: Pass
+    walk: ScrubPass
     keys: list[PartitionKey]
     total_bytes: int
     piece_bytes: int = PIECE_BYTES_MIN
@@ -192,16 +192,18 @@ class DirectoryScrub:
         """Set while the state has a change that is to be saved at once."""
         self.is_saving = False
         self.read_bytes = 0
-        self._owner = owner
+        self._scrubber = owner
         self._logs = owner.logs
         self._clock = owner.clock
-        self._path = os.path.join(directory.path, STATE_NAME)
+        self._path = os.path.join(directory.path, STATE_FILE_NAME)
         self._state = ScrubState(self._clock.timestamp_ms())
-        self._plans: list[_Plan] = []
+        self._plans: list[_PassPlan] = []
         self._started_ms = self._advanced_ms = self._saved_ms = self._clock.now_ms()
-        self._in_time_ms = self._started_ms  # when the scrub was last seen not to be overdue
+        self._last_on_schedule_ms = (
+            self._started_ms
+        )  # when the scrub was last seen not to be overdue
         self._next_read_ms = 0.0
-        self._counted = 0
+        self._counted_damage = 0
         self._cpu_ms = 0.0
 
     def current(self) -> ScrubState:
@@ -209,22 +211,22 @@ class DirectoryScrub:
         state, now_ms = self._state, self._clock.now_ms()
         state.advance(self._clock.timestamp_ms(), now_ms - self._advanced_ms)
         self._advanced_ms = now_ms
-        if count := self.directory.damage_count - self._counted:
-            self._counted += count
+        if count := self.directory.damage_count - self._counted_damage:
+            self._counted_damage += count
             state.note_damage(count)
             self.changed.set()
         return state
 
-    def running(self) -> list[Pass]:
+    def running(self) -> list[ScrubPass]:
         return [] if self.directory.offline else self._state.running()
 
-    def total_bytes(self, walk: Pass) -> int:
+    def total_bytes(self, walk: ScrubPass) -> int:
         """Return the size of a pass. It is an estimate, since the logs change."""
         planned = sum(plan.total_bytes for plan in self._plans if plan.walk is walk)
         return max(planned, walk.checked_bytes)
 
     def problems(self, broker_id: int) -> Iterator[Problem]:
-        state, interval_ms, path = self.current(), self._owner.interval_ms, self.directory.path
+        state, interval_ms, path = self.current(), self._scrubber.interval_ms, self.directory.path
         reset = command_step("run {}", "scrub", "reset-count", "--broker", broker_id)
         yield from state.disk_problems(path, reset)
         age_ms = state.time_ms - (state.finished_ms or 0)
@@ -236,8 +238,8 @@ class DirectoryScrub:
                 command_step("run {}", "scrub", "--broker", broker_id),
             )
         if not interval_ms or age_ms <= 2 * interval_ms:
-            self._in_time_ms = self._advanced_ms
-        elif self._advanced_ms - self._in_time_ms >= OVERDUE_GRACE_MS:
+            self._last_on_schedule_ms = self._advanced_ms
+        elif self._advanced_ms - self._last_on_schedule_ms >= OVERDUE_GRACE_MS:
             yield Problem.with_steps(
                 ProblemKind.SCRUB_OVERDUE,
                 f"no scrub of {path} has finished for {age_ms / DAY_MS:.1f} days",
@@ -253,14 +255,14 @@ class DirectoryScrub:
         if not self.directory.offline:
             await self._load()
         while not self.directory.offline:
-            self.current().schedule(self._owner.interval_ms)
+            self.current().schedule(self._scrubber.interval_ms)
             await self._save_if_due()
             self._plans = [self._plan(scrub_pass) for scrub_pass in self.running()]
             for plan in self._plans:
                 if await self._wait_for_limits(plan.walk):
                     await self._step(plan)
             if not self._plans:
-                await self._pause(min(self._owner.interval_ms or TICK_MS, TICK_MS))
+                await self._pause(min(self._scrubber.interval_ms or TICK_MS, TICK_MS))
 
     async def _load(self) -> None:
         timestamp_ms = self._clock.timestamp_ms()
@@ -270,7 +272,7 @@ class DirectoryScrub:
             self.changed.set()
         for early_pass in self._state.passes:
             state.request(early_pass.topic)
-        self._state, self._counted, self._advanced_ms = state, 0, self._clock.now_ms()
+        self._state, self._counted_damage, self._advanced_ms = state, 0, self._clock.now_ms()
 
     async def _save_if_due(self) -> None:
         """Save the state if it has changed, or if the pause since the last save is over.
@@ -279,8 +281,8 @@ class DirectoryScrub:
         seconds still makes progress.
         """
         now_ms = self._clock.now_ms()
-        age_ms = max(self._saved_ms - self._started_ms, SAVE_MS_MIN)
-        pause_ms = min(age_ms, SAVE_MS_MAX) if self.running() else IDLE_SAVE_MS
+        age_ms = max(self._saved_ms - self._started_ms, SAVE_INTERVAL_MS_MIN)
+        pause_ms = min(age_ms, SAVE_INTERVAL_MS_MAX) if self.running() else IDLE_SAVE_MS
         if self.changed.is_set() or now_ms - self._saved_ms >= pause_ms:
             self.changed.clear()
             self._saved_ms, self.is_saving = now_ms, True
@@ -300,7 +302,7 @@ class DirectoryScrub:
     def _own_logs(self) -> list[Log]:
         return [log for log in self._logs.logs() if log.directory is self.directory]
 
-    def _plan(self, scrub_pass: Pass) -> _Plan:
+    def _plan(self, scrub_pass: ScrubPass) -> _PassPlan:
         for plan in self._plans:
             if plan.walk is scrub_pass:
                 return plan
@@ -309,16 +311,16 @@ class DirectoryScrub:
             if scrub_pass.topic in (None, log.topic):
                 total_bytes += log.size_bytes
                 key = (log.topic_id, log.partition)
-                if not scrub_pass.log_key or _text(key) >= scrub_pass.log_key:
+                if not scrub_pass.log_key or _sortable_key(key) >= scrub_pass.log_key:
                     keys.append(key)
-        return _Plan(scrub_pass, sorted(keys, reverse=True), total_bytes)
+        return _PassPlan(scrub_pass, sorted(keys, reverse=True), total_bytes)
 
     # Limits
 
-    def _is_late(self, scrub_pass: Pass) -> bool:
-        return 0 < self._owner.interval_ms < 2 * (self._state.time_ms - scrub_pass.began_ms)
+    def _is_late(self, scrub_pass: ScrubPass) -> bool:
+        return 0 < self._scrubber.interval_ms < 2 * (self._state.time_ms - scrub_pass.began_ms)
 
-    async def _wait_for_limits(self, scrub_pass: Pass) -> bool:
+    async def _wait_for_limits(self, scrub_pass: ScrubPass) -> bool:
         """Wait until the limits allow the next piece.
 
         Returns False if the state has changed meanwhile.
@@ -326,8 +328,8 @@ class DirectoryScrub:
         while not self.changed.is_set():
             now_ms = self._clock.now_ms()
             pause_ms = self._next_read_ms - now_ms
-            if pause_ms < 1 and (cpu := self._owner.cpu) is not None:
-                pause_ms = self._owner.cpu_limit.pause_ms(
+            if pause_ms < 1 and (cpu := self._scrubber.cpu) is not None:
+                pause_ms = self._scrubber.cpu_limit.pause_ms(
                     now_ms,
                     1000 * cpu.process_time(),
                     is_requested=scrub_pass.is_requested,
@@ -345,12 +347,12 @@ class DirectoryScrub:
 
     async def _in_thread(self, job: Callable[[], T]) -> T:
         """Run `job`, and charge its CPU time to the limit."""
-        seconds = float if self._owner.cpu is None else self._owner.cpu.thread_time
+        seconds = float if self._scrubber.cpu is None else self._scrubber.cpu.thread_time
 
         def measured() -> T:
             began = seconds()
             try:
-                with computing():
+                with short_gil_switch_interval():
                     return job()
             finally:
                 self._cpu_ms += 1000 * (seconds() - began)
@@ -359,11 +361,11 @@ class DirectoryScrub:
         try:
             return await asyncio.to_thread(measured)
         finally:
-            self._owner.cpu_limit.spend(self._cpu_ms - before_ms)
+            self._scrubber.cpu_limit.spend(self._cpu_ms - before_ms)
 
     # Reading
 
-    async def _step(self, plan: _Plan) -> None:
+    async def _step(self, plan: _PassPlan) -> None:
         """Do the next step of a pass.
 
         A log that fails repeatedly is skipped and reported, so that the others are still read.
@@ -397,7 +399,7 @@ class DirectoryScrub:
             self.changed.set()
             logger.info("scrubbed %d bytes of %s", scrub_pass.checked_bytes, self.directory.path)
 
-    def _note_outcome(self, plan: _Plan, error: Exception | None) -> None:
+    def _note_outcome(self, plan: _PassPlan, error: Exception | None) -> None:
         """Report on the current log at once, since the end of its pass may be days away."""
         if not plan.keys or (log := self._logs.get_log(*plan.keys[-1])) is None:
             return
@@ -405,19 +407,19 @@ class DirectoryScrub:
         if error is None:
             failing.note_success(Task.SCRUB, log)
         else:
-            now_ms, retry_ms = self._clock.now_ms(), self._owner.interval_ms
+            now_ms, retry_ms = self._clock.now_ms(), self._scrubber.interval_ms
             failing.note_failure(Task.SCRUB, log, error, now_ms=now_ms, retry_ms=retry_ms)
 
-    async def _check_log(self, plan: _Plan) -> bool:
+    async def _check_log(self, plan: _PassPlan) -> bool:
         """Check the next piece of the current log. Returns whether more of it is left."""
         scrub_pass, key = plan.walk, plan.keys[-1]
         log = self._logs.get_log(*key)
         if log is None or log.directory is not self.directory or log.health.damaged:
             return False  # deleted, copied to another directory, or to be replaced as a whole
-        if scrub_pass.log_key != _text(key):
-            is_ours = partial(self._is_ours, log)
+        if scrub_pass.log_key != _sortable_key(key):
+            is_ours = partial(self._may_write_log, log)
             self._note_repaired(await scrub_folder(log, is_ours, self._in_thread))
-            scrub_pass.log_key, scrub_pass.end_offset = _text(key), log.written_end_offset
+            scrub_pass.log_key, scrub_pass.end_offset = _sortable_key(key), log.written_end_offset
             scrub_pass.offset = log.segments[0].base_offset
         if scrub_pass.offset >= min(scrub_pass.end_offset, log.written_end_offset):
             await log.damage.settled()
@@ -428,30 +430,30 @@ class DirectoryScrub:
             log, scrub_pass.offset, plan.piece_bytes, self._in_thread
         )
         plan.repeats = 0 if offset > scrub_pass.offset else plan.repeats + 1
-        if plan.repeats > REPEATS_MAX:
+        if plan.repeats > STALLED_READS_MAX:
             raise OSError(f"{log.folder} changes whenever offset {offset} is read")
         scrub_pass.offset = offset
         scrub_pass.checked_bytes += size
         self.read_bytes += read_bytes
-        rate = self._owner.bytes_per_second
+        rate = self._scrubber.bytes_per_second
         if not (
             any(scrub_pass.is_requested for scrub_pass in self._state.passes)
             or self._is_late(scrub_pass)
         ):
-            rate = scheduled_rate(plan.total_bytes, self._owner.interval_ms or 1, rate)
+            rate = scheduled_rate(plan.total_bytes, self._scrubber.interval_ms or 1, rate)
         plan.piece_bytes = next_piece_bytes(plan.piece_bytes, size, self._cpu_ms, rate)
         self._next_read_ms = began_ms + (1000 * read_bytes / rate if size else EMPTY_PIECE_MS)
         return True
 
-    def _is_ours(self, log: Log) -> bool:
+    def _may_write_log(self, log: Log) -> bool:
         return not self._is_foreign() and self._logs.get_log(log.topic_id, log.partition) is log
 
     async def _check_own_files(self) -> None:
         if await self._in_thread(self._is_foreign):
             raise OSError(f"{names.META_PROPERTIES} is missing, or belongs to another directory")
         self._note_repaired(await self._in_thread(partial(self._logs.scrub_files, self.directory)))
-        if self._owner.other_files is not None:
-            self._note_repaired(await self._owner.other_files(self.directory))
+        if self._scrubber.other_files is not None:
+            self._note_repaired(await self._scrubber.other_files(self.directory))
 
     def _note_repaired(self, paths: Sequence[str]) -> None:
         for path in paths:
@@ -459,6 +461,6 @@ class DirectoryScrub:
             logger.error("%s was damaged, and is written anew from memory", path)
 
 
-def _text(key: PartitionKey) -> str:
+def _sortable_key(key: PartitionKey) -> str:
     """Return the key as text that sorts like the key."""
     return f"{key[0].hex()}-{key[1]:010d}"

@@ -17,7 +17,7 @@ from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, Step, manual_step
 from storage.vfs import Vfs, read_file
 
-STATE_NAME: Final = "scrub.state"
+STATE_FILE_NAME: Final = "scrub.state"
 DAY_MS: Final = 86_400_000
 DAMAGE_DAYS: Final = 30
 DAMAGE_COUNT_ALERT: Final = 3
@@ -25,7 +25,7 @@ DAMAGE_COUNT_ALERT: Final = 3
 
 
 @dataclass(slots=True)
-class Pass:
+class ScrubPass:
     """One walk over the logs of a directory, in the order of their keys."""
 
     began_ms: int
@@ -63,7 +63,7 @@ class ScrubState:
     was_stopped: bool = False
     """Whether a stop has ended the last requested pass."""
     paused_until_ms: int = 0
-    passes: list[Pass] = field(default_factory=list)
+    passes: list[ScrubPass] = field(default_factory=list)
     damage: list[list[int]] = field(default_factory=list)
     """[day, number of damaged places], for the last DAMAGE_DAYS."""
 
@@ -79,7 +79,7 @@ class ScrubState:
         if not interval_ms:
             self.passes = [scrub_pass for scrub_pass in self.passes if scrub_pass.is_requested]
         elif is_due and all(scrub_pass.topic is not None for scrub_pass in self.passes):
-            self.passes.append(Pass(self.time_ms))
+            self.passes.append(ScrubPass(self.time_ms))
 
     def request(self, topic: str | None) -> None:
         """Begin a requested pass, unless the same request is already running.
@@ -90,7 +90,7 @@ class ScrubState:
         if not any(
             scrub_pass.is_requested and scrub_pass.topic == topic for scrub_pass in self.passes
         ):
-            self.passes.append(Pass(self.time_ms, is_requested=True, topic=topic))
+            self.passes.append(ScrubPass(self.time_ms, is_requested=True, topic=topic))
 
     def stop(self, interval_ms: int) -> None:
         """End the requested passes.
@@ -102,7 +102,7 @@ class ScrubState:
         self.passes = [scrub_pass for scrub_pass in self.passes if not scrub_pass.is_requested]
         self.paused_until_ms = self.time_ms + min(interval_ms, DAY_MS)
 
-    def running(self) -> list[Pass]:
+    def running(self) -> list[ScrubPass]:
         """Return the passes that are in progress. They read in turn.
 
         The scheduled pass waits while a requested pass covers all logs.
@@ -114,7 +114,7 @@ class ScrubState:
             return requested
         return [*self.passes]
 
-    def finish(self, done: Pass) -> None:
+    def finish(self, done: ScrubPass) -> None:
         self.passes = [scrub_pass for scrub_pass in self.passes if scrub_pass is not done]
         if done.error or done.topic is None:
             self.error = done.error
@@ -158,7 +158,7 @@ def load_state(vfs: Vfs, path: str, timestamp_ms: int) -> ScrubState:
         if int(checksum, 16) == crc32c(text):
             fields = json.loads(text)
             state = ScrubState(
-                **fields | {"passes": [Pass(**stored) for stored in fields["passes"]]}
+                **fields | {"passes": [ScrubPass(**stored) for stored in fields["passes"]]}
             )
             state.advance(timestamp_ms)
             return state

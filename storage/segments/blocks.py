@@ -21,17 +21,17 @@ from crc32c import crc32c
 
 from storage.vfs import Buffer
 
-KEEP_LOCK: Final = 0
+KEEP_GIL: Final = 0
 """The `gil_release_mode` with which crc32c does not release the GIL."""
 UNKNOWN_TIMESTAMP: Final = -2
 """The timestamp of a first block that replaces blocks which are lost, or were never saved."""
-_CELLS: Final = 4
+_CELLS_PER_BOUNDARY: Final = 4
 _POSITION_COLUMN, _OFFSET_COLUMN = 0, 1
-_BOUNDARY_BYTES: Final = 8 * _CELLS
+_BOUNDARY_BYTES: Final = 8 * _CELLS_PER_BOUNDARY
 _CRC_BYTES: Final = 4
 
 
-class Boundary(NamedTuple):
+class BlockBoundary(NamedTuple):
     """Describes the bytes before `position`. Their last batch ends below `offset`."""
 
     position: int
@@ -40,20 +40,20 @@ class Boundary(NamedTuple):
     max_timestamp: int
 
 
-class Blocks:
+class BlockChecksums:
     """The block boundaries of one segment. They are only appended, so any thread may read them."""
 
     __slots__ = ("_cells",)
 
     def __init__(self, base_offset: int) -> None:
-        self._cells = array("q", Boundary(0, base_offset, 0, -1))
+        self._cells = array("q", BlockBoundary(0, base_offset, 0, -1))
 
     def __len__(self) -> int:
         """The number of blocks."""
-        return len(self._cells) // _CELLS - 1
+        return len(self._cells) // _CELLS_PER_BOUNDARY - 1
 
     @property
-    def last(self) -> Boundary:
+    def last(self) -> BlockBoundary:
         return self._boundary(len(self))
 
     @property
@@ -62,47 +62,49 @@ class Blocks:
         first = self._boundary(min(len(self), 1))
         return first.position if first.max_timestamp == UNKNOWN_TIMESTAMP else 0
 
-    def add(self, boundary: Boundary) -> None:
+    def add(self, boundary: BlockBoundary) -> None:
         self._cells.extend(boundary)
 
-    def add_from(self, other: Blocks, end: int) -> None:
+    def add_from(self, other: BlockChecksums, end: int) -> None:
         """Add the later boundaries of `other`, up to the byte `end`. `other` must describe the same
         bytes.
         """
         first, last = other._floor(self.last.position) + 1, other._floor(end)
-        self._cells += other._cells[first * _CELLS : (last + 1) * _CELLS]
+        self._cells += other._cells[first * _CELLS_PER_BOUNDARY : (last + 1) * _CELLS_PER_BOUNDARY]
 
-    def up_to(self, position: int) -> Blocks:
+    def up_to(self, position: int) -> BlockChecksums:
         """Return a copy without the boundaries after `position`."""
-        copy = Blocks(self._cells[_OFFSET_COLUMN])
+        copy = BlockChecksums(self._cells[_OFFSET_COLUMN])
         copy.add_from(self, position)
         return copy
 
-    def floor(self, position: int) -> Boundary:
+    def floor(self, position: int) -> BlockBoundary:
         """The last boundary at or before `position`."""
         return self._boundary(self._floor(position))
 
-    def floor_offset(self, offset: int) -> Boundary:
+    def floor_offset(self, offset: int) -> BlockBoundary:
         """The start of the block with `offset`, or the nearest boundary."""
         return self._boundary(max(self._floor(offset, _OFFSET_COLUMN), 0))
 
-    def ceiling(self, position: int) -> Boundary | None:
+    def ceiling(self, position: int) -> BlockBoundary | None:
         """The first boundary at or after `position`."""
-        starts = range(_POSITION_COLUMN, len(self._cells), _CELLS)
+        starts = range(_POSITION_COLUMN, len(self._cells), _CELLS_PER_BOUNDARY)
         number = bisect_left(starts, position, key=self._cells.__getitem__)
         return self._boundary(number) if number < len(starts) else None
 
-    def within(self, position: int, size: int) -> tuple[Boundary, Boundary] | None:
+    def within(self, position: int, size: int) -> tuple[BlockBoundary, BlockBoundary] | None:
         """Return the outer boundaries of the whole blocks in these bytes, if there are any."""
         first, last = self.ceiling(position), self.floor(position + size)
         return None if first is None or first.position >= last.position else (first, last)
 
     def _floor(self, value: int, column: int = _POSITION_COLUMN) -> int:
-        cells = range(column, len(self._cells), _CELLS)
+        cells = range(column, len(self._cells), _CELLS_PER_BOUNDARY)
         return bisect_right(cells, value, key=self._cells.__getitem__) - 1
 
-    def _boundary(self, number: int) -> Boundary:
-        return Boundary._make(self._cells[number * _CELLS : (number + 1) * _CELLS])
+    def _boundary(self, number: int) -> BlockBoundary:
+        return BlockBoundary._create_runner(
+            self._cells[number * _CELLS_PER_BOUNDARY : (number + 1) * _CELLS_PER_BOUNDARY]
+        )
 
     def encode(self) -> bytes:
         cells = self._cells[:]
@@ -112,12 +114,14 @@ class Blocks:
         return data + crc32c(data).to_bytes(_CRC_BYTES, "little")
 
     @classmethod
-    def decode(cls, data: bytes, base_offset: int, end_offset: int, size: int, crc: int) -> Blocks:
+    def decode(
+        cls, data: bytes, base_offset: int, end_offset: int, size: int, crc: int
+    ) -> BlockChecksums:
         """Return the blocks of a segment whose first `size` bytes are known to have this CRC.
 
         If `data` is damaged or describes other bytes, the whole segment is one block.
         """
-        end = Boundary(size, end_offset, crc, UNKNOWN_TIMESTAMP)
+        end = BlockBoundary(size, end_offset, crc, UNKNOWN_TIMESTAMP)
         blocks, body = cls(base_offset), data[:-_CRC_BYTES]
         is_whole = body and not len(body) % _BOUNDARY_BYTES
         if is_whole and crc32c(body) == int.from_bytes(data[-_CRC_BYTES:], "little"):
@@ -139,4 +143,4 @@ def checksum(data: Buffer, crc: int = 0) -> int:
     This keeps the interpreter's lock. A megabyte takes about 0.1 ms, and the event loop could wait
     much longer to get the lock back.
     """
-    return crc32c(data, crc, KEEP_LOCK)
+    return crc32c(data, crc, KEEP_GIL)

@@ -43,7 +43,7 @@ from storage.names import final_path
 from storage.process.slicing import AT_ONCE, Pace
 from storage.process.threads import read_bytes
 from storage.segments.indexes import RELATIVE_OFFSET_MAX, OffsetEntry
-from storage.segments.scan import FAR_WINDOW, read_pages
+from storage.segments.scan import LARGE_READ_BYTES, read_pages
 from storage.vfs import VfsFile
 
 MARKER_BYTES: Final = 78
@@ -51,7 +51,7 @@ BATCH_BYTES_DEFAULT: Final = (1 << 20) + LENGTH_OVERHEAD
 CHUNK_BYTES: Final = 1 << 20
 _MISDIRECTED_BYTES_MAX: Final = 16 << 10
 _QUICK_BYTES_MAX: Final = 16 << 20
-_EPOCH_WITNESSES: Final = 8
+_EPOCH_LOOK_AHEAD_BATCHES: Final = 8
 _OFFSET_MAX: Final = 2**63
 # The magic, and the zeros with which the base offset and the attributes begin.
 _MAGIC: Final = re.compile(rb"\x02(?<=\x00.{16})(?=.{4}\x00)", re.DOTALL)
@@ -80,11 +80,11 @@ class Damage:
         return self.end_offset
 
 
-Walk: TypeAlias = Iterator[tuple[int, BatchHeader | Damage]]
+BatchWalk: TypeAlias = Iterator[tuple[int, BatchHeader | Damage]]
 """Yields the byte position of each batch with its header, or of each damaged range."""
 
 
-class Suspicion(DecodeError):
+class SuspectedDamage(DecodeError):
     """Raised if a batch or index entry near `offset` is wrong, and the extent is not yet known."""
 
     def __init__(self, message: str, offset: int) -> None:
@@ -100,7 +100,7 @@ class KnownDamage(DecodeError):
         self.damage = damage
 
 
-class NoFile:
+class MissingFile:
     """An empty substitute for a segment's file that somebody has removed."""
 
     def __init__(self, path: str) -> None:
@@ -132,7 +132,7 @@ def fits_epochs(epochs: Epochs, leader_epoch: int, base_offset: int) -> bool:
     )
 
 
-def _longest_rising(values: Sequence[int], lowest: int) -> int:
+def _longest_nondecreasing_length(values: Sequence[int], lowest: int) -> int:
     """The length of the longest subsequence that begins at or above `lowest` and never falls."""
     ends: list[int] = []
     for value in values:
@@ -142,7 +142,7 @@ def _longest_rising(values: Sequence[int], lowest: int) -> int:
     return len(ends)
 
 
-class Batches:
+class BatchWalker:
     """Reads and checks the batches in the first `size` bytes of a segment's file.
 
     Any thread may use it, for one walk at a time.
@@ -162,7 +162,7 @@ class Batches:
         compacts: bool = True,
         known: Sequence[Damage] = (),
         batch_bytes_max: int = BATCH_BYTES_DEFAULT,
-        window_bytes: int = FAR_WINDOW,
+        window_bytes: int = LARGE_READ_BYTES,
     ) -> None:
         self.file = file
         self.size = size
@@ -185,7 +185,7 @@ class Batches:
         self._window, self._window_start = memoryview(b""), 0
         self._checked_window: memoryview | None = None  # it had all bytes of the last batch
         self._summed_bytes = 0
-        self._limit = size  # where the next known damage begins, or the file ends
+        self._position_limit = size  # where the next known damage begins, or the file ends
         self._offset_limit = 0
 
     def walk(
@@ -196,7 +196,7 @@ class Batches:
         resolves: bool = False,
         is_quick: bool = False,
         leader_epoch: int | None = None,
-    ) -> Walk:
+    ) -> BatchWalk:
         """Yield (position, header or damage) from the batch boundary `position` on, where `offset`
         is next.
 
@@ -213,7 +213,7 @@ class Batches:
             end_offset = self.base_offset + RELATIVE_OFFSET_MAX + 1
         unpack = HEADER.unpack_from
         for known in (*(damage for damage in self.known if damage.end_offset > offset), None):
-            limit = self._limit = known.position if known else self.size
+            limit = self._position_limit = known.position if known else self.size
             offset_limit = self._offset_limit = known.base_offset if known else end_offset
             expected_epoch, epoch_end = None, 0
             while offset < offset_limit and (position < limit or self.end_offset is not None):
@@ -235,7 +235,7 @@ class Batches:
                         position, offset = position + size, next_offset
                         continue
                 self._checked_window = None
-                found = self._checked(position, offset, leader_epoch, is_quick=is_quick)
+                found = self._check_batch(position, offset, leader_epoch, is_quick=is_quick)
                 if isinstance(found, BatchHeader):
                     expected_epoch = found.leader_epoch
                     span = epoch_span(self._epochs, found.base_offset)
@@ -245,8 +245,8 @@ class Batches:
                 else:
                     reason = f"the batch at byte {position} of {final_path(self.file.path)} {found}"
                     if not resolves:
-                        raise Suspicion(reason, offset)
-                    item = self._damage(position, offset, leader_epoch, reason)
+                        raise SuspectedDamage(reason, offset)
+                    item = self._measure_damage(position, offset, leader_epoch, reason)
                 yield position, item
                 position, offset = position + item.size, item.next_offset
             if known:
@@ -275,16 +275,16 @@ class Batches:
         if 0 <= start <= len(self._window) - header.size and self._checked_window is self._window:
             return self._window[start : start + header.size]
         batch = self.read(position, header.size)
-        return batch if self._is_same(batch, header) else None
+        return batch if self._matches_header(batch, header) else None
 
     @staticmethod
-    def _is_same(batch: memoryview, header: BatchHeader) -> bool:
+    def _matches_header(batch: memoryview, header: BatchHeader) -> bool:
         if len(batch) < header.size or crc32c(batch[ATTRIBUTES_POSITION:]) != header.crc:
             return False
         fields = header.base_offset, header.size - LENGTH_OVERHEAD, header.leader_epoch, MAGIC
         return HEADER.unpack_from(batch)[:5] == (*fields, header.crc)
 
-    def fields_at(self, position: int) -> BatchHeader | None:
+    def unchecked_header_at(self, position: int) -> BatchHeader | None:
         """Read the bytes at `position` as a header, without a check. Returns None if the file ends
         first.
         """
@@ -304,22 +304,22 @@ class Batches:
     # Checking one batch
 
     def _header_at(self, position: int) -> BatchHeader | None:
-        header = self.fields_at(position) if position < self._limit else None
+        header = self.unchecked_header_at(position) if position < self._position_limit else None
         return header if header and header.magic == MAGIC and header.size >= HEADER_SIZE else None
 
     def _offset_at(self, position: int) -> int | None:
-        if position == self._limit:
+        if position == self._position_limit:
             return self._offset_limit
         return header.base_offset if (header := self._header_at(position)) else None
 
-    def _has_crc(self, position: int, size: int, crc: int) -> bool:
-        if not HEADER_SIZE <= size <= self._limit - position:
+    def _crc_matches(self, position: int, size: int, crc: int) -> bool:
+        if not HEADER_SIZE <= size <= self._position_limit - position:
             return False
         if size <= CHUNK_BYTES:
             self.read(position, size)  # with its header, for `bytes_of`
         return self.crc_of(position + ATTRIBUTES_POSITION, position + size) == crc
 
-    def _checked(
+    def _check_batch(
         self, position: int, offset: int, leader_epoch: int | None, *, is_quick: bool = False
     ) -> BatchHeader | str:
         """Return the header of an intact batch at or above `offset`, or a text with its fault."""
@@ -327,10 +327,10 @@ class Batches:
         if header is None:
             return "has no valid header" if self.read(position, 1) else "is missing"
         end = position + header.size
-        if end > self._limit:
+        if end > self._position_limit:
             return "is cut short, or has a wrong length"
         if not offset <= header.base_offset < header.next_offset <= self._offset_limit or (
-            header.base_offset > offset and not self._is_gap(position, header, offset)
+            header.base_offset > offset and not self._is_compaction_gap(position, header, offset)
         ):
             return f"claims offsets {header.base_offset} to {header.last_offset}; {offset} was next"
         if header.base_offset > offset and end == self.size and leader_epoch is None:
@@ -338,7 +338,7 @@ class Batches:
             if (wanted ^ header.base_offset).bit_count() == 1:
                 return "is the last one, but does not end where its segment ends"
         if not fits_epochs(self._epochs, header.leader_epoch, header.base_offset) or (
-            leader_epoch is not None and not self._is_next_epoch(end, header, leader_epoch)
+            leader_epoch is not None and not self._is_plausible_epoch(end, header, leader_epoch)
         ):
             return f"claims leader epoch {header.leader_epoch}"
         if is_quick and header.size > self._window_bytes:
@@ -346,13 +346,13 @@ class Batches:
                 return header
             if next_offset is None and header.size > max(_QUICK_BYTES_MAX, self._batch_bytes_max):
                 return "has a wrong length"
-        return header if self._has_crc(position, header.size, header.crc) else "has a wrong CRC"
+        return header if self._crc_matches(position, header.size, header.crc) else "has a wrong CRC"
 
-    def _is_gap(self, position: int, header: BatchHeader, offset: int) -> bool:
+    def _is_compaction_gap(self, position: int, header: BatchHeader, offset: int) -> bool:
         """Whether compaction explains that the batch begins above `offset`."""
         # The next batch may be damaged too. Its offset counts even if its header is not valid.
         end = position + header.size
-        if next_header := self.fields_at(end) if end < self._limit else None:
+        if next_header := self.unchecked_header_at(end) if end < self._position_limit else None:
             if offset + header.last_offset_delta < next_header.base_offset < header.next_offset:
                 return False
             if header.next_offset in (self.end_offset, self.recovery_point):
@@ -373,32 +373,36 @@ class Batches:
         ):
             position, header = position + header.size, next_header
             next_header = self._header_at(position + header.size)
-        return not (next_header and self._falls_back(position + header.size, header, next_header))
+        return not (
+            next_header and self._offsets_go_backwards(position + header.size, header, next_header)
+        )
 
-    def _falls_back(self, position: int, previous: BatchHeader, header: BatchHeader) -> bool:
+    def _offsets_go_backwards(
+        self, position: int, previous: BatchHeader, header: BatchHeader
+    ) -> bool:
         return (
             header.base_offset < previous.next_offset
             and self._offset_at(position + header.size) == header.next_offset
         )
 
-    def _is_next_epoch(self, end: int, header: BatchHeader, previous_epoch: int) -> bool:
+    def _is_plausible_epoch(self, end: int, header: BatchHeader, previous_epoch: int) -> bool:
         if header.leader_epoch <= previous_epoch:
             return header.leader_epoch == previous_epoch
         # The next batches may be damaged too. Believe what needs the fewest wrong epochs.
         claimed, later_epochs = header.leader_epoch, list[int]()
-        for leader_epoch in islice(self._epochs_from(end), _EPOCH_WITNESSES):
+        for leader_epoch in islice(self._epochs_from(end), _EPOCH_LOOK_AHEAD_BATCHES):
             later_epochs.append(leader_epoch)
             if later_epochs == [claimed, claimed]:
                 return True
         lead = (
             1
-            + _longest_rising(later_epochs, claimed)
-            - _longest_rising(later_epochs, previous_epoch)
+            + _longest_nondecreasing_length(later_epochs, claimed)
+            - _longest_nondecreasing_length(later_epochs, previous_epoch)
         )
         return lead > 0 or (lead == 0 and claimed in later_epochs)
 
     def _epochs_from(self, position: int) -> Iterator[int]:
-        while position < self._limit and (header := self.fields_at(position)):
+        while position < self._position_limit and (header := self.unchecked_header_at(position)):
             size = self.size_at(position)
             if size is None and self._header_at(position) is None:
                 return
@@ -411,17 +415,17 @@ class Batches:
 
     def size_at(self, position: int) -> int | None:
         """Return the size of a batch that may be damaged, or None if nothing confirms one."""
-        header = self.fields_at(position)
+        header = self.unchecked_header_at(position)
         if header is None:
             return None
-        if self._has_crc(position, header.size, header.crc):
+        if self._crc_matches(position, header.size, header.crc):
             return header.size
         length = (header.size - LENGTH_OVERHEAD) & 0xFFFFFFFF
         for size in ((length ^ 1 << bit) + LENGTH_OVERHEAD for bit in range(32)):
             if (
                 size <= self._batch_bytes_max
                 and self._is_boundary(position + size)
-                and self._has_crc(position, size, header.crc)
+                and self._crc_matches(position, size, header.crc)
             ):
                 return size
         is_framed = header.size >= HEADER_SIZE and self._is_boundary(position + header.size)
@@ -431,35 +435,37 @@ class Batches:
         is_torn = self.end_offset is None and 0 < self.size - position < HEADER_SIZE
         return is_torn or self._offset_at(position) is not None
 
-    def _damage(self, start: int, offset: int, leader_epoch: int | None, reason: str) -> Damage:
-        position, may_hold_marker = start, start >= self._limit
+    def _measure_damage(
+        self, start: int, offset: int, leader_epoch: int | None, reason: str
+    ) -> Damage:
+        position, may_hold_marker = start, start >= self._position_limit
         next_header: BatchHeader | None = None
         counted_offset = offset
-        while next_header is None and position < self._limit:
-            header, size = self.fields_at(position), self.size_at(position)
+        while next_header is None and position < self._position_limit:
+            header, size = self.unchecked_header_at(position), self.size_at(position)
             if header is None or size is None:
-                position, next_header = self._search(position, offset + 1, leader_epoch)
+                position, next_header = self._find_intact_batch(position, offset + 1, leader_epoch)
                 may_hold_marker = True
                 break
             may_hold_marker |= size == MARKER_BYTES or header.is_control or not header.record_count
             position += size
             counted_offset += max(header.last_offset_delta, 0) + 1
             lowest = counted_offset if self._offset_at(position) == counted_offset else offset + 1
-            found = self._checked(position, lowest, leader_epoch)
+            found = self._check_batch(position, lowest, leader_epoch)
             # If two batches overlap, either may be the wrong one.
             if isinstance(found, BatchHeader) and (
                 found.base_offset >= header.next_offset
                 or self._offset_at(position + found.size) == found.next_offset
                 or (found.base_offset == counted_offset and not self._compacts)
                 or not offset <= header.base_offset < header.next_offset <= self._offset_limit
-                or not self._has_crc(position - size, size, header.crc)
+                or not self._crc_matches(position - size, size, header.crc)
             ):
                 next_header = found
         end_offset = offset if self.end_offset is None else self._offset_limit
         end_offset = next_header.base_offset if next_header else end_offset
         return Damage(offset, end_offset, start, position - start, reason, may_hold_marker)
 
-    def _search(
+    def _find_intact_batch(
         self, start: int, offset: int, leader_epoch: int | None
     ) -> tuple[int, BatchHeader | None]:
         """Return the position and header of the first intact batch after the byte `start`.
@@ -472,25 +478,28 @@ class Batches:
         # Values full of false headers must not make this quadratic.
         summed_max = self._summed_bytes + 64 * self._batch_bytes_max
         position = start + 1
-        while position < self._limit and len(data := self.read(position, 4096)) >= HEADER_SIZE:
+        while (
+            position < self._position_limit
+            and len(data := self.read(position, 4096)) >= HEADER_SIZE
+        ):
             match = _MAGIC.search(data)
             if match is None:
                 position += len(data) - HEADER_SIZE + 1
                 continue
             position += match.start() - MAGIC_POSITION
             if self._summed_bytes <= summed_max + 8 * (position - start):
-                found = self._checked(position, offset, leader_epoch)
+                found = self._check_batch(position, offset, leader_epoch)
                 if isinstance(found, BatchHeader):
-                    if (last := self._broken_run(position, found)) is not None:
+                    if (last := self._last_embedded_batch(position, found)) is not None:
                         position = last
-                    elif torn is None or self._has_crc(start, position - start, torn.crc):
+                    elif torn is None or self._crc_matches(start, position - start, torn.crc):
                         return position, found
                     else:
                         break
             position += 1
-        return self._limit, None
+        return self._position_limit, None
 
-    def _broken_run(self, position: int, header: BatchHeader) -> int | None:
+    def _last_embedded_batch(self, position: int, header: BatchHeader) -> int | None:
         """Follow the batches from `position` on, to see whether they lie inside a record's value.
 
         Returns the position of the last one if they may, and None if they are batches of the log.
@@ -504,15 +513,17 @@ class Batches:
             if size is None:
                 return position
             end = position + size
-            next_header = self.fields_at(end)
+            next_header = self.unchecked_header_at(end)
             is_torn = self.end_offset is None and (
                 not next_header or end + next_header.size > self.size
             )
-            if end == self._limit or (
+            if end == self._position_limit or (
                 is_torn and int.from_bytes(self.read(end, 8)) == header.next_offset
             ):
                 return None
-            if next_header is None or (is_continued and self._falls_back(end, header, next_header)):
+            if next_header is None or (
+                is_continued and self._offsets_go_backwards(end, header, next_header)
+            ):
                 return position
             is_continued = next_header.base_offset == header.next_offset
             position, header = end, next_header

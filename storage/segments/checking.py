@@ -17,21 +17,21 @@ from ottla.core.system.operating_system import read_ahead
 from ottla.record.batch import HEADER_SIZE, LENGTH_OVERHEAD
 from storage.errors import DamagedBatch
 from storage.names import final_path
-from storage.process.slicing import FREE_STEPS, TooLong, current_work, pause, wait
-from storage.process.threads import readers
+from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, TooLong, current_work, pause, wait
+from storage.process.threads import reader_pool
 from storage.segments.scan import read_pages
 from storage.segments.slices import FRESH_MS, LogSlice
-from storage.vfs import Buffer, NotCached, from_cache, read_cached_into
+from storage.vfs import Buffer, NotCached, read_cached_into, run_from_page_cache
 
 PIECE_BYTES: Final = 128 * 1024
 """The largest size of a piece, unless one batch is larger. A walk over a piece of the smallest
 batches takes about 2 ms.
 """
-LOOP_BYTES_MAX: Final = 2 * 1024 * 1024
+INLINE_PIECE_BYTES_MAX: Final = 2 * 1024 * 1024
 """A larger piece is checked by a thread."""
 CACHED_MS: Final = 100
 """How long after a check the page cache is assumed to have the bytes."""
-_AHEAD_BYTES: Final = 2 * 1024 * 1024
+_READ_AHEAD_BYTES: Final = 2 * 1024 * 1024
 
 
 class CheckedSlice(LogSlice):
@@ -96,7 +96,7 @@ class SliceCheck:
             )
         # A piece ends with a header. If batches have equal sizes, nothing else is read twice.
         size = min(PIECE_BYTES, self._end - end)
-        if size == PIECE_BYTES and (aligned := self._whole_blocks(end)) > 0:
+        if size == PIECE_BYTES and (aligned := self._block_aligned_size(end)) > 0:
             size = aligned
         elif len(rest := view[end - start :]) >= HEADER_SIZE:
             batch_bytes = int.from_bytes(rest[8:LENGTH_OVERHEAD]) + LENGTH_OVERHEAD
@@ -104,38 +104,38 @@ class SliceCheck:
         self.checked_bytes, self.piece_bytes = end, min(size + HEADER_SIZE, log_slice.size - end)
         return view[: end - start]
 
-    def _whole_blocks(self, start: int) -> int:
+    def _block_aligned_size(self, start: int) -> int:
         """Return the size of a piece from `start` on that ends with a block, or at most 0 if there
         is none.
         """
         position, blocks = self._slice.position + start, self._slice.blocks
         return 0 if blocks is None else blocks.floor(position + PIECE_BYTES).position - position
 
-    def add_cached(self) -> memoryview | None:
+    def check_cached_piece(self) -> memoryview | None:
         """Check the next piece from the page cache, on the event loop, and return its whole
         batches.
 
         Returns None if the piece needs a thread. The next call overwrites the result.
         """
-        if self.piece_bytes > LOOP_BYTES_MAX:
+        if self.piece_bytes > INLINE_PIECE_BYTES_MAX:
             return None
-        file, piece = self._slice.file, _scratch()[: self.piece_bytes]
+        file, piece = self._slice.file, _scratch_buffer()[: self.piece_bytes]
         try:
             count = read_cached_into(file, piece, self._slice.position + self.checked_bytes)
         except OSError:
             return None  # the thread distinguishes bad sectors from a failed disk
         try:
             if count < len(piece):
-                return from_cache(self.add_read)
-            from_cache(self._check_file)
+                return run_from_page_cache(self.read_and_check_piece)
+            run_from_page_cache(self._check_file)
             return self.add(piece)
         except NotCached:
             return None
 
-    def add_read(self) -> memoryview:
+    def read_and_check_piece(self) -> memoryview:
         """Read and check the next piece, and return its whole batches.
 
-        Blocks, or raises NotCached inside `from_cache`.
+        Blocks, or raises NotCached inside `run_from_page_cache`.
         """
         file, position = self._slice.file, self._slice.position + self.checked_bytes
         self._check_file()
@@ -148,24 +148,24 @@ class SliceCheck:
     def load(self) -> None:
         """Check a piece in a thread, and ask the kernel for the following ones."""
         log_slice = self._slice
-        size = min(self._end - self.checked_bytes, _AHEAD_BYTES)
+        size = min(self._end - self.checked_bytes, _READ_AHEAD_BYTES)
         with contextlib.suppress(OSError):
             read_ahead(log_slice.fileno(), log_slice.position + self.checked_bytes, size)
-        self.add_read()
+        self.read_and_check_piece()
 
 
-def checked(log_slice: LogSlice) -> CheckedSlice:
+def check_slice(log_slice: LogSlice) -> CheckedSlice:
     """Check a slice, with pauses. Raises DamagedBatch and OSError.
 
     Outside a `Work`, this raises TooLong instead of waiting for a thread.
     """
     check = SliceCheck(log_slice)
     while not check.is_done:
-        pause(FREE_STEPS)
-        if check.add_cached() is None:
+        pause(STEPS_BEFORE_FIRST_PAUSE)
+        if check.check_cached_piece() is None:
             if current_work() is None:
                 raise TooLong
-            wait(asyncio.get_running_loop().run_in_executor(readers, check.load))
+            wait(asyncio.get_running_loop().run_in_executor(reader_pool, check.load))
     return CheckedSlice(log_slice, check.began_ms)
 
 
@@ -174,8 +174,8 @@ def _now_ms(log_slice: LogSlice) -> int:
 
 
 @cache
-def _scratch() -> memoryview:
+def _scratch_buffer() -> memoryview:
     """Return the shared buffer for checks on the event loop. Only the pages that are written use
     memory.
     """
-    return memoryview(mmap.mmap(-1, LOOP_BYTES_MAX, mmap.MAP_PRIVATE))
+    return memoryview(mmap.mmap(-1, INLINE_PIECE_BYTES_MAX, mmap.MAP_PRIVATE))

@@ -16,9 +16,9 @@ from crc32c import crc32c
 from ottla.record.batch import BatchHeader, iter_headers, read_header
 from storage import names
 from storage.errors import DISK_FULL
-from storage.segments.blocks import KEEP_LOCK, Blocks, Boundary, checksum
-from storage.segments.entries import DIGEST_MASK, NO_BATCHES, Content, digest_of
-from storage.segments.runs import Run
+from storage.segments.blocks import KEEP_GIL, BlockBoundary, BlockChecksums, checksum
+from storage.segments.entries import DIGEST_MASK, NO_BATCHES, SegmentContent, header_digest
+from storage.segments.runs import BatchRun
 from storage.segments.scan import last_header, read_pages
 from storage.segments.segment_files import SegmentFiles
 from storage.vfs import Buffer, OpenMode, Vfs, VfsFile, write_all
@@ -29,7 +29,7 @@ ends of its slice, so larger blocks would cost time, and smaller ones memory."""
 _FILE_BYTES_MAX = 64 << 20
 
 
-class Sums:
+class RunningChecksums:
     """Computes the checksums of a segment's batches, in order. Without `blocks`, only the headers
     are covered.
     """
@@ -46,7 +46,7 @@ class Sums:
         "size",
     )
 
-    def __init__(self, content: Content, blocks: Blocks | None) -> None:
+    def __init__(self, content: SegmentContent, blocks: BlockChecksums | None) -> None:
         """The last boundary of `blocks` must be the end of `content`."""
         self.size, self.digest, self._first_crc, self._last_crc, self._last_size, _ = content
         self.blocks = blocks
@@ -56,27 +56,29 @@ class Sums:
         self._block_end = self.size + BLOCK_BYTES
 
     @classmethod
-    def empty(cls, base_offset: int, *, has_blocks: bool) -> Sums:
-        return cls(NO_BATCHES, Blocks(base_offset) if has_blocks else None)
+    def empty(cls, base_offset: int, *, has_blocks: bool) -> RunningChecksums:
+        return cls(NO_BATCHES, BlockChecksums(base_offset) if has_blocks else None)
 
     @property
-    def content(self) -> Content:
+    def content(self) -> SegmentContent:
         if not self.size:
             return NO_BATCHES
         ends = self._first_crc, self._last_crc, self._last_size
-        return Content(self.size, self.digest, *ends, has_blocks=self.blocks is not None)
+        return SegmentContent(self.size, self.digest, *ends, has_blocks=self.blocks is not None)
 
-    def copy(self) -> Sums:
-        copy = Sums(self.content, None if self.blocks is None else self.blocks.up_to(self.size))
+    def copy(self) -> RunningChecksums:
+        copy = RunningChecksums(
+            self.content, None if self.blocks is None else self.blocks.up_to(self.size)
+        )
         copy._next_offset, copy._max_timestamp = self._next_offset, self._max_timestamp
         copy._block_end = self._block_end
         return copy
 
     def add(self, header: BatchHeader, batch: Buffer) -> None:
         if self.blocks is None:
-            self.digest = (self.digest + digest_of(header)) & DIGEST_MASK
+            self.digest = (self.digest + header_digest(header)) & DIGEST_MASK
         else:
-            self.digest = crc32c(batch, self.digest, KEEP_LOCK)  # `checksum`, without its call
+            self.digest = crc32c(batch, self.digest, KEEP_GIL)  # `checksum`, without its call
         self._advance(header.size, header, header, header.max_timestamp)
 
     def add_bytes(self, part: Buffer) -> None:
@@ -84,7 +86,7 @@ class Sums:
         if self.blocks is not None:
             self.digest = checksum(part, self.digest)
 
-    def add_run(self, run: Run) -> None:
+    def add_run(self, run: BatchRun) -> None:
         """Add the batches of a run. Only a digest of headers needs a walk over them."""
         if self.blocks is None:
             for _, header in iter_headers(run.batches):
@@ -98,7 +100,7 @@ class Sums:
                 self._advance(end - added, first, read_header(batches, position), max_timestamp)
                 added = end
 
-    def add_blocks(self, data: memoryview, known: Blocks) -> bool:
+    def add_blocks(self, data: memoryview, known: BlockChecksums) -> bool:
         """Add the next bytes, which end at a boundary of `known`.
 
         Returns False and adds nothing if the bytes up to that boundary do not match its checksum.
@@ -128,25 +130,25 @@ class Sums:
         self._block_end = self.size + BLOCK_BYTES
         if self.blocks is not None and self.blocks.last.position < self.size:
             self.blocks.add(
-                Boundary(self.size, self._next_offset, self.digest, self._max_timestamp)
+                BlockBoundary(self.size, self._next_offset, self.digest, self._max_timestamp)
             )
 
 
 class _StoredContent(NamedTuple):
     """A segment's content and end offset, from which its sums can be loaded."""
 
-    content: Content
+    content: SegmentContent
     end_offset: int
 
 
 class _SavedBlocks(NamedTuple):
     """The blocks that were saved, and how many of them the file has."""
 
-    blocks: Blocks
+    blocks: BlockChecksums
     block_count: int
 
 
-class Checksums:
+class SegmentChecksums:
     """The checksums of one segment. `save` runs in a worker thread, the rest on the event loop."""
 
     __slots__ = ("_base_offset", "_files", "_saved", "_stored", "_sums")
@@ -154,20 +156,20 @@ class Checksums:
     def __init__(self, files: SegmentFiles, base_offset: int) -> None:
         self._files = files
         self._base_offset = base_offset
-        self._sums: Sums | None = None
+        self._sums: RunningChecksums | None = None
         self._stored: _StoredContent | None = None
         """It describes the segment for as long as `_sums` is not loaded."""
         self._saved: _SavedBlocks | None = None
 
     @property
-    def content(self) -> Content | None:
+    def content(self) -> SegmentContent | None:
         """What the segment's file should hold, or None if that is unknown."""
         if (sums := self._sums) is not None:
             return sums.content
         return None if (stored := self._stored) is None else stored.content
 
     @property
-    def sums(self) -> Sums | None:
+    def sums(self) -> RunningChecksums | None:
         """The sums, or None if the content is unknown. The first use may read the file, and raise
         OSError.
         """
@@ -179,26 +181,26 @@ class Checksums:
                 offsets = self._base_offset, end_offset
                 blocks = load_blocks(self._files.vfs, path, *offsets, content.size, content.digest)
                 self._saved = _SavedBlocks(blocks, len(blocks))
-            self._sums = Sums(content, blocks)
+            self._sums = RunningChecksums(content, blocks)
         return self._sums
 
     @property
-    def blocks(self) -> Blocks | None:
+    def blocks(self) -> BlockChecksums | None:
         return None if (sums := self.sums) is None else sums.blocks
 
     @property
-    def loaded_blocks(self) -> Blocks | None:
+    def loaded_blocks(self) -> BlockChecksums | None:
         """The blocks if they are in memory, or else None. This never reads the file."""
         return None if (sums := self._sums) is None else sums.blocks
 
-    def expect(self, content: Content | None, end_offset: int) -> None:
+    def expect(self, content: SegmentContent | None, end_offset: int) -> None:
         """Use the content that a manifest records, even if the sums of the batches differ."""
         if content != self.content:
             self._stored = None if content is None else _StoredContent(content, end_offset)
             self._sums = None
         self.end_block()
 
-    def replace(self, sums: Sums | None) -> None:
+    def replace(self, sums: RunningChecksums | None) -> None:
         """Replace the sums. With None, the content becomes unknown."""
         self._sums, self._stored = sums, None
 
@@ -223,14 +225,14 @@ class Checksums:
             if error.errno not in DISK_FULL:  # a full disk must not fail a flush or a compaction
                 raise
 
-    def is_file_intact(self, blocks: Blocks, reopen: Callable[[VfsFile], VfsFile]) -> bool:
+    def is_file_intact(self, blocks: BlockChecksums, reopen: Callable[[VfsFile], VfsFile]) -> bool:
         """Whether the file has `blocks`, or no file is needed.
 
         Runs in any thread. Raises OSError.
         """
         path = self._files.path_of(names.CHECKSUMS_SUFFIX)
         is_one_block = blocks.last.position <= BLOCK_BYTES
-        return is_one_block or _read(self._files.vfs, path, reopen) == blocks.encode()
+        return is_one_block or _read_file(self._files.vfs, path, reopen) == blocks.encode()
 
     def save_again(self) -> None:
         self._saved = None
@@ -244,27 +246,29 @@ class Checksums:
                 self._stored = _StoredContent(sums.content, end.offset)
                 self._sums = self._saved = None
 
-    def _is_saved(self, sums: Sums) -> bool:
+    def _is_saved(self, sums: RunningChecksums) -> bool:
         is_one_block = sums.size <= BLOCK_BYTES
         return is_one_block or self._saved == (sums.blocks, len(sums.blocks or ()))
 
 
 def load_blocks(
     vfs: Vfs, path: str, base_offset: int, end_offset: int, size: int, crc: int
-) -> Blocks:
-    """Read the blocks of a segment from its checksum file (see `Blocks.decode`).
+) -> BlockChecksums:
+    """Read the blocks of a segment from its checksum file (see `BlockChecksums.decode`).
 
     Blocks the calling thread. Raises OSError.
     """
-    data = _read(vfs, path) if size > BLOCK_BYTES else b""
-    return Blocks.decode(data, base_offset, end_offset, size, crc)
+    data = _read_file(vfs, path) if size > BLOCK_BYTES else b""
+    return BlockChecksums.decode(data, base_offset, end_offset, size, crc)
 
 
-def has_lost_blocks(blocks: Blocks) -> bool:
+def has_lost_blocks(blocks: BlockChecksums) -> bool:
     return blocks.lost_bytes > BLOCK_BYTES
 
 
-def _read(vfs: Vfs, path: str, reopen: Callable[[VfsFile], VfsFile] = lambda file: file) -> bytes:
+def _read_file(
+    vfs: Vfs, path: str, reopen: Callable[[VfsFile], VfsFile] = lambda file: file
+) -> bytes:
     try:
         file = vfs.open(path, OpenMode.READ)
     except FileNotFoundError:

@@ -26,8 +26,8 @@ from storage.vfs import OpenMode, Vfs, VfsFile, write_all
 
 logger = logging.getLogger(__name__)
 
-EVENTS_MAX: Final = 8
-_NAME: Final = re.compile(rf"(\d+)-\d+(\{names.CUT_SUFFIX}|\{names.TORN_SUFFIX})")
+CUT_EVENTS_KEPT: Final = 8
+_CUT_FILE_NAME: Final = re.compile(rf"(\d+)-\d+(\{names.CUT_SUFFIX}|\{names.TORN_SUFFIX})")
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class CutFile:
 def find_cut_files(vfs: Vfs, folder: str, file_names: Iterable[str]) -> list[CutFile]:
     """Return the .cut and .torn files among `file_names`. Blocks."""
     files = []
-    for match in filter(None, map(_NAME.fullmatch, file_names)):
+    for match in filter(None, map(_CUT_FILE_NAME.fullmatch, file_names)):
         path = os.path.join(folder, match.group())
         size = vfs.open(path, OpenMode.READ).size()
         timestamp_ms, suffix = match.groups()
@@ -60,7 +60,7 @@ def copy_bytes(source: VfsFile, start: int, end: int, target: VfsFile) -> None:
         write_all(target, read_pages(source, size, position).ljust(size, b"\0"))
 
 
-class Keeper:
+class CutFileWriter:
     """Saves the bytes that one recovery or repair removes. All methods block, and raise OSError."""
 
     def __init__(self, vfs: Vfs, folder: str, timestamp_ms: int, file_names: Iterable[str]) -> None:
@@ -94,9 +94,9 @@ class Keeper:
         is_torn = suffix == names.TORN_SUFFIX
         self.files.append(CutFile(path, size, self._timestamp_ms, is_torn))
         same_kind = [file for file in self.files if file.is_torn == is_torn]
-        newest = sorted({file.timestamp_ms for file in same_kind})[-EVENTS_MAX:]
+        newest = sorted({file.timestamp_ms for file in same_kind})[-CUT_EVENTS_KEPT:]
         for old in (file for file in same_kind if file.timestamp_ms not in newest):
-            logger.warning("removing %s: a log keeps %d such copies", old.path, EVENTS_MAX)
+            logger.warning("removing %s: a log keeps %d such copies", old.path, CUT_EVENTS_KEPT)
             self._vfs.unlink(old.path)
             self.files.remove(old)
 

@@ -22,14 +22,14 @@ DIGEST_FIELDS: Final = Struct(">qIiI")
 DIGEST_MASK: Final = 0xFFFFFFFF
 
 
-def digest_of(header: BatchHeader) -> int:
+def header_digest(header: BatchHeader) -> int:
     """Return the CRC of a batch's header fields, which is added to a digest of headers."""
     return crc32c(
         DIGEST_FIELDS.pack(header.base_offset, header.size, header.leader_epoch, header.crc)
     )
 
 
-class Content(NamedTuple):
+class SegmentContent(NamedTuple):
     """Identifies the batches in the first `size` bytes of a segment.
 
     Recovery compares the first and the last batch. A read of all batches compares the digest.
@@ -44,18 +44,18 @@ class Content(NamedTuple):
     """Whether the segment has block checksums. If not, `digest` is a digest of headers."""
 
 
-NO_BATCHES: Final = Content()
+NO_BATCHES: Final = SegmentContent()
 
 
-class TransactionSum(NamedTuple):
+class TransactionIndexChecksum(NamedTuple):
     """The size and the CRC-32C of a segment's index of aborted transactions."""
 
     size: int = 0
     crc: int = 0
 
 
-NO_ABORTS: Final = TransactionSum()
-DAMAGED_SUM: Final = TransactionSum(-1)
+NO_ABORTS: Final = TransactionIndexChecksum()
+DAMAGED_INDEX_CHECKSUM: Final = TransactionIndexChecksum(-1)
 """The checksum of an index that has to be rebuilt, whatever its file contains."""
 
 
@@ -64,11 +64,11 @@ class SegmentEntry(NamedTuple):
 
     base_offset: int
     end_offset: int
-    content: Content | None = None
+    content: SegmentContent | None = None
     """The segment's content. It is None after an import or a repair, until all batches have been
     read.
     """
-    transactions: TransactionSum | None = None
+    transactions: TransactionIndexChecksum | None = None
     """The checksum of the transaction index, or None if it is unknown.
 
     If it is unknown, an absent index does not prove that nothing was aborted.

@@ -71,7 +71,9 @@ class OffsetIndex:
             cells.byteswap()
         index = cls(base_offset)
         index._offsets, index._positions = cells[0::2], cells[1::2]
-        if not (_grows(index._offsets) and _grows(index._positions)):
+        if not (
+            _is_strictly_increasing(index._offsets) and _is_strictly_increasing(index._positions)
+        ):
             raise DecodeError("the entries of an offset index do not grow")
         return index
 
@@ -153,7 +155,9 @@ class TimeIndex:
             index._timestamps.byteswap()
         if data and (index._timestamps[0] < 0 or index._offsets[-1] > RELATIVE_OFFSET_MAX):
             raise DecodeError("a negative number in a time index")
-        if not (_grows(index._timestamps) and _grows(index._offsets)):
+        if not (
+            _is_strictly_increasing(index._timestamps) and _is_strictly_increasing(index._offsets)
+        ):
             raise DecodeError("the entries of a time index do not grow")
         return index
 
@@ -338,5 +342,5 @@ def _read_entry(file: VfsFile, entry: Struct, number: int) -> _RawEntry:
     return first, second
 
 
-def _grows(column: array[int]) -> bool:
+def _is_strictly_increasing(column: array[int]) -> bool:
     return all(map(lt, column, column[1:]))

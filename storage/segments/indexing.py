@@ -2,7 +2,7 @@
 
 | segment | function |
 |---|---|
-| sealed, with saved indexes | `adopt_or_rebuild_indexes` |
+| sealed, with saved indexes | `use_or_rebuild_indexes` |
 | active, after a clean stop | `open_indexes` |
 | active, after a crash | `resume_indexes`, and then a scan of the rest |
 | with damaged or outdated indexes | `rebuild_indexes` |
@@ -18,19 +18,19 @@ from typing import cast
 from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, BatchHeader
 from storage import names
-from storage.segments.checked_batches import CHUNK_BYTES, Batches, Damage
+from storage.segments.checked_batches import CHUNK_BYTES, BatchWalker, Damage
 from storage.segments.entries import NO_BATCHES
 from storage.segments.indexes import OffsetEntry, TimeEntry
-from storage.segments.locating import start_at, walk_from, wrong_index
-from storage.segments.scan import NEAR_WINDOW, LocatedHeader
+from storage.segments.locating import boundary_of_entry, walk_from, wrong_index_error
+from storage.segments.scan import SMALL_READ_BYTES, LocatedHeader
 from storage.segments.segment import Segment
-from storage.vfs import VfsFile, waiting_for_disk
+from storage.vfs import VfsFile, allow_disk_reads
 
 logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class Walked:
+class WalkedTail:
     """The intact batches from the last entry of an offset index on. Later checks of recovery use
     them instead of reading them again."""
 
@@ -45,17 +45,17 @@ class Walked:
             self.newest = TimeEntry(header.max_timestamp, header.last_offset)
 
 
-@waiting_for_disk()
+@allow_disk_reads()
 def rebuild_indexes(segment: Segment, index_interval_bytes: int) -> None:
     """Rebuild both indexes from the batches, and add the damage among them. Blocks."""
     install_indexes(
-        segment, index_anew(segment, segment.batches(CHUNK_BYTES), index_interval_bytes)
+        segment, build_indexes(segment, segment.batches(CHUNK_BYTES), index_interval_bytes)
     )
 
 
-def index_anew(segment: Segment, batches: Batches, index_interval_bytes: int) -> Segment:
+def build_indexes(segment: Segment, batches: BatchWalker, index_interval_bytes: int) -> Segment:
     """Return a copy of `segment` with new indexes. This changes nothing, and runs in any thread."""
-    built = segment.empty_twin()
+    built = segment.empty_copy()
     built.checksums.expect(NO_BATCHES, built.base_offset)
     for position, item in batches.walk(resolves=True):
         if segment.removed:
@@ -68,7 +68,7 @@ def index_anew(segment: Segment, batches: Batches, index_interval_bytes: int) ->
 
 
 def install_indexes(segment: Segment, built: Segment) -> None:
-    """Replace the indexes and the damage of `segment` with the result of `index_anew`."""
+    """Replace the indexes and the damage of `segment` with the result of `build_indexes`."""
     if segment.sealed:
         built.seal()
     segment.indexes = built.indexes
@@ -94,39 +94,39 @@ def check_index_files(segment: Segment, reopen: Callable[[VfsFile], VfsFile]) ->
         last_time = segment.indexes.times.last()
         _check_last_entries(segment, segment.indexes.offsets.last(), last_time)
         if (last_time.timestamp if last_time else -1) != segment.max_timestamp:
-            raise wrong_index(segment, segment.next_offset)
+            raise wrong_index_error(segment, segment.next_offset)
 
 
-def open_indexes(segment: Segment) -> Walked:
+def open_indexes(segment: Segment) -> WalkedTail:
     """Load the saved indexes into memory for further appends, and find `next_offset`.
 
     Raises DecodeError if they are damaged, or do not match the file of `size` bytes.
     """
     offset_index, time_index = segment.indexes.load()
     last = offset_index.last()
-    walked, unindexed_bytes = Walked(), 0
-    for _, header in _walk_unnoted(segment, last, segment.size):
+    walked, unindexed_bytes = WalkedTail(), 0
+    for _, header in _walk_from_entry(segment, last, segment.size):
         walked.add(header)
         unindexed_bytes += header.size
     segment.next_offset = walked.last.next_offset if walked.last else segment.base_offset
     _check_last_entries(segment, last, time_index.last())
     segment.indexes.resume_appends(offset_index, time_index)
     segment.indexes.unindexed_bytes = unindexed_bytes
-    _adopt_max_timestamp(segment, time_index.last(), walked.newest)
+    _load_max_timestamp(segment, time_index.last(), walked.newest)
     return walked
 
 
-def resume_indexes(segment: Segment, size: int, index_point: int) -> Walked:
+def resume_indexes(segment: Segment, size: int, index_point: int) -> WalkedTail:
     """Note the batches below `index_point` from the saved indexes, without reading them all.
 
     `size` is that of the file. If the indexes do not fit it, no batch is noted.
     """
-    walked = Walked()
+    walked = WalkedTail()
     try:
         offset_index, time_index = segment.indexes.load()
         last = offset_index.floor(index_point - 1)
         start = 0 if last is None else last.position
-        for position, header in _walk_unnoted(segment, last, size):
+        for position, header in _walk_from_entry(segment, last, size):
             walked.add(header)
             segment.size, segment.next_offset = position + header.size, header.next_offset
             if segment.next_offset >= index_point:
@@ -137,50 +137,52 @@ def resume_indexes(segment: Segment, size: int, index_point: int) -> Walked:
         segment.indexes.cut(segment.size, index_point)
         _check_last_entries(segment, offset_index.last(), time_index.last())
         segment.indexes.unindexed_bytes = segment.size - start
-        _adopt_max_timestamp(segment, time_index.last(), walked.newest)
+        _load_max_timestamp(segment, time_index.last(), walked.newest)
     except DecodeError as error:
         logger.warning("rebuilding indexes: %s", error)
         segment.begin_indexes()
         segment.size, segment.next_offset = 0, segment.base_offset
-        return Walked()
+        return WalkedTail()
     return walked
 
 
-def adopt_or_rebuild_indexes(segment: Segment, index_interval_bytes: int) -> None:
+def use_or_rebuild_indexes(segment: Segment, index_interval_bytes: int) -> None:
     """Use the saved indexes of a sealed segment, or rebuild them if they are damaged."""
     try:
-        adopt_indexes(segment, index_interval_bytes)
+        use_saved_indexes(segment, index_interval_bytes)
     except DecodeError as error:
         logger.warning("rebuilding indexes: %s", error)
         rebuild_indexes(segment, index_interval_bytes)
 
 
-def adopt_indexes(segment: Segment, index_interval_bytes: int) -> None:
+def use_saved_indexes(segment: Segment, index_interval_bytes: int) -> None:
     """Use the saved indexes of a sealed segment. Raises DecodeError if they are damaged."""
     segment.indexes.check_files()
     last = segment.indexes.offsets.last()
-    if start_at(segment, segment.batches(HEADER_SIZE), last) is None:
+    if boundary_of_entry(segment, segment.batches(HEADER_SIZE), last) is None:
         raise DecodeError(f"the offset index of {segment.path}.log points elsewhere")
     if last is None:
         for position, item in walk_from(segment, segment.base_offset, is_quick=True):
             if position > index_interval_bytes and not isinstance(item, Damage):
                 raise DecodeError(f"{segment.path}{names.INDEX_SUFFIX} is empty")
     _check_last_entries(segment, last, segment.indexes.times.last())
-    _adopt_max_timestamp(segment, segment.indexes.times.last(), walked_newest=None)
+    _load_max_timestamp(segment, segment.indexes.times.last(), walked_newest=None)
 
 
-def _walk_unnoted(
+def _walk_from_entry(
     segment: Segment, entry: OffsetEntry | None, size: int
 ) -> Iterator[LocatedHeader]:
     """Walk over the batches from an offset index entry on. Raises Suspicion at damage."""
-    batches = Batches(segment.file, size, segment.base_offset, None, window_bytes=NEAR_WINDOW)
-    start = start_at(segment, batches, entry)
+    batches = BatchWalker(
+        segment.file, size, segment.base_offset, None, window_bytes=SMALL_READ_BYTES
+    )
+    start = boundary_of_entry(segment, batches, entry)
     if start is None:
         raise DecodeError(f"the offset index of {segment.path}.log points elsewhere")
     return cast("Iterator[LocatedHeader]", batches.walk(*start, is_quick=True))
 
 
-def _adopt_max_timestamp(
+def _load_max_timestamp(
     segment: Segment, last_entry: TimeEntry | None, walked_newest: TimeEntry | None
 ) -> None:
     # If the index was saved on sealing or closing, its last entry has the largest timestamp.
@@ -189,11 +191,14 @@ def _adopt_max_timestamp(
         return
     # The index has no checksum. With a timestamp that is too low, retention would delete the
     # segment early, and the followers would adopt the new log start.
-    if not (_is_newest_right(segment, is_quick=True) or _is_newest_right(segment, is_quick=False)):
+    if not (
+        _is_max_timestamp_correct(segment, is_quick=True)
+        or _is_max_timestamp_correct(segment, is_quick=False)
+    ):
         raise DecodeError(f"the time index of {segment.path}.log lacks its newest timestamp")
 
 
-def _is_newest_right(segment: Segment, *, is_quick: bool) -> bool:
+def _is_max_timestamp_correct(segment: Segment, *, is_quick: bool) -> bool:
     timestamp, newest_offset = segment.newest
     for offset in {newest_offset, segment.next_offset - 1}:
         for _, item in walk_from(segment, offset, is_quick=is_quick):

@@ -2,7 +2,7 @@
 
 An index has no checksum, so each entry is compared with the batch to which it points. `locate`,
 `boundary_before` and `time_floor` are brief, and raise Suspicion at a contradiction. `walk_from`
-and `start_for` step back to an entry that is right, however long the walk then is.
+and `find_walk_start` step back to an entry that is right, however long the walk then is.
 """
 
 from __future__ import annotations
@@ -14,9 +14,15 @@ from typing import NamedTuple
 
 from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, MAGIC, BatchHeader
-from storage.segments.checked_batches import Batches, Damage, KnownDamage, Suspicion, Walk
+from storage.segments.checked_batches import (
+    BatchWalk,
+    BatchWalker,
+    Damage,
+    KnownDamage,
+    SuspectedDamage,
+)
 from storage.segments.indexes import OffsetEntry
-from storage.segments.scan import FAR_WINDOW, NEAR_WINDOW, LocatedHeader
+from storage.segments.scan import LARGE_READ_BYTES, SMALL_READ_BYTES, LocatedHeader
 from storage.segments.segment import Segment
 
 _STEPS_BACK_MAX = 256
@@ -45,7 +51,7 @@ def locate(segment: Segment, offset: int) -> LocatedHeader:
     The batch contains `offset`, unless compaction removed that record. Its offsets, size and
     leader epoch are checked. Raises Suspicion or KnownDamage.
     """
-    for position, header in _look_up(segment, segment.indexes.offsets.floor, offset):
+    for position, header in _walk_from_index(segment, segment.indexes.offsets.floor, offset):
         if header.next_offset > offset:
             if isinstance(header, Damage):
                 raise KnownDamage(header)
@@ -58,7 +64,9 @@ def boundary_before(segment: Segment, limit: int) -> BatchBoundary:
 
     Raises Suspicion.
     """
-    for position, header in _look_up(segment, segment.indexes.offsets.floor_position, limit):
+    for position, header in _walk_from_index(
+        segment, segment.indexes.offsets.floor_position, limit
+    ):
         if position + header.size > limit:
             return BatchBoundary(position, header.base_offset)
     return BatchBoundary(segment.size, segment.next_offset)
@@ -90,24 +98,24 @@ def time_floor(segment: Segment, timestamp: int | None, end_offset: int) -> Time
         entry = index.floor_offset(end_offset - 1) if timestamp is None else index.floor(timestamp)
         before = index.floor(entry.timestamp - 1) if entry else None
     except DecodeError:
-        raise wrong_index(segment, 0) from None
+        raise wrong_index_error(segment, 0) from None
     if entry is None:
         return TimeFloor(segment.base_offset, segment.base_offset)
     entry_timestamp, entry_offset = entry
     with contextlib.suppress(KnownDamage):
         if not segment.base_offset <= entry_offset < segment.next_offset:
-            raise wrong_index(segment, entry_offset)
+            raise wrong_index_error(segment, entry_offset)
         _, header = locate(segment, entry_offset)
         if header.max_timestamp != entry_timestamp:
-            raise wrong_index(segment, entry_offset)
+            raise wrong_index_error(segment, entry_offset)
     previous_offset = before.last_offset if before else 0
     return TimeFloor(max(segment.base_offset, min(previous_offset, entry_offset)), entry_offset)
 
 
-def walk_from(segment: Segment, offset: int, *, is_quick: bool = False) -> Walk:
+def walk_from(segment: Segment, offset: int, *, is_quick: bool = False) -> BatchWalk:
     """Walk from a boundary at or below `offset`, and add the damage on the way. Blocks."""
-    batches = segment.batches(NEAR_WINDOW if is_quick else FAR_WINDOW)
-    start = start_for(segment, batches, offset)
+    batches = segment.batches(SMALL_READ_BYTES if is_quick else LARGE_READ_BYTES)
+    start = find_walk_start(segment, batches, offset)
     for position, item in batches.walk(*start, resolves=True, is_quick=is_quick):
         if isinstance(item, Damage):
             segment.add_damage([item])
@@ -120,24 +128,26 @@ def load_first_timestamp(segment: Segment) -> int | None:
     """
     if segment.first_timestamp is None and segment.size:
         first = None
-        with contextlib.suppress(Suspicion):
-            _, first = next(segment.batches(NEAR_WINDOW).walk())
+        with contextlib.suppress(SuspectedDamage):
+            _, first = next(segment.batches(SMALL_READ_BYTES).walk())
         segment.first_timestamp = first.max_timestamp if isinstance(first, BatchHeader) else -1
     return segment.first_timestamp
 
 
-def start_for(segment: Segment, batches: Batches, offset: int) -> BatchBoundary:
+def find_walk_start(segment: Segment, batches: BatchWalker, offset: int) -> BatchBoundary:
     """Return a boundary at or below `offset`, whatever is damaged."""
     with contextlib.suppress(DecodeError):
         for _ in range(_STEPS_BACK_MAX if offset > segment.base_offset else 0):
             entry = segment.indexes.offsets.floor(offset)
-            if (start := start_at(segment, batches, entry)) is not None:
+            if (start := boundary_of_entry(segment, batches, entry)) is not None:
                 return start
             offset = entry.last_offset - 1 if entry else -1
     return BatchBoundary(0, segment.base_offset)
 
 
-def start_at(segment: Segment, batches: Batches, entry: OffsetEntry | None) -> BatchBoundary | None:
+def boundary_of_entry(
+    segment: Segment, batches: BatchWalker, entry: OffsetEntry | None
+) -> BatchBoundary | None:
     """Return the start of an index entry's batch, or None if the batch contradicts the entry."""
     if entry is None:
         return BatchBoundary(0, segment.base_offset)
@@ -147,27 +157,31 @@ def start_at(segment: Segment, batches: Batches, entry: OffsetEntry | None) -> B
             and damage.base_offset <= entry.last_offset < damage.end_offset
         ):
             return BatchBoundary(damage.position, damage.base_offset)
-    header = batches.fields_at(entry.position)
+    header = batches.unchecked_header_at(entry.position)
     if header is None or header.magic != MAGIC or header.last_offset != entry.last_offset:
         return None
     return BatchBoundary(entry.position, header.base_offset)
 
 
-def _look_up(segment: Segment, floor: Callable[[int], OffsetEntry | None], key: int) -> Walk:
+def _walk_from_index(
+    segment: Segment, floor: Callable[[int], OffsetEntry | None], key: int
+) -> BatchWalk:
     """Walk briefly from the index entry `floor(key)` on. Raises Suspicion."""
-    batches, entry, start = segment.batches(NEAR_WINDOW), None, None
+    batches, entry, start = segment.batches(SMALL_READ_BYTES), None, None
     with contextlib.suppress(DecodeError):
         entry = floor(key)
-        start = start_at(segment, batches, entry)
+        start = boundary_of_entry(segment, batches, entry)
     if start is not None:
         walk = batches.walk(*start, is_quick=True)
         interval = segment.expected.config.index_interval_bytes
         yield from islice(walk, _LOOK_UP_BATCHES_MAX + interval // HEADER_SIZE)
         if next(walk, None) is None:
             return
-    raise wrong_index(segment, entry.last_offset if entry else 0)
+    raise wrong_index_error(segment, entry.last_offset if entry else 0)
 
 
-def wrong_index(segment: Segment, offset: int) -> Suspicion:
+def wrong_index_error(segment: Segment, offset: int) -> SuspectedDamage:
     offset = max(segment.base_offset, min(offset, segment.next_offset - 1))
-    return Suspicion(f"an index of {segment.path}.log contradicts it at offset {offset}", offset)
+    return SuspectedDamage(
+        f"an index of {segment.path}.log contradicts it at offset {offset}", offset
+    )

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final, Protocol
 from weakref import WeakKeyDictionary
 
-COUNT_MAX: Final = 1024
+OPEN_SEGMENTS_MAX: Final = 1024
 _ATTEMPTS_MAX: Final = 64  # in one call of `trim`
 
 
@@ -19,15 +19,15 @@ class Releasable(Protocol):
 class OpenSegments:
     """The sealed segments of one log directory whose files may be open, up to three each."""
 
-    def __init__(self, count_max: int = COUNT_MAX) -> None:
+    def __init__(self, count_max: int = OPEN_SEGMENTS_MAX) -> None:
         self.count_max = count_max
         self._closers: OrderedDict[str, Callable[[], bool]] = OrderedDict()
-        self._warm: WeakKeyDictionary[Releasable, None] = WeakKeyDictionary()
+        self._release_candidates: WeakKeyDictionary[Releasable, None] = WeakKeyDictionary()
         self._lock = threading.Lock()
 
     def limit(self, files_max: int) -> None:
         """Use less than a tenth of `files_max` descriptors."""
-        self.count_max = min(max(files_max // 32, 2), COUNT_MAX)
+        self.count_max = min(max(files_max // 32, 2), OPEN_SEGMENTS_MAX)
 
     @property
     def is_exceeded(self) -> bool:
@@ -39,16 +39,16 @@ class OpenSegments:
             self._closers[path] = close
             self._closers.move_to_end(path)
 
-    def note_warm(self, segments: Releasable) -> None:
+    def add_release_candidate(self, segments: Releasable) -> None:
         """Note that the sealed segments of a log may hold files or memory. Any thread may call
         this.
         """
         with self._lock:
-            self._warm[segments] = None
+            self._release_candidates[segments] = None
 
-    def take_warm(self) -> list[Releasable]:
+    def pop_release_candidates(self) -> list[Releasable]:
         with self._lock:
-            warm, self._warm = self._warm, WeakKeyDictionary()
+            warm, self._release_candidates = self._release_candidates, WeakKeyDictionary()
         return [*warm]
 
     def trim(self) -> None:

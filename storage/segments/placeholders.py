@@ -11,7 +11,7 @@ PLACEHOLDER_CRC_MASK: Final = 0xFF << 24
 _GIVEN_UP_SEQUENCE: Final = -2
 
 
-def placeholder(base_offset: int, end_offset: int, leader_epoch: int, size: int = 0) -> bytes:
+def build_placeholder(base_offset: int, end_offset: int, leader_epoch: int, size: int = 0) -> bytes:
     """Return the header of a batch with a wrong CRC, which every reader treats as damage.
 
     Its length includes `size` bytes that follow it.

@@ -30,7 +30,7 @@ def append_limits(active: Segment, config: LogConfig, key: LogKey) -> AppendLimi
         file,
         size=min(config.segment_bytes, config.roll_bytes),
         end_offset=active.base_offset + RELATIVE_OFFSET_MAX + 1,
-        timestamp=first + age_ms_max(active, config, key),
+        timestamp=first + segment_age_ms_max(active, config, key),
         index_bytes=config.segment_index_bytes,
     )
 
@@ -54,7 +54,7 @@ def must_roll(
     )
 
 
-def age_ms_max(active: Segment, config: LogConfig, key: LogKey) -> int:
+def segment_age_ms_max(active: Segment, config: LogConfig, key: LogKey) -> int:
     """How long after its first batch a segment accepts batches (inclusive)."""
     limit_ms = config.segment_ms
     if config.segment_jitter_ms:
@@ -74,7 +74,7 @@ def _is_old(
     As in Kafka, the timestamps of the records decide. Old data that is written again is therefore
     split into segments as before, and retention by time can delete whole segments of it.
     """
-    limit_ms = age_ms_max(active, config, key)
+    limit_ms = segment_age_ms_max(active, config, key)
     first = load_first_timestamp(active)
     if first is not None and first >= 0 and header.max_timestamp >= 0:
         return header.max_timestamp - first > limit_ms

@@ -28,28 +28,28 @@ from ottla.record.batch import (
 _FIELDS: Final = Struct(">8xIi6xB12xqq")
 # Base offset, last offset delta.
 _OFFSETS: Final = Struct(">q15xi")
-_OF_TRANSACTIONS: Final = TRANSACTIONAL_BIT | CONTROL_BIT
-_RECENT_MAX: Final = 100
+_TRANSACTION_BITS: Final = TRANSACTIONAL_BIT | CONTROL_BIT
+_RECENT_TRANSACTIONAL_MAX: Final = 100
 """This many of the last transactional batches matter too, because aborted records do not count as
 lag.
 """
 
-Mark: TypeAlias = tuple[int, int, int, int, int]
+IndexCandidate: TypeAlias = tuple[int, int, int, int, int]
 """A batch that may get an index entry or end a block: its position, its end, its last offset, the
 largest timestamp of the run so far, and the last offset of that timestamp's batch."""
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
+class BatchRun:
     """Consecutive batches of one leader epoch, with the positions of those that need work."""
 
     batches: memoryview
     count: int
-    marks: list[Mark]
+    marks: list[IndexCandidate]
     """The batches that may get an index entry or end a block. The last mark is the run's last
     batch.
     """
-    of_producers: list[int]
+    producer_positions: list[int]
     """The positions of the batches that determine the producers' state, ascending."""
 
     @property
@@ -58,7 +58,7 @@ class Run:
         return read_header(self.batches, position)
 
 
-def read_run(data: memoryview, size_max: int, gap: int, batches_kept: int) -> Run:
+def read_run(data: memoryview, size_max: int, gap: int, batches_kept: int) -> BatchRun:
     """Return the run at the start of `data`: its first batch, and more up to `size_max` bytes.
 
     A batch is marked if it begins more than `gap` bytes after the last marked one. The last
@@ -75,11 +75,13 @@ def read_run(data: memoryview, size_max: int, gap: int, batches_kept: int) -> Ru
         raise DecodeError("a batch has an incomplete header") from None
 
 
-def _read_run(data: memoryview, size_max: int, run_epoch: int, gap: int, batches_kept: int) -> Run:
+def _read_run(
+    data: memoryview, size_max: int, run_epoch: int, gap: int, batches_kept: int
+) -> BatchRun:
     unpack = _FIELDS.unpack_from
     by_producer: defaultdict[int, list[int]] = defaultdict(list)
-    transactions = _Transactions()
-    marks: list[Mark] = []
+    transactions = _TransactionPositions()
+    marks: list[IndexCandidate] = []
     max_timestamp, max_timestamp_position = -1, 0
     position, last, mark_after = 0, 0, gap
     while position < size_max:
@@ -89,38 +91,42 @@ def _read_run(data: memoryview, size_max: int, run_epoch: int, gap: int, batches
             break
         if timestamp > max_timestamp:
             max_timestamp, max_timestamp_position = timestamp, position
-        if not attributes & _OF_TRANSACTIONS or transactions.note(
+        if not attributes & _TRANSACTION_BITS or transactions.note(
             position, producer_id, attributes
         ):
             by_producer[producer_id].append(position)
         if position > mark_after:
-            marks.append(_mark(data, position, end, max_timestamp, max_timestamp_position))
+            marks.append(
+                _index_candidate(data, position, end, max_timestamp, max_timestamp_position)
+            )
             mark_after = position + gap
         last, position = position, end
     if mark_after != last + gap or not marks:
-        marks.append(_mark(data, last, position, max_timestamp, max_timestamp_position))
+        marks.append(_index_candidate(data, last, position, max_timestamp, max_timestamp_position))
     count = transactions.marker_count + sum(map(len, by_producer.values()))
     latest_positions = (
         at for key, found in by_producer.items() if key >= 0 for at in found[-batches_kept:]
     )
     positions = {*latest_positions, *transactions.ends, *transactions.recent}
-    return Run(data[:position], count, marks, sorted(positions))
+    return BatchRun(data[:position], count, marks, sorted(positions))
 
 
-def _mark(data: memoryview, position: int, end: int, newest: int, newest_position: int) -> Mark:
+def _index_candidate(
+    data: memoryview, position: int, end: int, newest: int, newest_position: int
+) -> IndexCandidate:
     base_offset, delta = _OFFSETS.unpack_from(data, position)
     newest_base_offset, newest_delta = _OFFSETS.unpack_from(data, newest_position)
     return position, end, base_offset + delta, newest, newest_base_offset + newest_delta
 
 
-class _Transactions:
+class _TransactionPositions:
     """The positions of the batches at both `ends` of each transaction, and of the `recent` ones."""
 
     __slots__ = ("_begun", "ends", "marker_count", "recent")
 
     def __init__(self) -> None:
         self.ends: list[int] = []
-        self.recent: deque[int] = deque(maxlen=_RECENT_MAX)
+        self.recent: deque[int] = deque(maxlen=_RECENT_TRANSACTIONAL_MAX)
         self.marker_count = 0
         self._begun: set[int] = set()
 

@@ -22,7 +22,7 @@ from typing import Final, TypeAlias
 from crc32c import crc32c
 
 from ottla.record.batch import BatchHeader
-from storage.segments.checked_batches import Batches
+from storage.segments.checked_batches import BatchWalker
 from storage.vfs import OpenMode, Vfs, VfsFile, write_all
 
 _FIELDS: Final = Struct(">II")
@@ -75,7 +75,7 @@ class OffsetsWriter:
 class SavedOffsets:
     """Compares the batches of one walk with the file. Blocks. An unreadable file is ignored."""
 
-    def __init__(self, vfs: Vfs, path: str, batches: Batches) -> None:
+    def __init__(self, vfs: Vfs, path: str, batches: BatchWalker) -> None:
         self._vfs = vfs
         self._path = path
         self._batches = batches
@@ -95,7 +95,7 @@ class SavedOffsets:
             _, relative, check = entry
             saved = self._batches.base_offset + relative
             if saved != offset and crc32c(_FIELDS.pack(position, relative), header.crc) == check:
-                next_header = self._batches.fields_at(position + header.size)
+                next_header = self._batches.unchecked_header_at(position + header.size)
                 end = saved + count
                 fits = (
                     end <= next_header.base_offset
@@ -117,7 +117,7 @@ class SavedOffsets:
         return None
 
 
-def read_entries(vfs: Vfs, path: str, batches: Batches, position: int) -> Iterator[SavedEntry]:
+def read_entries(vfs: Vfs, path: str, batches: BatchWalker, position: int) -> Iterator[SavedEntry]:
     """Yield the file's entries from the segment's byte `position` on.
 
     This is not a method, because the reference cycle would keep the files open after the walk.

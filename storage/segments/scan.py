@@ -11,14 +11,14 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, LENGTH_OVERHEAD, BatchHeader, read_header
 from storage.vfs import VfsFile
 
-NEAR_WINDOW = 4096
+SMALL_READ_BYTES = 4096
 """Bytes per read if the wanted batch is near, within an index interval."""
-FAR_WINDOW = 64 << 10
+LARGE_READ_BYTES = 64 << 10
 UNREADABLE_PAGES_MAX = 16
 """The most unreadable pages in one read. With more, the disk counts as failed."""
 _PAGE_BYTES = 4096
 _LENGTH = Struct(">8xI")
-_UNREADABLE = b"\xa5"  # not zero, which may be the right content
+_UNREADABLE_FILLER = b"\xa5"  # not zero, which may be the right content
 
 
 LocatedHeader: TypeAlias = tuple[int, BatchHeader]
@@ -39,7 +39,7 @@ def read_pages(file: VfsFile, size: int, position: int) -> bytes:
             try:
                 pages.append(file.pread(_PAGE_BYTES, page))
             except OSError:
-                pages.append(_UNREADABLE * _PAGE_BYTES)
+                pages.append(_UNREADABLE_FILLER * _PAGE_BYTES)
                 if (failures := failures + 1) > UNREADABLE_PAGES_MAX:
                     raise
         if failures in (0, len(pages)):
@@ -48,7 +48,7 @@ def read_pages(file: VfsFile, size: int, position: int) -> bytes:
 
 
 def walk_headers(
-    file: VfsFile, position: int, end: int, window_size: int = FAR_WINDOW
+    file: VfsFile, position: int, end: int, window_size: int = LARGE_READ_BYTES
 ) -> Iterator[LocatedHeader]:
     """Yield (position, header) of each batch from `position` up to `end`, without a CRC check.
 

@@ -1,7 +1,7 @@
 """Finds batches and records in segments on disk.
 
 A search by time can read many batch headers, and all records of a large batch. These parts are
-`computed` (lookups.py), and read no batch at or above the end offset of the search.
+`compute_for_lookup` (lookups.py), and read no batch at or above the end offset of the search.
 
 A search raises KnownDamage if its result is next to a damaged range. It passes over other ranges,
 which can hold an earlier result only if timestamps are out of order. With `is_exact` it does not.
@@ -19,26 +19,26 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, BatchHeader
 from ottla.record.compression import DECOMPRESSED_BYTES_MAX
 from ottla.record.spans import iter_spans
-from storage.lookups import computed
+from storage.lookups import compute_for_lookup
 from storage.process.slicing import SLICED, Pace
-from storage.process.threads import unpacked
-from storage.segments.checked_batches import Batches, Damage, KnownDamage, Walk
+from storage.process.threads import decompressed_records
+from storage.segments.checked_batches import BatchWalk, BatchWalker, Damage, KnownDamage
 from storage.segments.indexes import TimeEntry
 from storage.segments.locating import (
     BatchBoundary,
     boundary_before,
+    find_walk_start,
     load_first_timestamp,
     locate,
-    start_for,
     time_floor,
 )
-from storage.segments.scan import NEAR_WINDOW
+from storage.segments.scan import SMALL_READ_BYTES
 from storage.segments.segment import Segment, SliceEnd
 from storage.segments.slices import LogSlice
 from storage.segments.transaction_index import AbortedTransaction
 
 
-class Found(NamedTuple):
+class TimestampAndOffset(NamedTuple):
     """The record that a search by timestamp has found."""
 
     timestamp: int
@@ -46,14 +46,14 @@ class Found(NamedTuple):
     leader_epoch: int
 
 
-REMEMBERED_MAX: Final = 4_096
-_UNUSED_SHARE: Final = 16
+CACHED_RESULTS_MAX: Final = 4_096
+_BLOCK_SLACK_DIVISOR: Final = 16
 """To end with a block, a slice may be up to 1/16 smaller than allowed."""
 _HEADER_STEPS: Final = 4
-_BRIEF_BYTES_MAX: Final = 4 << 20
+_TRANSACTION_SCAN_BYTES_MAX: Final = 4 << 20
 _TIMESTAMP_MAX: Final = 2**63 - 1
 
-_remembered: Final[OrderedDict[Hashable, Found | None]] = OrderedDict()
+_cached_results: Final[OrderedDict[Hashable, TimestampAndOffset | None]] = OrderedDict()
 """The results of long searches in one batch, oldest first. Monitoring tools repeat a search."""
 
 
@@ -98,7 +98,7 @@ def _block_end(segment: Segment, limit: int, max_bytes: int) -> BatchBoundary | 
     if (blocks := segment.checksums.loaded_blocks) is None or segment.damage:
         return None
     position, offset, _, _ = blocks.floor(limit)
-    is_near = limit - position < max_bytes // _UNUSED_SHARE
+    is_near = limit - position < max_bytes // _BLOCK_SLACK_DIVISOR
     return BatchBoundary(position, offset) if is_near else None
 
 
@@ -110,7 +110,7 @@ def find_timestamp(
     *,
     is_exact: bool = True,
     skipped: int = 0,
-) -> Found | None:
+) -> TimestampAndOffset | None:
     """Return the first record at or after `timestamp`.
 
     Only offsets in [`log_start_offset`, `end_offset`) count. Returns None if there is no such
@@ -126,12 +126,12 @@ def find_timestamp(
             raise KnownDamage(segment.damage[0])
         if segment.max_timestamp < timestamp and not (
             segment.has_unindexed_damage
-            and _may_follow(segments[number + 1 : number + 2], timestamp)
+            and _may_begin_at_or_after(segments[number + 1 : number + 2], timestamp)
         ):
             continue
         first, lowest = (max(log_start_offset, at) for at in time_floor(segment, timestamp, 0))
-        span = _Span.of_segment(segment, first, lowest, end_offset, is_exact)
-        found = computed(
+        span = _SearchRange.of_segment(segment, first, lowest, end_offset, is_exact)
+        found = compute_for_lookup(
             (span.key, timestamp, log_start_offset),
             partial(span.first_record, timestamp, log_start_offset),
         )
@@ -140,7 +140,7 @@ def find_timestamp(
     return None
 
 
-def _may_follow(following: Sequence[Segment], timestamp: int) -> bool:
+def _may_begin_at_or_after(following: Sequence[Segment], timestamp: int) -> bool:
     """Whether the next segment, if there is one, may begin at or after `timestamp`."""
     first = load_first_timestamp(following[0]) if following else None
     return first is None or not 0 <= first < timestamp
@@ -148,7 +148,7 @@ def _may_follow(following: Sequence[Segment], timestamp: int) -> bool:
 
 def find_max_timestamp(
     segments: Sequence[Segment], log_start_offset: int, end_offset: int, *, is_exact: bool = True
-) -> Found | None:
+) -> TimestampAndOffset | None:
     """Return the first record with the largest timestamp.
 
     Only offsets below `end_offset` count, in whole segments from the log start on. Returns None if
@@ -166,8 +166,8 @@ def find_max_timestamp(
             raise KnownDamage(segment.damage[-1])
         if found.last_offset >= end_offset:
             first, lowest = time_floor(segment, None, end_offset)
-            span = _Span.of_segment(segment, first, lowest, end_offset, is_exact)
-            found = computed(span.key, span.max_timestamp)
+            span = _SearchRange.of_segment(segment, first, lowest, end_offset, is_exact)
+            found = compute_for_lookup(span.key, span.max_timestamp)
         if found.timestamp > max_timestamp:
             max_timestamp, best = found.timestamp, (found, segment)
     if best is None:
@@ -176,26 +176,30 @@ def find_max_timestamp(
     _, header = locate(segment, last_offset)
     found_record = find_timestamp([segment], timestamp, 0, header.next_offset, is_exact=is_exact)
     # Compaction may have removed the record, but the batch header still has its timestamp.
-    return found_record or Found(timestamp, header.last_offset, header.leader_epoch)
+    return found_record or TimestampAndOffset(timestamp, header.last_offset, header.leader_epoch)
 
 
-def find_timestamp_in(batches: LogSlice, timestamp: int, first_offset: int) -> Found | None:
+def find_timestamp_in(
+    batches: LogSlice, timestamp: int, first_offset: int
+) -> TimestampAndOffset | None:
     """Return the first record of a slice at or after `timestamp`, from `first_offset` on."""
-    span = _Span.of_slice(batches)
-    return computed(
+    span = _SearchRange.of_slice(batches)
+    return compute_for_lookup(
         (span.key, timestamp, first_offset), partial(span.first_record, timestamp, first_offset)
     )
 
 
-def find_max_timestamp_in(batches: LogSlice, first_offset: int) -> Found | None:
+def find_max_timestamp_in(batches: LogSlice, first_offset: int) -> TimestampAndOffset | None:
     """Return the first record of a slice with the largest timestamp. Records below `first_offset`
     do not count.
     """
-    span = _Span.of_slice(batches)
-    timestamp, last_offset = computed(span.key, span.max_timestamp)
+    span = _SearchRange.of_slice(batches)
+    timestamp, last_offset = compute_for_lookup(span.key, span.max_timestamp)
     if timestamp < 0:
         return None
-    return find_timestamp_in(batches, timestamp, first_offset) or Found(timestamp, last_offset, -1)
+    return find_timestamp_in(batches, timestamp, first_offset) or TimestampAndOffset(
+        timestamp, last_offset, -1
+    )
 
 
 def find_aborted(
@@ -223,23 +227,23 @@ def may_be_transactional(segment: Segment, offset: int, end_offset: int) -> bool
     if not segment.base_offset <= offset < end_offset <= segment.next_offset:
         return True
     batches = segment.batches()
-    first, start_offset = start_for(segment, batches, offset)
+    first, start_offset = find_walk_start(segment, batches, offset)
     for position, item in batches.walk(first, start_offset, is_quick=True):
         if item.next_offset > offset and (isinstance(item, Damage) or item.is_transactional):
             return True
         if item.next_offset >= end_offset:
             return False
-        if position - first > _BRIEF_BYTES_MAX:
+        if position - first > _TRANSACTION_SCAN_BYTES_MAX:
             break
     return True
 
 
 @dataclass(frozen=True, slots=True)
-class _Span:
+class _SearchRange:
     """The batches from a boundary on that begin below `end_offset`."""
 
     name: Hashable
-    batches: Batches
+    batches: BatchWalker
     start: BatchBoundary
     """The position and the offset of the first batch."""
     end_offset: int
@@ -250,19 +254,21 @@ class _Span:
     @classmethod
     def of_segment(
         cls, segment: Segment, offset: int, lowest: int, end_offset: int, is_exact: bool
-    ) -> _Span:
+    ) -> _SearchRange:
         try:
             position, header = locate(segment, offset)
             start = BatchBoundary(position, header.base_offset)
         except KnownDamage as known:
             start = BatchBoundary(known.damage.position, known.damage.base_offset)
         name, end_offset = (segment, segment.changes), min(end_offset, segment.next_offset)
-        return cls(name, segment.batches(NEAR_WINDOW), start, end_offset, lowest, is_exact)
+        return cls(name, segment.batches(SMALL_READ_BYTES), start, end_offset, lowest, is_exact)
 
     @classmethod
-    def of_slice(cls, found: LogSlice) -> _Span:
+    def of_slice(cls, found: LogSlice) -> _SearchRange:
         offset, end = found.base_offset, found.position + found.size
-        batches = Batches(found.file, end, offset, found.end_offset, window_bytes=NEAR_WINDOW)
+        batches = BatchWalker(
+            found.file, end, offset, found.end_offset, window_bytes=SMALL_READ_BYTES
+        )
         return cls(
             (found.file.path, offset),
             batches,
@@ -274,14 +280,18 @@ class _Span:
     def key(self) -> Hashable:
         return self.name, self.start, self.end_offset, self.is_exact
 
-    def first_record(self, timestamp: int, first_offset: int, pace: Pace) -> Found | None:
+    def first_record(
+        self, timestamp: int, first_offset: int, pace: Pace
+    ) -> TimestampAndOffset | None:
         damage = None
         for position, header in self._walk(pace):
             if isinstance(header, Damage):
                 damage = damage or header
                 continue
             if header.max_timestamp >= timestamp and header.next_offset > first_offset:
-                found = _in_batch(self.batches, position, header, timestamp, first_offset, pace)
+                found = _find_in_batch(
+                    self.batches, position, header, timestamp, first_offset, pace
+                )
                 if found is not None:
                     if damage and found.offset == header.base_offset:
                         break
@@ -299,7 +309,7 @@ class _Span:
                 timestamp, last_offset = header.max_timestamp, header.last_offset
         return TimeEntry(timestamp, last_offset)
 
-    def _walk(self, pace: Pace) -> Walk:
+    def _walk(self, pace: Pace) -> BatchWalk:
         self.batches.pace = pace
         for position, item in self.batches.walk(*self.start):
             if item.base_offset >= self.end_offset:
@@ -312,21 +322,21 @@ class _Span:
             yield position, item
             if item.next_offset >= self.end_offset:
                 return  # the next batch may have been truncated meanwhile
-            pace.step(_HEADER_STEPS + item.size // NEAR_WINDOW)
+            pace.step(_HEADER_STEPS + item.size // SMALL_READ_BYTES)
 
 
-def _in_batch(
-    batches: Batches,
+def _find_in_batch(
+    batches: BatchWalker,
     position: int,
     header: BatchHeader,
     timestamp: int,
     first_offset: int,
     pace: Pace,
-) -> Found | None:
+) -> TimestampAndOffset | None:
     """Find the first record of a batch at or after `timestamp` and at or above `first_offset`."""
     first_offset = max(header.base_offset, first_offset)
     if header.log_append_time:
-        return Found(header.max_timestamp, first_offset, header.leader_epoch)
+        return TimestampAndOffset(header.max_timestamp, first_offset, header.leader_epoch)
     # The key describes the content, so no change of the log makes a result wrong.
     key = (
         batches.file.path,
@@ -337,32 +347,32 @@ def _in_batch(
         timestamp,
         first_offset,
     )
-    if key in _remembered:
-        return _remembered[key]
+    if key in _cached_results:
+        return _cached_results[key]
     records = batches.read(position + HEADER_SIZE, header.size - HEADER_SIZE)
     try:
-        found = _in_records(records, header, timestamp, first_offset, pace)
+        found = _find_in_records(records, header, timestamp, first_offset, pace)
     except DecodeError:
         # The CRC was correct, so the producer sent the batch like this. The start of the batch is a
         # safe result, because no record at or after the timestamp lies before it.
-        found = Found(header.max_timestamp, first_offset, header.leader_epoch)
+        found = TimestampAndOffset(header.max_timestamp, first_offset, header.leader_epoch)
     if pace is SLICED:
-        _remembered[key] = found
-        if len(_remembered) > REMEMBERED_MAX:
-            _remembered.popitem(last=False)
+        _cached_results[key] = found
+        if len(_cached_results) > CACHED_RESULTS_MAX:
+            _cached_results.popitem(last=False)
     return found
 
 
-def _in_records(
+def _find_in_records(
     records: memoryview, header: BatchHeader, timestamp: int, first_offset: int, pace: Pace
-) -> Found | None:
-    with unpacked(records, header.compression, DECOMPRESSED_BYTES_MAX, pace) as data:
+) -> TimestampAndOffset | None:
+    with decompressed_records(records, header.compression, DECOMPRESSED_BYTES_MAX, pace) as data:
         for _, _, offset_delta, timestamp_delta, _, _ in iter_spans(data, header):
             record_timestamp = header.base_timestamp + timestamp_delta
             if record_timestamp > _TIMESTAMP_MAX:
                 raise DecodeError("a record's timestamp does not fit 64 bits")
             if record_timestamp >= timestamp and header.base_offset + offset_delta >= first_offset:
-                return Found(
+                return TimestampAndOffset(
                     record_timestamp, header.base_offset + offset_delta, header.leader_epoch
                 )
             pace.step(1)

@@ -26,21 +26,21 @@ from storage import names
 from storage.config import LogConfig
 from storage.errors import DISK_FULL, NO_DESCRIPTOR, IndexesNotSaved
 from storage.segments.checked_batches import (
-    Batches,
+    BatchWalker,
     Damage,
     Epochs,
-    NoFile,
+    MissingFile,
 )
-from storage.segments.checksums import Checksums, Sums
-from storage.segments.entries import NO_BATCHES, Content, SegmentEntry
+from storage.segments.checksums import RunningChecksums, SegmentChecksums
+from storage.segments.entries import NO_BATCHES, SegmentContent, SegmentEntry
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.indexes import (
     RELATIVE_OFFSET_MAX,
     OffsetEntry,
     TimeEntry,
 )
-from storage.segments.runs import Run
-from storage.segments.scan import FAR_WINDOW
+from storage.segments.runs import BatchRun
+from storage.segments.scan import LARGE_READ_BYTES
 from storage.segments.segment_files import SegmentFiles
 from storage.segments.slices import FirstBatch
 from storage.segments.sparse_indexes import SparseIndexes
@@ -48,7 +48,7 @@ from storage.segments.transaction_index import AbortedTransaction, TransactionIn
 from storage.segments.write_queue import QueuedFile, WriteQueue
 from storage.vfs import Buffer, Vfs, VfsFile, write_all
 
-RANGES_MAX = 256
+DAMAGED_RANGES_MAX = 256
 """The most damaged ranges in a segment. Beyond that, the nearest ranges are joined with what lies
 between them.
 """
@@ -56,19 +56,19 @@ _BOUNDARIES_MAX = 256  # 16 bytes each; above this, the older half is dropped
 
 
 @dataclass(slots=True)
-class Scrubbed:
+class ScrubProgress:
     """The checksums of the part of a segment that a scrub has read, from its first batch on."""
 
-    headers: Sums
+    headers: RunningChecksums
     """A digest of headers. It stays behind if a piece is checked by its blocks."""
-    blocks: Sums
+    blocks: RunningChecksums
     changes: int
     """The value of `Segment.changes` when the pieces were read."""
     has_abort_marker: bool = False
 
 
 @dataclass(slots=True)
-class Expected:
+class BatchExpectations:
     """What the batches of a log are checked against. Its segments share one object."""
 
     config: LogConfig = field(default_factory=LogConfig)
@@ -77,7 +77,7 @@ class Expected:
     """Whether new segments get the checksums of blocks: from `metadata.version` 30 on."""
 
 
-_ANYTHING = Expected()
+_NO_EXPECTATIONS = BatchExpectations()
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,12 +155,12 @@ class Segment:
         self.base_offset = base_offset
         self.next_offset = next_offset
         self.size = size
-        self.checksums = Checksums(self.files, base_offset)
+        self.checksums = SegmentChecksums(self.files, base_offset)
         self.boundaries: array[int] | None = None
         """Offset and position after each of the newest batches, alternating. With them, reads at
         the end of the log need no index. Only the active segment has them."""
         self.limits: AppendLimits | None = None  # if None, the next append computes them
-        self.scrubbed: Scrubbed | None = None
+        self.scrubbed: ScrubProgress | None = None
         self.sealed = False
         self.dirty = False  # part of the segment is not synced
         self.removed = False  # the files have been renamed for deletion
@@ -171,7 +171,7 @@ class Segment:
         self.first_timestamp: int | None = None  # the first batch's max timestamp; for segment.ms
         self.max_timestamp = -1
         self.max_timestamp_offset = base_offset  # last offset of the batch with `max_timestamp`
-        self.expected = _ANYTHING
+        self.expected = _NO_EXPECTATIONS
         self.damage: tuple[Damage, ...] = ()  # ascending
         # Whether a scrub could not compare the index entries of a damaged range.
         self.has_unchecked_entries = False
@@ -211,7 +211,7 @@ class Segment:
         return segment
 
     @property
-    def content(self) -> Content | None:
+    def content(self) -> SegmentContent | None:
         """What the file should hold, or None if that is unknown."""
         return self.checksums.content
 
@@ -282,7 +282,7 @@ class Segment:
             self.max_timestamp = header.max_timestamp
             self.max_timestamp_offset = self.next_offset - 1
         if not self.size:
-            self._note_first(header)
+            self._note_first_batch(header)
         if batch is None:
             self.checksums.replace(None)
         elif (sums := self.checksums.sums) is not None:
@@ -297,13 +297,13 @@ class Segment:
             if len(self.boundaries) > 2 * _BOUNDARIES_MAX:
                 del self.boundaries[:_BOUNDARIES_MAX]
 
-    def note_run(self, run: Run, index_interval_bytes: int) -> None:
+    def note_run(self, run: BatchRun, index_interval_bytes: int) -> None:
         """Update sizes, offsets, indexes and checksums for a run of batches. Only its marks can get
         index entries.
         """
         start, indexes = self.size, self.indexes
         if not start:
-            self._note_first(read_header(run.batches))
+            self._note_first_batch(read_header(run.batches))
         if (sums := self.checksums.sums) is not None:
             sums.add_run(run)
         indexed = -indexes.unindexed_bytes
@@ -321,11 +321,11 @@ class Segment:
         if self.boundaries is not None:
             self.boundaries[:] = array("q", (self.next_offset, self.size))
 
-    def _note_first(self, header: BatchHeader) -> None:
+    def _note_first_batch(self, header: BatchHeader) -> None:
         self.first_timestamp = header.max_timestamp
         if self.content is not None:
             has_blocks = self.expected.has_blocks
-            self.checksums.replace(Sums.empty(self.base_offset, has_blocks=has_blocks))
+            self.checksums.replace(RunningChecksums.empty(self.base_offset, has_blocks=has_blocks))
 
     def _index_batch(self) -> None:
         self.indexes.append(
@@ -376,7 +376,7 @@ class Segment:
             return False
         ranges = sorted([*self.damage, *new], key=lambda damage: damage.base_offset)
         distances = sorted(b.position - a.position - a.size for a, b in pairwise(ranges))
-        joined_max = distances[-RANGES_MAX] if len(ranges) > RANGES_MAX else -1
+        joined_max = distances[-DAMAGED_RANGES_MAX] if len(ranges) > DAMAGED_RANGES_MAX else -1
         merged = ranges[:1]
         for damage in ranges[1:]:
             last = merged[-1]
@@ -414,9 +414,9 @@ class Segment:
         if self.on_repaired is not None:
             self.on_repaired()
 
-    def with_file(self, file: VfsFile, damage: Sequence[Damage]) -> Segment:
+    def copy_with_file(self, file: VfsFile, damage: Sequence[Damage]) -> Segment:
         """Return a sealed segment with the same offsets in another file. It needs indexes."""
-        copy = self.empty_twin()
+        copy = self.empty_copy()
         copy.files.log, copy.size, copy.next_offset = file, file.size(), self.next_offset
         copy.damage, copy.transactions, copy.sealed = tuple(damage), self.transactions, True
         return copy
@@ -431,16 +431,18 @@ class Segment:
 
     # Reading
 
-    def batches(self, window_bytes: int = FAR_WINDOW, epochs: Epochs | None = None) -> Batches:
+    def batches(
+        self, window_bytes: int = LARGE_READ_BYTES, epochs: Epochs | None = None
+    ) -> BatchWalker:
         """Return a walker over the segment's present batches, which any thread may use."""
         try:
             file = self.file
         except FileNotFoundError:
             if self.removed or not self.files.vfs.is_dir(self.files.folder):
                 raise
-            file = cast(VfsFile, NoFile(self.file_path(names.LOG_SUFFIX)))
+            file = cast(VfsFile, MissingFile(self.file_path(names.LOG_SUFFIX)))
         config = self.expected.config
-        batches = Batches(
+        batches = BatchWalker(
             file,
             self.size,
             self.base_offset,
@@ -451,10 +453,10 @@ class Segment:
             batch_bytes_max=config.max_message_bytes,
             window_bytes=window_bytes,
         )
-        batches.indexed = self._indexed
+        batches.indexed = self._index_entry_before
         return batches
 
-    def _indexed(self, position: int) -> OffsetEntry | None:
+    def _index_entry_before(self, position: int) -> OffsetEntry | None:
         return None if self.removed else self.indexes.offsets.floor_position(position)
 
     @property
@@ -462,7 +464,7 @@ class Segment:
         """The largest timestamp, and the last offset of its batch."""
         return TimeEntry(self.max_timestamp, self.max_timestamp_offset)
 
-    def empty_twin(self) -> Segment:
+    def empty_copy(self) -> Segment:
         """Return a segment with the same names and without batches, to be indexed anew."""
         files, offset = self.files, self.base_offset
         twin = Segment(
@@ -491,14 +493,14 @@ class Segment:
             file.fsync()
             if self.removed or not self.files.is_created:
                 return False
-            return self._save_all(closing=closing)
+            return self._save_index_files(closing=closing)
         except FileNotFoundError:
             # A truncation may remove the files while they are being saved.
             if not (self.removed or self.damage):
                 raise
         return False
 
-    def index_newest(self) -> None:
+    def index_max_timestamp(self) -> None:
         """Add the largest timestamp so far to the time index, for `resume_indexes`."""
         self.indexes.finish(self.newest)
         self.checksums.end_block()
@@ -510,13 +512,17 @@ class Segment:
         Like `flush`, this runs in a worker thread, and only once at a time for each segment.
         """
         try:
-            return not self.removed and self.files.is_created and self._save_all(is_growing=True)
+            return (
+                not self.removed
+                and self.files.is_created
+                and self._save_index_files(is_growing=True)
+            )
         except FileNotFoundError:
             if not self.removed:
                 raise
         return False
 
-    def _save_all(self, *, closing: bool = False, is_growing: bool = False) -> bool:
+    def _save_index_files(self, *, closing: bool = False, is_growing: bool = False) -> bool:
         try:
             has_created_files = self.transactions.save()
             if self.sealed or closing or is_growing:

@@ -29,7 +29,7 @@ from storage import names
 from storage.ballast import with_ballast
 from storage.segments import search
 from storage.segments.checked_batches import Damage
-from storage.segments.cut_files import Keeper
+from storage.segments.cut_files import CutFileWriter
 from storage.segments.open_segments import OpenSegments
 from storage.segments.segment import Segment
 from storage.segments.segment_summary import SegmentSummary
@@ -48,7 +48,7 @@ class _RemovedFile(NamedTuple):
     path: str
 
 
-class Segments:
+class SegmentList:
     """The segments of one log. There is always at least one."""
 
     __slots__ = (
@@ -59,9 +59,9 @@ class Segments:
         "_folder",
         "_on_open",
         "_open",
+        "_removed_files",
         "_segments",
         "_summary",
-        "_unlinked_later",
         "_vfs",
         "_writes",
         "active",
@@ -82,7 +82,7 @@ class Segments:
         self._segments = segments
         self._summary = SegmentSummary()
         self._bases = [segment.base_offset for segment in segments]
-        self._unlinked_later: list[_RemovedFile] = []
+        self._removed_files: list[_RemovedFile] = []
         self._open = open_segments or OpenSegments()
         # The reference is weak, or the files of a removed log would stay open.
         self._on_open = partial(_note_open, self._open, weakref.ref(self))
@@ -91,7 +91,7 @@ class Segments:
             if segment.files.log is not None and segment is not segments[-1]:
                 self._on_open(segment)
         if len(segments) > 1:
-            self._open.note_warm(self)
+            self._open.add_release_candidate(self)
         self._set_active()
 
     def _set_active(self) -> None:
@@ -168,7 +168,7 @@ class Segments:
             segment.files.is_used or segment.dirty or segment.files.log is not None
             for segment in rolled
         ):
-            self._open.note_warm(self)
+            self._open.add_release_candidate(self)
         if not must_wait:
             for segment in rolled:
                 segment.release()
@@ -210,20 +210,20 @@ class Segments:
 
     def at(self, offset: int) -> Segment:
         """Return the segment that holds `offset`, or the nearest one."""
-        return self._segments[self._number_at(offset)]
+        return self._segments[self._index_at(offset)]
 
-    def _number_at(self, offset: int) -> int:
+    def _index_at(self, offset: int) -> int:
         return max(bisect_right(self._bases, offset) - 1, 0)
 
     def bytes_from(self, offset: int) -> int:
         """Return the size of the segment that holds `offset` and of all later ones."""
-        return self._summary.bytes_from(self._segments, self._number_at(offset))
+        return self._summary.bytes_from(self._segments, self._index_at(offset))
 
-    def with_aborts(self, offset: int) -> Iterator[Segment]:
+    def segments_with_aborts(self, offset: int) -> Iterator[Segment]:
         """Yield the segments that may have abort markers at or above `offset`."""
         if offset < self.active.base_offset:
-            self._open.note_warm(self)
-        return self._summary.with_aborts(self._segments, self._number_at(offset))
+            self._open.add_release_candidate(self)
+        return self._summary.segments_with_aborts(self._segments, self._index_at(offset))
 
     def may_be_transactional(self, offset: int, end_offset: int) -> bool:
         """Return False if a brief read shows that no batch in [`offset`, `end_offset`) is
@@ -233,13 +233,14 @@ class Segments:
 
     def find_timestamp(
         self, timestamp: int, start_offset: int, end_offset: int, *, is_exact: bool
-    ) -> search.Found | None:
+    ) -> search.TimestampAndOffset | None:
         """Return the first record at or after `timestamp` in [`start_offset`, `end_offset`), or
         None.
         """
         segments = self._segments
         first = max(
-            self._summary.first_reaching(segments, timestamp), self._number_at(start_offset)
+            self._summary.first_index_for_timestamp(segments, timestamp),
+            self._index_at(start_offset),
         )
         return search.find_timestamp(
             segments, timestamp, start_offset, end_offset, is_exact=is_exact, skipped=first
@@ -247,10 +248,10 @@ class Segments:
 
     def find_max_timestamp(
         self, start_offset: int, end_offset: int, *, is_exact: bool
-    ) -> search.Found | None:
+    ) -> search.TimestampAndOffset | None:
         """Return the first record with the largest timestamp below `end_offset`, or None."""
-        segments, last = self._segments, self._number_at(end_offset)
-        newest = self._summary.newest_before(segments, last)
+        segments, last = self._segments, self._index_at(end_offset)
+        newest = self._summary.max_timestamp_index_before(segments, last)
         if newest is not None and segments[newest].next_offset > start_offset:
             segments = [segments[newest], segments[last]]
         return search.find_max_timestamp(segments, start_offset, end_offset, is_exact=is_exact)
@@ -267,7 +268,7 @@ class Segments:
             kept_count += 1
         if kept_count < len(self._segments):
             while len(self._segments) > kept_count:
-                self._take_out(self._segments.pop(), unlink_ms)
+                self._mark_deleted(self._segments.pop(), unlink_ms)
                 self._bases.pop()
             # After this sync, no removed segment can reappear beside the new records.
             self._sync_folder()
@@ -278,7 +279,7 @@ class Segments:
     def begin_anew(self, offset: int, timestamp_ms: int, unlink_ms: int, record: Step) -> None:
         """Remove all segments and start an empty one at `offset`. `record` runs in between."""
         for segment in reversed(self._segments):
-            self._take_out(segment, unlink_ms)
+            self._mark_deleted(segment, unlink_ms)
         self._sync_folder()
         self._writes.add(record, may_repeat=True)
         # Replace the list in one step: a flush in another thread must never find an empty one.
@@ -303,7 +304,7 @@ class Segments:
         for _ in range(count):
             segment = self._segments.pop(0)
             del self._bases[0]
-            self._take_out(segment, unlink_ms)
+            self._mark_deleted(segment, unlink_ms)
 
     def replace(
         self,
@@ -329,9 +330,9 @@ class Segments:
             source.removed = True  # before `begin`, or a flush could list it again
         self._writes.add(begin, may_repeat=True)
         for source in sources:
-            self._take_out(source, unlink_ms)
+            self._mark_deleted(source, unlink_ms)
         self._writes.add(finish, may_repeat=True)
-        self._put(first, sources, cleaned)
+        self._splice_in(first, sources, cleaned)
         return True
 
     def replace_file(self, segment: Segment, copy: Segment, begin: Step, finish: Step) -> None:
@@ -345,7 +346,7 @@ class Segments:
         segment.removed = True
         for step in (remove_indexes, begin, finish):
             self._writes.add(step, may_repeat=True)
-        self._put(bisect_left(self._bases, segment.base_offset), [segment], copy)
+        self._splice_in(bisect_left(self._bases, segment.base_offset), [segment], copy)
 
     def set_aside(self, segment: Segment, reason: str, timestamp_ms: int) -> None:
         """Keep the file of a rolled segment as `*.replaced`. All its offsets become damaged."""
@@ -363,15 +364,15 @@ class Segments:
 
         def move() -> None:
             if self._vfs.exists(path):
-                keeper = Keeper(self._vfs, self._folder, timestamp_ms, ())
+                keeper = CutFileWriter(self._vfs, self._folder, timestamp_ms, ())
                 keeper.move(path, base_offset, names.REPLACED_SUFFIX)
 
         segment.removed = True
         self._writes.add(move, may_repeat=True)
         self._writes.add(empty.queued(self._writes).created, may_repeat=True)
-        self._put(bisect_left(self._bases, base_offset), [segment], empty)
+        self._splice_in(bisect_left(self._bases, base_offset), [segment], empty)
 
-    def _put(self, first: int, sources: Sequence[Segment], cleaned: Segment) -> None:
+    def _splice_in(self, first: int, sources: Sequence[Segment], cleaned: Segment) -> None:
         end = first + len(sources)
         cleaned.expected = self._expected
         self._summary.clear()
@@ -390,14 +391,14 @@ class Segments:
             segment.limits = None
             segment.drop_files()
 
-    def _take_out(self, segment: Segment, unlink_ms: int) -> None:
+    def _mark_deleted(self, segment: Segment, unlink_ms: int) -> None:
         """Rename the files of a segment, so that they no longer belong to the log."""
 
         def rename() -> None:
             for path in segment.files.existing():
                 work = partial(self._vfs.rename, path, path + names.DELETED_SUFFIX)
                 with_ballast(self._vfs, os.path.dirname(segment.files.folder), work)
-                self._unlinked_later.append(_RemovedFile(unlink_ms, path + names.DELETED_SUFFIX))
+                self._removed_files.append(_RemovedFile(unlink_ms, path + names.DELETED_SUFFIX))
 
         self._summary.clear()
         segment.removed = True
@@ -405,23 +406,25 @@ class Segments:
 
     @property
     def has_removed_files(self) -> bool:
-        return bool(self._unlinked_later)
+        return bool(self._removed_files)
 
-    def count_due(self, now_ms: int) -> int:
+    def count_unlinkable(self, now_ms: int) -> int:
         """How many removed files may be unlinked."""
-        due = takewhile(lambda file: file.unlink_ms <= now_ms, self._unlinked_later)
+        due = takewhile(lambda file: file.unlink_ms <= now_ms, self._removed_files)
         return sum(1 for _ in due)
 
     def unlink_removed(self, count: int) -> None:
         for _ in range(count):
-            _, path = self._unlinked_later.pop(0)
+            _, path = self._removed_files.pop(0)
             if self._vfs.exists(path):
                 self._vfs.unlink(path)
 
 
-def _note_open(open_segments: OpenSegments, owner: weakref.ref[Segments], segment: Segment) -> None:
+def _note_open(
+    open_segments: OpenSegments, owner: weakref.ref[SegmentList], segment: Segment
+) -> None:
     if (warm := owner()) is not None:
-        open_segments.note_warm(warm)
+        open_segments.add_release_candidate(warm)
     base_offset = segment.base_offset
     open_segments.add(
         segment.path, lambda: (segments := owner()) is None or segments.close_files(base_offset)

@@ -8,7 +8,7 @@ from typing import Final
 
 from storage.segments.segment import Segment
 
-_UNKNOWN: Final = 2**63
+_UNKNOWN_MAX_TIMESTAMP: Final = 2**63
 """Above every timestamp, so that no search skips a segment whose time index is incomplete."""
 
 
@@ -35,7 +35,9 @@ class SegmentSummary:
         for number in range(len(timestamps), len(segments) - 1):
             segment = segments[number]
             segment.on_repaired = self.clear
-            newest = _UNKNOWN if segment.has_unindexed_damage else segment.max_timestamp
+            newest = (
+                _UNKNOWN_MAX_TIMESTAMP if segment.has_unindexed_damage else segment.max_timestamp
+            )
             timestamps.append(max(newest, timestamps[-1]) if timestamps else newest)
             self._bytes_before.append(self._bytes_before[-1] + segment.size)
             self._may_have_aborts.append(number)
@@ -44,18 +46,20 @@ class SegmentSummary:
         self._extend(segments)
         return self._bytes_before[-1] - self._bytes_before[first] + segments[-1].size
 
-    def first_reaching(self, segments: Sequence[Segment], timestamp: int) -> int:
+    def first_index_for_timestamp(self, segments: Sequence[Segment], timestamp: int) -> int:
         """The position of the first segment that may have a record at or after `timestamp`."""
         self._extend(segments)
         return bisect_left(self._max_timestamps, timestamp)
 
-    def newest_before(self, segments: Sequence[Segment], end: int) -> int | None:
+    def max_timestamp_index_before(self, segments: Sequence[Segment], end: int) -> int | None:
         """The first position below `end` with the largest timestamp, if that is known."""
         self._extend(segments)
-        newest = self._max_timestamps[end - 1] if end else _UNKNOWN
-        return None if newest == _UNKNOWN else bisect_left(self._max_timestamps, newest)
+        newest = self._max_timestamps[end - 1] if end else _UNKNOWN_MAX_TIMESTAMP
+        return (
+            None if newest == _UNKNOWN_MAX_TIMESTAMP else bisect_left(self._max_timestamps, newest)
+        )
 
-    def with_aborts(self, segments: Sequence[Segment], first: int) -> Iterator[Segment]:
+    def segments_with_aborts(self, segments: Sequence[Segment], first: int) -> Iterator[Segment]:
         """Yield the segments from `first` on that may have abort markers. Raises OSError.
 
         An index is read only when a search reaches it.

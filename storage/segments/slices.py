@@ -17,22 +17,22 @@ from ottla.record.batch import (
 )
 from storage.errors import DamagedBatch
 from storage.names import final_path
-from storage.segments.blocks import Blocks, checksum
+from storage.segments.blocks import BlockChecksums, checksum
 from storage.segments.checked_batches import Epochs, epoch_span, fits_epochs
-from storage.segments.scan import NEAR_WINDOW, LocatedHeader, read_pages, walk_headers
+from storage.segments.scan import SMALL_READ_BYTES, LocatedHeader, read_pages, walk_headers
 from storage.vfs import Buffer, VfsFile, read_into
 
 FRESH_MS: Final = 1_000
 """How long after their append batches may be sent to consumers and followers unchecked."""
 # Base offset, length, leader epoch, magic, CRC, last offset delta.
-_CHECKED: Final = Struct(">qiibI2xi")
+_CHECKED_FIELDS: Final = Struct(">qiibI2xi")
 
 
 CheckProgress: TypeAlias = tuple[int, int]
 """The position within a slice of the first unchecked batch, and the offset expected there."""
 
 
-class Origin(Protocol):
+class SliceOrigin(Protocol):
     """The clock of a slice's log, and where damage is reported. `LogDamage` implements it."""
 
     clock: Clock
@@ -84,11 +84,11 @@ class LogSlice:
         """Whether the slice ends with its segment. If so, the last batch ends exactly at
         `end_offset`.
         """
-        self.origin: Origin | None = None
+        self.origin: SliceOrigin | None = None
         self.epochs: Epochs = ()
         self.first_batch: FirstBatch | None = None
         """What the file must begin with, if that is known."""
-        self.blocks: Blocks | None = None
+        self.blocks: BlockChecksums | None = None
         """The block checksums of the file, if it has any."""
         self.appended_ms: int | None = None
         """The time at which this process appended the first batch, or an earlier time."""
@@ -129,13 +129,13 @@ class LogSlice:
 
     def check_file(self) -> None:
         """Raise DamagedBatch if somebody has overwritten the file with another segment, whose
-        batches would pass `check`. Blocks, or raises NotCached inside `from_cache`."""
+        batches would pass `check`. Blocks, or raises NotCached inside `run_from_page_cache`."""
         if (first := self.first_batch) is None:
             return
-        header = read_pages(self._file, _CHECKED.size, 0)
-        if len(header) < _CHECKED.size:
+        header = read_pages(self._file, _CHECKED_FIELDS.size, 0)
+        if len(header) < _CHECKED_FIELDS.size:
             return
-        _, _, _, _, crc, _ = _CHECKED.unpack(header)
+        _, _, _, _, crc, _ = _CHECKED_FIELDS.unpack(header)
         if crc != first.crc:
             if self.origin is not None:
                 self.origin.report(first.segment_offset, first.segment_offset + 1)
@@ -163,7 +163,7 @@ class LogSlice:
     def _walk(self, view: memoryview, start: int, offset: int) -> CheckProgress:
         """Check the bytes batch by batch. The result is the same as for `check`."""
         size, remaining_bytes = len(view), self._size - start
-        unpack, last_header = _CHECKED.unpack_from, size - HEADER_SIZE
+        unpack, last_header = _CHECKED_FIELDS.unpack_from, size - HEADER_SIZE
         expected_epoch, epoch_end, position = None, 0, 0
         while position <= last_header:
             base_offset, length, leader_epoch, magic, crc, delta = unpack(view, position)
@@ -211,7 +211,7 @@ class LogSlice:
 
     def headers(self) -> Iterator[LocatedHeader]:
         """Yield (position in the file, header) of each batch, unchecked. Raises DecodeError."""
-        return walk_headers(self._file, self.position, self.position + self._size, NEAR_WINDOW)
+        return walk_headers(self._file, self.position, self.position + self._size, SMALL_READ_BYTES)
 
     def part(self, position: int, size: int, base_offset: int, end_offset: int) -> LogSlice:
         """Return some whole batches of this slice, which begin at `position` in the file."""
@@ -221,7 +221,7 @@ class LogSlice:
         return part
 
 
-class _Memory:
+class _MemoryFile:
     """Bytes in memory that can be read like a file."""
 
     __slots__ = ("data", "path")
@@ -241,7 +241,9 @@ class MemorySlice(LogSlice):
     __slots__ = ("data",)
 
     def __init__(self, key: str, data: memoryview, base_offset: int, end_offset: int) -> None:
-        super().__init__(cast(VfsFile, _Memory(key, data)), 0, len(data), base_offset, end_offset)
+        super().__init__(
+            cast(VfsFile, _MemoryFile(key, data)), 0, len(data), base_offset, end_offset
+        )
         self.data = data
 
     def part(self, position: int, size: int, base_offset: int, end_offset: int) -> LogSlice:
@@ -249,7 +251,7 @@ class MemorySlice(LogSlice):
         return MemorySlice(self._file.path, data, base_offset, end_offset)
 
 
-class TargetedSlice(LogSlice):
+class ReadIntoSlice(LogSlice):
     """The bytes of a slice from `start` on that fit into `target`. `read` copies them there, and
     returns no bytes.
     """

@@ -70,7 +70,7 @@ class SparseIndexes:
             if self._offsets is not None:
                 return self._offsets
             if self._stored_offsets is None:
-                file = self._vfs.open(self._file(names.INDEX_SUFFIX), OpenMode.CREATE)
+                file = self._vfs.open(self._file_path(names.INDEX_SUFFIX), OpenMode.CREATE)
                 self._stored_offsets = StoredOffsetIndex(file, self._base_offset)
             return self._stored_offsets
 
@@ -80,7 +80,7 @@ class SparseIndexes:
             if self._times is not None:
                 return self._times
             if self._stored_times is None:
-                file = self._vfs.open(self._file(names.TIME_INDEX_SUFFIX), OpenMode.CREATE)
+                file = self._vfs.open(self._file_path(names.TIME_INDEX_SUFFIX), OpenMode.CREATE)
                 self._stored_times = StoredTimeIndex(file, self._base_offset)
             return self._stored_times
 
@@ -147,7 +147,7 @@ class SparseIndexes:
             (names.INDEX_SUFFIX, OFFSET_ENTRY_SIZE),
             (names.TIME_INDEX_SUFFIX, TIME_ENTRY_SIZE),
         ):
-            path = self._file(suffix)
+            path = self._file_path(suffix)
             if not self._vfs.exists(path):
                 raise DecodeError(f"{path} is missing")
             if self._vfs.open(path, OpenMode.READ).size() % entry_size:
@@ -161,7 +161,7 @@ class SparseIndexes:
         )
 
     def _open_file(self, suffix: str) -> VfsFile:
-        path = self._file(suffix)
+        path = self._file_path(suffix)
         try:
             return self._vfs.open(path, OpenMode.READ)
         except FileNotFoundError:
@@ -181,7 +181,7 @@ class SparseIndexes:
             (offsets, names.INDEX_SUFFIX, offset_count * OFFSET_ENTRY_SIZE),
             (times, names.TIME_INDEX_SUFFIX, time_count * TIME_ENTRY_SIZE),
         ):
-            path = self._file(suffix)
+            path = self._file_path(suffix)
             if size and (
                 not self._vfs.exists(path)
                 or read_pages(reopen(self._vfs.open(path, OpenMode.READ)), size, 0)
@@ -211,14 +211,14 @@ class SparseIndexes:
             offsets_copy, times_copy = offsets.copy(), times.copy()
         saved_offsets = save_entries(
             self._vfs,
-            self._file(names.INDEX_SUFFIX),
+            self._file_path(names.INDEX_SUFFIX),
             offsets_copy.encode,
             OFFSET_ENTRY_SIZE,
             saved_offsets,
         )
         saved_times = save_entries(
             self._vfs,
-            self._file(names.TIME_INDEX_SUFFIX),
+            self._file_path(names.TIME_INDEX_SUFFIX),
             times_copy.encode,
             TIME_ENTRY_SIZE,
             saved_times,
@@ -239,5 +239,5 @@ class SparseIndexes:
         with self._lock:
             self._stored_offsets = self._stored_times = None
 
-    def _file(self, suffix: str) -> str:
+    def _file_path(self, suffix: str) -> str:
         return self._path + suffix + self._ending

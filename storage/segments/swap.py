@@ -27,20 +27,20 @@ from storage.vfs import Vfs
 
 logger = logging.getLogger(__name__)
 
-LOG_LAST: Final = (*names.INDEX_SUFFIXES, names.LOG_SUFFIX)
-_ALL: Final = (names.OFFSETS_SUFFIX, names.CHECKSUMS_SUFFIX, *LOG_LAST)
+SUFFIXES_IN_RENAME_ORDER: Final = (*names.INDEX_SUFFIXES, names.LOG_SUFFIX)
+_ALL_SUFFIXES: Final = (names.OFFSETS_SUFFIX, names.CHECKSUMS_SUFFIX, *SUFFIXES_IN_RENAME_ORDER)
 
 
 def install(vfs: Vfs, path: str, ending: str = names.CLEANED_SUFFIX) -> None:
     """Give the cleaned files their final names, the .log file last. This may be repeated."""
-    for suffix in _ALL:
+    for suffix in _ALL_SUFFIXES:
         if vfs.exists(path + suffix + ending):
             vfs.rename(path + suffix + ending, path + suffix)
 
 
 def discard(vfs: Vfs, path: str) -> None:
     """Remove the `*.cleaned` files of a segment."""
-    for suffix in _ALL:
+    for suffix in _ALL_SUFFIXES:
         if vfs.exists(path + suffix + names.CLEANED_SUFFIX):
             vfs.unlink(path + suffix + names.CLEANED_SUFFIX)
 

@@ -17,7 +17,7 @@ The manifest has the file's checksum. A file that is missing or contradicts it i
 that is longer than its checksum says is *unchecked*: a crash came in between. So is the index of a
 segment without a checksum, also if it has no file. Both are rebuilt from the log before they are
 used (damage/replaying.py). A file with entries of a later version and a right checksum is not
-damaged: `refuse_newer` keeps the log closed.
+damaged: `refuse_newer_format` keeps the log closed.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ from crc32c import crc32c
 
 from ottla.core.errors import DecodeError
 from storage.errors import NewerFormat
-from storage.segments.entries import DAMAGED_SUM, NO_ABORTS, TransactionSum
+from storage.segments.entries import DAMAGED_INDEX_CHECKSUM, NO_ABORTS, TransactionIndexChecksum
 from storage.segments.indexes import save_entries
 from storage.segments.scan import read_pages
 from storage.vfs import OpenMode, Vfs, VfsFile
 
 _ENTRY = Struct(">hqqqq")
 _VERSION = 0
-_SOMETHING_ELSE = -1  # instead of a count of saved entries: the file must be replaced
+_MUST_REPLACE_FILE = -1  # instead of a count of saved entries: the file must be replaced
 _lock = threading.Lock()  # for all indexes: protects the result of a save from a truncation
 
 
@@ -73,7 +73,7 @@ class TransactionIndex:
         self._data: bytearray | None = None  # None if the file holds all entries
         self._saved_count = 0
         self._on_change: Callable[[], object] | None = None
-        self.checksum: TransactionSum | None = None
+        self.checksum: TransactionIndexChecksum | None = None
         """The checksum of the file, as the manifest has recorded it or will record it."""
         self.is_checked = True
         self.is_damaged = False
@@ -89,32 +89,32 @@ class TransactionIndex:
         if not exists:
             self.checksum = NO_ABORTS
         self.is_checked, self.is_damaged = True, False
-        self._set(bytearray(), _SOMETHING_ELSE if exists else 0)
+        self._set_data(bytearray(), _MUST_REPLACE_FILE if exists else 0)
 
     @property
     def is_unknown(self) -> bool:
         """Whether the segment has neither a checksum nor an entry."""
-        return not (self._loaded() or self.is_checked or self.is_damaged)
+        return not (self._load_data() or self.is_checked or self.is_damaged)
 
     def note_damaged(self) -> None:
         """Mark the index as damaged and drop its entries, until `replace` provides new ones."""
         self.is_checked, self.is_damaged = False, True
-        self._set(bytearray(), _SOMETHING_ELSE)
+        self._set_data(bytearray(), _MUST_REPLACE_FILE)
 
     def note_renamed(self, path: str) -> None:
         """Use the file at `path` from now on. The entries stay in memory until `release`."""
-        self._loaded()
+        self._load_data()
         self._path = path
 
     def append(self, aborted: AbortedTransaction) -> None:
         """Add the transaction of an abort marker that has just been appended."""
-        data = self._loaded()
+        data = self._load_data()
         data += _encode(aborted)
         self._report_change()
 
     def watch_if_empty(self, on_change: Callable[[], object]) -> bool:
         """Whether there is certainly no entry. If so, the next change calls `on_change`."""
-        if self._loaded() or not self.is_checked:
+        if self._load_data() or not self.is_checked:
             return False
         self._on_change = on_change
         return True
@@ -130,7 +130,7 @@ class TransactionIndex:
             self.begin()
             return
         self._data = None
-        if self._loaded() and not self.is_checked:
+        if self._load_data() and not self.is_checked:
             offsets = [base_offset - 1, *(entry.last_offset for entry in self.unchecked_entries())]
             if offsets != sorted(offsets):
                 self.note_damaged()
@@ -148,16 +148,16 @@ class TransactionIndex:
         new += (entry for entry in aborted if offset <= entry.last_offset < end_offset)
         new += (entry for entry in old if entry.last_offset >= end_offset)
         if new != old or not self.is_checked:
-            self._set(bytearray().join(map(_encode, new)), _SOMETHING_ELSE)
+            self._set_data(bytearray().join(map(_encode, new)), _MUST_REPLACE_FILE)
         if is_all and not self.is_checked:
             self.is_checked, self.is_damaged = True, False
             self.save_again()  # a running save writes no checksum
 
     def cut(self, next_offset: int) -> None:
         """Drop the entries of markers at or beyond `next_offset`."""
-        data = self._loaded()
+        data = self._load_data()
         if (end := _position_of(data, next_offset)) < len(data):
-            self._set(data[:end], _SOMETHING_ELSE)
+            self._set_data(data[:end], _MUST_REPLACE_FILE)
 
     def entries(self) -> list[AbortedTransaction]:
         """Return all entries in order. Raises DecodeError unless `is_checked`."""
@@ -168,32 +168,32 @@ class TransactionIndex:
 
         Raises DecodeError unless `is_checked`.
         """
-        data = self._loaded()
+        data = self._load_data()
         if not self.is_checked:
             raise DecodeError(f"{self._path} has to be rebuilt")
-        return _entries(data, _position_of(data, offset))
+        return _decode_entries(data, _position_of(data, offset))
 
     def unchecked_entries(self) -> list[AbortedTransaction]:
-        return [*_entries(self._loaded())]
+        return [*_decode_entries(self._load_data())]
 
     def last_checked(self) -> AbortedTransaction | None:
-        data = self._loaded()
-        return next(_entries(data[-_ENTRY.size :]), None) if self.is_checked else None
+        data = self._load_data()
+        return next(_decode_entries(data[-_ENTRY.size :]), None) if self.is_checked else None
 
     def marker_offsets(self, offset: int, end_offset: int) -> set[int] | None:
         """Return the offsets of the abort markers in [`offset`, `end_offset`), or None unless
         `is_checked`.
         """
-        data = self._loaded()
+        data = self._load_data()
         part = data[_position_of(data, offset) : _position_of(data, end_offset)]
-        return {entry.last_offset for entry in _entries(part)} if self.is_checked else None
+        return {entry.last_offset for entry in _decode_entries(part)} if self.is_checked else None
 
     def is_file_intact(self, reopen: Callable[[VfsFile], VfsFile]) -> bool:
         """Whether the file agrees with its checksum. Runs in any thread."""
         old_data, old_count = self._data, self._saved_count
         if self.unsaved:
             return True
-        data, _ = _read(self._vfs, self._path, self.checksum, reopen)
+        data, _ = _read_and_verify(self._vfs, self._path, self.checksum, reopen)
         is_changed = self._data is not old_data or self._saved_count != old_count or self.unsaved
         return is_changed or (data is not None and len(data) == old_count * _ENTRY.size)
 
@@ -201,8 +201,8 @@ class TransactionIndex:
         """Make the next `save` replace the file. Returns False if the entries in memory are not
         checked.
         """
-        data = self._loaded()
-        self._set(bytearray(data), _SOMETHING_ELSE)
+        data = self._load_data()
+        self._set_data(bytearray(data), _MUST_REPLACE_FILE)
         return self.is_checked
 
     def save(self) -> bool:
@@ -217,11 +217,11 @@ class TransactionIndex:
             return False
         entries = bytes(data)
         if is_damaged or self.is_damaged:
-            self.checksum, saved_count = DAMAGED_SUM, len(entries) // _ENTRY.size
+            self.checksum, saved_count = DAMAGED_INDEX_CHECKSUM, len(entries) // _ENTRY.size
         else:
             saved_count = self._write(entries, saved_count)
             if is_checked:
-                self.checksum = TransactionSum(len(entries), crc32c(entries))
+                self.checksum = TransactionIndexChecksum(len(entries), crc32c(entries))
             elif not entries:
                 self.checksum = None
         with _lock:
@@ -245,32 +245,32 @@ class TransactionIndex:
         if self._data and not self.unsaved and not self.is_damaged:
             self._data = None
 
-    def _loaded(self) -> bytearray:
+    def _load_data(self) -> bytearray:
         if self._data is None:
-            data, is_summed = _read(self._vfs, self._path, self.checksum)
+            data, is_summed = _read_and_verify(self._vfs, self._path, self.checksum)
             if data is None or len(data) < self._saved_count * _ENTRY.size:
                 self.note_damaged()
             else:
                 self.is_checked &= is_summed
-                self._set(bytearray(data), len(data) // _ENTRY.size)
+                self._set_data(bytearray(data), len(data) // _ENTRY.size)
         assert self._data is not None
         return self._data
 
-    def _set(self, data: bytearray, saved_count: int) -> None:
+    def _set_data(self, data: bytearray, saved_count: int) -> None:
         with _lock:
             self._data, self._saved_count = data, saved_count
         self._report_change()
 
 
-def refuse_newer(vfs: Vfs, path: str, checksum: TransactionSum | None) -> None:
+def refuse_newer_format(vfs: Vfs, path: str, checksum: TransactionIndexChecksum | None) -> None:
     """Raise NewerFormat if a newer release wrote an entry of the file. Only reads."""
-    data = _content(vfs, path) or b""
+    data = _read_file(vfs, path) or b""
     version = max(data[1 :: _ENTRY.size], default=0)
     if version > _VERSION and checksum == (len(data), crc32c(data)):
         raise NewerFormat(path, next(filter(None, data[1 :: _ENTRY.size])), _VERSION)
 
 
-def _content(
+def _read_file(
     vfs: Vfs, path: str, reopen: Callable[[VfsFile], VfsFile] | None = None
 ) -> bytes | None:
     if not vfs.exists(path):
@@ -279,14 +279,14 @@ def _content(
     return read_pages(reopen(file) if reopen else file, file.size(), 0)
 
 
-def _read(
+def _read_and_verify(
     vfs: Vfs,
     path: str,
-    checksum: TransactionSum | None,
+    checksum: TransactionIndexChecksum | None,
     reopen: Callable[[VfsFile], VfsFile] | None = None,
 ) -> tuple[bytes | None, bool]:
     """Return (the entries or None if they are damaged, whether the checksum covers them all)."""
-    data = _content(vfs, path, reopen) or b""
+    data = _read_file(vfs, path, reopen) or b""
     versions = data[:: _ENTRY.size] + data[1 :: _ENTRY.size]
     if len(data) % _ENTRY.size or versions.count(0) < len(versions):
         return None, False
@@ -315,7 +315,7 @@ def _position_of(data: bytearray, offset: int) -> int:
     return first * _ENTRY.size
 
 
-def _entries(data: bytearray, start: int = 0) -> Iterator[AbortedTransaction]:
+def _decode_entries(data: bytearray, start: int = 0) -> Iterator[AbortedTransaction]:
     for position in range(start, len(data), _ENTRY.size):
         _version, *fields = _ENTRY.unpack_from(data, position)
         yield AbortedTransaction(*fields)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from ottla.core.errors import DecodeError
 from ottla.record.batch import BatchHeader
 from storage.segments.checked_batches import Damage
-from storage.segments.checksums import Sums
-from storage.segments.entries import DIGEST_MASK, NO_BATCHES, Content, digest_of
+from storage.segments.checksums import RunningChecksums
+from storage.segments.entries import DIGEST_MASK, NO_BATCHES, SegmentContent, header_digest
 from storage.segments.indexes import TimeEntry
 from storage.segments.indexing import rebuild_indexes
 from storage.segments.locating import time_floor, walk_from
@@ -49,22 +49,22 @@ def truncate(
     segment.seal()
 
 
-def sums_below(segment: Segment, size: int, next_offset: int) -> Sums | None:
+def checksums_below(segment: Segment, size: int, next_offset: int) -> RunningChecksums | None:
     """Return the checksums that remain after a truncation to this boundary, or None if they are
     unknown.
     """
     if not size:
-        return Sums(NO_BATCHES, None)
+        return RunningChecksums(NO_BATCHES, None)
     sums = segment.checksums.sums
     if sums is None or sums.size != segment.size:
         return None
     if sums.blocks is None:
-        return _subtracted(segment, sums.content, size, next_offset)
+        return _header_digest_below(segment, sums.content, size, next_offset)
     start = sums.blocks.floor(size - 1)
     if size - start.position > _READ_BYTES_MAX:
         return None
     content = sums.content._replace(size=start.position, digest=start.crc)
-    kept, batches = Sums(content, sums.blocks.up_to(start.position)), segment.batches()
+    kept, batches = RunningChecksums(content, sums.blocks.up_to(start.position)), segment.batches()
     for position, item in batches.walk(start.position, start.offset, resolves=True):
         if isinstance(item, Damage) or (batch := batches.bytes_of(position, item)) is None:
             break
@@ -75,7 +75,9 @@ def sums_below(segment: Segment, size: int, next_offset: int) -> Sums | None:
     return kept if kept.size == size else None
 
 
-def _subtracted(segment: Segment, content: Content, size: int, next_offset: int) -> Sums | None:
+def _header_digest_below(
+    segment: Segment, content: SegmentContent, size: int, next_offset: int
+) -> RunningChecksums | None:
     """Return the digest of headers that remains after a truncation, or None if it is unknown."""
     if segment.size - size > _READ_BYTES_MAX:
         return None
@@ -89,10 +91,12 @@ def _subtracted(segment: Segment, content: Content, size: int, next_offset: int)
         if position < size:
             last = item
         else:
-            digest = (digest - digest_of(item)) & DIGEST_MASK
+            digest = (digest - header_digest(item)) & DIGEST_MASK
     if last is None:
         return None
-    return Sums(Content(size, digest, content.first_crc, last.crc, last.size), None)
+    return RunningChecksums(
+        SegmentContent(size, digest, content.first_crc, last.crc, last.size), None
+    )
 
 
 def max_timestamp_below(segment: Segment, end_offset: int) -> TimeEntry:

@@ -29,7 +29,7 @@ from storage.vfs import Buffer, VfsFile, write_all
 
 JOINED_BYTES_MAX: Final = 128 * 1024
 """Batches that follow each other are joined up to this size, which saves system calls."""
-BRIEF_BYTES_MAX: Final = 256 * 1024
+INLINE_WRITE_BYTES_MAX: Final = 256 * 1024
 WRITE_BACK_BYTES: Final = 8 * 1024 * 1024
 """After this many bytes, the kernel is asked to write them.
 
@@ -242,7 +242,7 @@ class WriteQueue:
         return len(self.steps)
 
     @property
-    def is_next_slow(self) -> bool:
+    def is_next_step_slow(self) -> bool:
         """Whether the next step may sync, or rename many files."""
         try:
             step = self.steps[0]
@@ -251,9 +251,9 @@ class WriteQueue:
         return isinstance(step, _Step) and step.is_slow
 
     @property
-    def is_brief(self) -> bool:
+    def can_run_inline(self) -> bool:
         """Whether few bytes are queued, and no other thread is running steps."""
-        return self.counted_bytes <= BRIEF_BYTES_MAX and not self._lock.locked()
+        return self.counted_bytes <= INLINE_WRITE_BYTES_MAX and not self._lock.locked()
 
     @property
     def has_slow_steps(self) -> bool:
@@ -298,24 +298,24 @@ class WriteQueue:
     def run(self, bytes_max: int | None = None) -> None:
         """Run the steps that are queued now.
 
-        With `bytes_max`, this ends after so many bytes, or as soon as `is_next_slow`.
+        With `bytes_max`, this ends after so many bytes, or as soon as `is_next_step_slow`.
         """
-        if bytes_max is not None and self.is_next_slow:
+        if bytes_max is not None and self.is_next_step_slow:
             return
         with self._lock:
             self._run(bytes_max)
 
-    def run_if_brief(self) -> None:
-        """Run steps up to BRIEF_BYTES_MAX if the queue `is_brief`.
+    def run_inline_if_short(self) -> None:
+        """Run steps up to BRIEF_BYTES_MAX if the queue `can_run_inline`.
 
         This waits for no other thread.
         """
-        if self.counted_bytes <= BRIEF_BYTES_MAX and self._lock.acquire(blocking=False):
+        if self.counted_bytes <= INLINE_WRITE_BYTES_MAX and self._lock.acquire(blocking=False):
             try:
                 if len(self.steps) == 1 and isinstance(step := self.steps[0], tuple):
                     self._write(*step)
                 else:
-                    self._run(BRIEF_BYTES_MAX)
+                    self._run(INLINE_WRITE_BYTES_MAX)
             finally:
                 self._lock.release()
 

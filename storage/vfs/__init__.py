@@ -5,7 +5,7 @@ and fails on command. Logs, indexes, marks and the Raft journal use this interfa
 Only LMDB does its own input and output (see storage/README.md).
 """
 
-from storage.vfs.btrfs import count_freed_space, prefer_in_place, prefer_in_place_in
+from storage.vfs.btrfs import commit_freed_space, disable_copy_on_write, disable_copy_on_write_in
 from storage.vfs.interface import (
     Buffer,
     Capacity,
@@ -20,12 +20,12 @@ from storage.vfs.interface import (
 )
 from storage.vfs.page_cache import (
     NotCached,
-    from_cache,
+    allow_disk_reads,
     is_cached,
     read_cached_into,
     read_if_cached,
     read_into,
-    waiting_for_disk,
+    run_from_page_cache,
     write_uncached,
 )
 from storage.vfs.real import OsVfs
@@ -41,11 +41,11 @@ __all__ = [
     "Vfs",
     "VfsFile",
     "VfsLock",
-    "count_freed_space",
-    "from_cache",
+    "allow_disk_reads",
+    "commit_freed_space",
+    "disable_copy_on_write",
+    "disable_copy_on_write_in",
     "is_cached",
-    "prefer_in_place",
-    "prefer_in_place_in",
     "read_cached_into",
     "read_file",
     "read_file_uncached",
@@ -53,7 +53,7 @@ __all__ = [
     "read_into",
     "read_uncached",
     "replace_file",
-    "waiting_for_disk",
+    "run_from_page_cache",
     "write_all",
     "write_uncached",
 ]

@@ -13,7 +13,7 @@ from ottla.core.system.operating_system import (
 )
 
 
-def prefer_in_place(fileno: Callable[[], int]) -> None:
+def disable_copy_on_write(fileno: Callable[[], int]) -> None:
     """Let a file be overwritten in place, as `chattr +C` does, and thus on a full disk too.
 
     `fileno` returns the descriptor of an empty file, or of a folder for its future files. btrfs
@@ -23,7 +23,7 @@ def prefer_in_place(fileno: Callable[[], int]) -> None:
         forbid_copy_on_write(fileno())
 
 
-def count_freed_space(fileno: Callable[[], int]) -> None:
+def commit_freed_space(fileno: Callable[[], int]) -> None:
     """Start a btrfs commit, so that freed space shows as free. This does not wait for the commit.
 
     `fileno` returns the descriptor of any file there. By default, btrfs commits every 30 s.
@@ -47,10 +47,10 @@ def uncounted_bytes(path: str) -> int:
         return 0
 
 
-def prefer_in_place_in(folder: str) -> None:
+def disable_copy_on_write_in(folder: str) -> None:
     """Turn off copy on write for the files that will be created in a folder."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        prefer_in_place(lambda: descriptor)
+        disable_copy_on_write(lambda: descriptor)
     finally:
         os.close(descriptor)

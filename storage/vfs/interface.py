@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Protocol, TypeAlias
 
-from storage.vfs.btrfs import prefer_in_place
+from storage.vfs.btrfs import disable_copy_on_write
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
 
@@ -225,7 +225,7 @@ def replace_file(vfs: Vfs, path: str, data: Buffer, *, is_overwritten: bool = Fa
     file = vfs.open(temporary, OpenMode.CREATE_NEW)
     try:
         if is_overwritten:
-            prefer_in_place(file.fileno)
+            disable_copy_on_write(file.fileno)
         write_all(file, data)
         file.fsync()
     finally:

@@ -1,7 +1,7 @@
 """Reads that never wait for the disk, and copies that spare the page cache.
 
 The event loop must not wait for the disk, but a look-up in a log reads indexes and batch headers in
-many places. `from_cache` runs such a look-up, and ends it with `NotCached` at the first read that
+many places. `run_from_page_cache` runs such a look-up, and ends it with `NotCached` at the first read that
 would wait. A thread then loads those bytes, and the look-up starts again (storage/lookups.py).
 
 If the system has no such reads, everything counts as cached.
@@ -28,7 +28,7 @@ _read_into = read_without_waiting
 
 
 class NotCached(Exception):
-    """A read inside `from_cache` would wait for these bytes. The disk has not failed."""
+    """A read inside `run_from_page_cache` would wait for these bytes. The disk has not failed."""
 
     def __init__(self, file: VfsFile, position: int, size: int) -> None:
         super().__init__(f"{size} bytes at byte {position} of {file.path} are not cached")
@@ -37,14 +37,14 @@ class NotCached(Exception):
         self.size = size
 
 
-class _Thread(threading.local):
+class _ThreadState(threading.local):
     may_wait = True
 
 
-this_thread: Final = _Thread()
+this_thread: Final = _ThreadState()
 
 
-def from_cache(look_up: Callable[[], T]) -> T:
+def run_from_page_cache(look_up: Callable[[], T]) -> T:
     """Run `look_up` with reads from the page cache alone, and return its result.
 
     Raises NotCached at the first read that would wait, so `look_up` must be safe to end at any
@@ -58,8 +58,8 @@ def from_cache(look_up: Callable[[], T]) -> T:
 
 
 @contextlib.contextmanager
-def waiting_for_disk() -> Iterator[None]:
-    """Suspend `from_cache` for work that must not end halfway."""
+def allow_disk_reads() -> Iterator[None]:
+    """Suspend `run_from_page_cache` for work that must not end halfway."""
     before, this_thread.may_wait = this_thread.may_wait, True
     try:
         yield

@@ -18,7 +18,7 @@ _STAT_BLOCK_BYTES: Final = 512
 _RESERVED_BYTES_MIN: Final = 32 << 10
 """A smaller excess can be the rest of the last block, or the file's map of extents."""
 
-_written: dict[int, set[str] | None] = {}
+_written_paths_by_device: dict[int, set[str] | None] = {}
 
 
 def written_paths(path: str, device: int) -> set[str] | None:
@@ -26,10 +26,12 @@ def written_paths(path: str, device: int) -> set[str] | None:
 
     `path` is any path on the device. A writer adds its file after each write, in any thread.
     """
-    if device not in _written:
+    if device not in _written_paths_by_device:
         mount = operating_system.mount_of(path)
-        _written.setdefault(device, set() if mount is not None and mount[1] == "xfs" else None)
-    return _written[device]
+        _written_paths_by_device.setdefault(
+            device, set() if mount is not None and mount[1] == "xfs" else None
+        )
+    return _written_paths_by_device[device]
 
 
 def preallocated_bytes(paths: set[str]) -> int:

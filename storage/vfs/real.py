@@ -23,7 +23,7 @@ _FLAGS = {
     OpenMode.CREATE: os.O_RDWR | os.O_CREAT,
     OpenMode.CREATE_NEW: os.O_RDWR | os.O_CREAT | os.O_EXCL,
 }
-_PLAUSIBLE_MS = 10**12  # the year 2001; archives and images reset times to 1970 or 1980
+_PLAUSIBLE_MTIME_MS_MIN = 10**12  # the year 2001; archives and images reset times to 1970 or 1980
 _XFS_INODE_BYTES = 512
 _pread = os.pread
 _pwrite = os.pwrite
@@ -32,18 +32,18 @@ _pwrite = os.pwrite
 class OsFile:
     """A file descriptor and the position of its next write."""
 
-    __slots__ = ("_descriptor", "_end", "_written", "path")
+    __slots__ = ("_descriptor", "_end", "_written_paths", "path")
 
     def __init__(self, path: str, mode: OpenMode) -> None:
         self._descriptor = -1
         self.path = path
         self._descriptor = operating_system.open_file(path, _FLAGS[mode] | os.O_CLOEXEC, 0o600)
-        self._end, self._written = 0, None
+        self._end, self._written_paths = 0, None
         if mode is not OpenMode.READ:
             stats = os.fstat(self._descriptor)
-            self._end, self._written = stats.st_size, written_paths(path, stats.st_dev)
-            if self._written is not None:
-                self._written.add(path)  # an earlier process may have left reserved space
+            self._end, self._written_paths = stats.st_size, written_paths(path, stats.st_dev)
+            if self._written_paths is not None:
+                self._written_paths.add(path)  # an earlier process may have left reserved space
 
     def __del__(self) -> None:
         # Readers keep a reference to this object, not to the descriptor's number. Closing it only
@@ -69,7 +69,7 @@ class OsFile:
                 parts.append(data)
                 read += len(data)
         except OSError as error:
-            self._name_in(error)
+            self._add_path_to_error(error)
             raise
         return b"".join(parts)
 
@@ -78,30 +78,30 @@ class OsFile:
         try:
             written_bytes = _pwrite(self._descriptor, data, self._end)
         except OSError as error:
-            self._name_in(error)
+            self._add_path_to_error(error)
             raise
         self._end += written_bytes
-        if self._written is not None:
-            self._written.add(self.path)
+        if self._written_paths is not None:
+            self._written_paths.add(self.path)
         return written_bytes
 
     def pwrite(self, data: Buffer, position: int) -> int:
         try:
             written_bytes = _pwrite(self._descriptor, data, position)
         except OSError as error:
-            self._name_in(error)
+            self._add_path_to_error(error)
             raise
         if position + written_bytes > self._end:
             self._end = position + written_bytes
-            if self._written is not None:
-                self._written.add(self.path)
+            if self._written_paths is not None:
+                self._written_paths.add(self.path)
         return written_bytes
 
     def truncate(self, size: int) -> None:
         try:
             os.ftruncate(self._descriptor, size)
         except OSError as error:
-            self._name_in(error)
+            self._add_path_to_error(error)
             raise
         self._end = size
 
@@ -109,10 +109,10 @@ class OsFile:
         try:
             operating_system.sync(self._descriptor)
         except OSError as error:
-            self._name_in(error)
+            self._add_path_to_error(error)
             raise
 
-    def _name_in(self, error: OSError) -> None:
+    def _add_path_to_error(self, error: OSError) -> None:
         """Add the path to the error of a call on the descriptor, so that reports name the file."""
         if error.errno not in (None, errno.ENOMEM):  # with a path, ENOMEM would be retried
             error.filename = self.path
@@ -188,7 +188,7 @@ class OsVfs:
             os.close(descriptor)
 
     def boot_id(self) -> str:
-        return operating_system.boot_id() or _unknown()
+        return operating_system.boot_id() or _random_identity()
 
     def mount_point(self, path: str) -> str:
         path = os.path.realpath(path)
@@ -197,7 +197,7 @@ class OsVfs:
         return path
 
     def mount_identity(self, path: str) -> str:
-        return operating_system.mount_identity(path) or _unknown()
+        return operating_system.mount_identity(path) or _random_identity()
 
     def free_bytes(self, path: str) -> int:
         stats = os.statvfs(path)
@@ -223,7 +223,7 @@ class OsVfs:
 
     def modified_ms(self, path: str) -> int | None:
         modified_ms = os.stat(path).st_mtime_ns // 1_000_000
-        return modified_ms if modified_ms > _PLAUSIBLE_MS else None
+        return modified_ms if modified_ms > _PLAUSIBLE_MTIME_MS_MIN else None
 
     def files_max(self) -> int:
         limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -238,6 +238,6 @@ class OsVfs:
         return None if holders is None else bool(holders)
 
 
-def _unknown() -> str:
+def _random_identity() -> str:
     """Return a new identity at each call, so that every crash counts as a power cut."""
     return f"unknown-{uuid.uuid4()}"

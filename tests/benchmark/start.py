@@ -16,7 +16,7 @@ from pathlib import Path
 
 import confluent_kafka
 
-from broker.api.handlers import LATER_SECONDS
+from broker.api.handlers import PRELOAD_DELAY_SECONDS
 from tests.benchmark.measure import Measure
 from tests.support.cluster.shell import User, first_port
 from tests.support.cluster.topics import create_topic
@@ -62,7 +62,9 @@ def _ottla_up(measures: list[Measure], tries: int) -> None:
                 command = _children_cpu_seconds() - cpu_before  # with its launcher
                 record.cpu_seconds.append(command + sum(map(_cpu_seconds, pids)))
                 if attempt == tries:
-                    time.sleep(LATER_SECONDS + 3)  # until the nodes have loaded all handlers
+                    time.sleep(
+                        PRELOAD_DELAY_SECONDS + 3
+                    )  # until the nodes have loaded all handlers
                     for field, measure in memory.items():
                         measure.values += [_megabytes(pid, field) for pid in pids]
             finally:

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 import pytest
 
 from broker.server.settings import NodeSettings
-from broker.settings.declared import declared
+from broker.settings.declared import declared_settings
 from broker.settings.loading import load
 from ottla.core.configs.broker_configs import RUN_TIME_BROKER_CONFIGS
 from ottla.core.configs.config_spec import ConfigSpec
@@ -72,7 +72,7 @@ def is_refused(kind: str, name: str, value: str) -> bool:
         return is_out_of_range(
             (TOPIC_CONFIGS if kind == "topic" else GROUP_CONFIGS).get(name), value
         )
-    if name not in declared(NodeSettings):
+    if name not in declared_settings(NodeSettings):
         return False
     required = {"OTTLA_NODE_ID": "1", "OTTLA_CLUSTER_ID": CLUSTER_ID}
     try:
@@ -125,7 +125,7 @@ def test_a_broker_serves_with_its_settings_at_the_edges(admitted, edge) -> None:
     settings: dict[str, int] = {}
     for kind, name, value in admitted:
         is_number = kind == "broker" and re.fullmatch(r"-?\d+", value)
-        is_free = name in declared(NodeSettings) and not re.search(NEEDED[edge], name)
+        is_free = name in declared_settings(NodeSettings) and not re.search(NEEDED[edge], name)
         if is_number and is_free and name != "node.id" and not is_refused(kind, name, value):
             settings[name] = edge(int(value), settings.get(name, int(value)))
     assert len(settings) > 70

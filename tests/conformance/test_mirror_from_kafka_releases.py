@@ -53,7 +53,7 @@ def served_versions(bootstrap):
     for _ in attempts("the broker", pause_seconds=0.5):
         with contextlib.suppress(OttlaError), Cluster(bootstrap, ClientOptions()) as cluster:
             if cluster.metadata([]).brokers:
-                served = cluster.control()._served
+                served = cluster.control()._broker_versions
                 break
     return {key: served[key][1] for key in served_by("4.4") if key in served}
 

@@ -184,4 +184,4 @@ def test_these_rights_are_sufficient(server: Server, case: Case, rights: tuple[R
 @pytest.mark.parametrize(("case", "need"), MISSING)
 def test_this_right_is_required(server: Server, case: Case, need: Need) -> None:
     refusals = server.send(case, allowed_all_but(CLIENT, *need.rights)) & REFUSALS
-    assert refusals == (set() if need.hides else {need.code})
+    assert refusals == (set() if need.omits_unauthorized else {need.code})

@@ -10,7 +10,7 @@ import pytest
 
 from broker.control.metadata_cache import MetadataCache
 from broker.rpc.link_service import LinkService
-from broker.rpc.links import Links, call_with_records
+from broker.rpc.links import BrokerLinks, call_with_idle_timeout
 from broker.rpc.server import GrpcServer
 from controller.metadata.state import BrokerRegistration
 from controller.quorum.bootstrap import format_voter
@@ -88,7 +88,7 @@ async def linked(lines, serve, listening=None, dialing=None):
     lines.lead(port, server.port)
     two = BrokerRegistration(2, 1, bytes(16), (), "127.0.0.1", port, None, False, False, ())
     metadata.apply([two], 1, 1)
-    with contextlib.closing(Links("Test", 1, "c", metadata, lambda: dialing)) as links:
+    with contextlib.closing(BrokerLinks("Test", 1, "c", metadata, lambda: dialing)) as links:
         yield links
     await server.stop(0)
 
@@ -99,7 +99,7 @@ async def test_a_call_lasts_while_its_request_or_its_response_advances():
     records = os.urandom(3 * MEGABIT)
     with Lines(bytes_per_second=MEGABIT) as lines:
         async with linked(lines, lambda request: asyncio.sleep(0, request)) as links:
-            assert await call_with_records(links, 2, records, 2) == records
+            assert await call_with_idle_timeout(links, 2, records, 2) == records
 
 
 @in_loop
@@ -107,7 +107,7 @@ async def test_a_call_to_a_stuck_service_ends_although_its_connection_lives():
     with Lines() as lines:
         async with linked(lines, lambda _: asyncio.sleep(SECONDS_MAX, b"")) as links:
             with pytest.raises(TimeoutError):
-                await call_with_records(links, 2, b"read", 2)
+                await call_with_idle_timeout(links, 2, b"read", 2)
 
 
 @in_loop
@@ -123,4 +123,4 @@ async def test_the_bytes_of_an_incomplete_tls_record_count(tmp_path):
         async with linked(lines, lambda _: asyncio.sleep(0, records), listening, dialing) as links:
             await links.call(2, b"connect")
             lines.bytes_per_second = 5_000
-            assert await call_with_records(links, 2, b"read", 2) == records
+            assert await call_with_idle_timeout(links, 2, b"read", 2) == records

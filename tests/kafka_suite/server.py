@@ -13,12 +13,12 @@ import ottla_server
 
 from broker.api.network import connection, login
 from broker.api.quotas.client_quotas import client_of
-from broker.api.quotas.connection_rates import limits_by_address, parsed_address
+from broker.api.quotas.connection_rates import limits_by_address, parse_address
 from broker.api.quotas.table import QuotaKind, QuotaTable
 from broker.api.security.sasl.authentication import Authentication, State
 from broker.api.security.session import Session
 from broker.generated.gateway_pb2 import Forward
-from broker.http.gateway.forwarding import Forwarding
+from broker.http.gateway.forwarding import ForwardedRequestHandler
 from broker.node.testing.channel import COMMANDS
 from broker.node.testing.settling import broker_of
 from ottla.core.errors import ProtocolError
@@ -37,7 +37,7 @@ async def request(node, frame, principal):
         listener_name=server.listeners[0].name,
         frame=base64.b64decode(frame),
     )
-    response, _ = await Forwarding(server, services_of(node).metadata).serve(forward)
+    response, _ = await ForwardedRequestHandler(server, services_of(node).metadata).serve(forward)
     return base64.b64encode(response).decode()
 
 
@@ -71,7 +71,7 @@ def throttled_ms(node, kind):
 
 def connection_rate(node, host):
     limits = limits_by_address(services_of(node).metadata.state.quotas)
-    return limits.get(parsed_address(host), limits.get(None))
+    return limits.get(parse_address(host), limits.get(None))
 
 
 def connection_count(node, host):

@@ -22,7 +22,7 @@ from controller.metadata.codec import (
     record_message,
     token_from_message,
 )
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, PartitionMetadata
 from controller.partitions.elections import awaits_log_ends
 from ottla.core.errors import ErrorCode
@@ -377,7 +377,9 @@ class ClusterMachine(RuleBasedStateMachine):
             assert after.target_replicas == before.target_replicas
             assert after.unmatched_replicas == before.unmatched_replicas
             assert verifier in after.isr
-            if rules_of(self.state) >= 30 and (after.joining_replicas or after.replaced_replicas):
+            if finalized_level(self.state) >= 30 and (
+                after.joining_replicas or after.replaced_replicas
+            ):
                 assert len(after.original_replicas) == len(before.original_replicas)
 
     @rule(unclean=st.booleans())
@@ -560,7 +562,9 @@ class ClusterMachine(RuleBasedStateMachine):
         last_known = set(partition.last_known_elr)
         assert len(isr) == len(partition.isr)
         assert isr | elr | last_known <= replicas
-        assert partition.without_directory | {*partition.unmatched_replicas} <= replicas - isr
+        assert (
+            partition.replicas_missing_directory | {*partition.unmatched_replicas} <= replicas - isr
+        )
         assert not (isr & elr)
         assert not (isr & last_known)
         assert not (elr & last_known)
@@ -577,11 +581,11 @@ class ClusterMachine(RuleBasedStateMachine):
         adding, removing = set(partition.adding_replicas), set(partition.removing_replicas)
         assert adding < replicas
         assert removing < replicas
-        if rules_of(self.state) < 29:
+        if finalized_level(self.state) < 29:
             assert adding.isdisjoint(removing)
-        if partition.is_reassigning and (rules_of(self.state) < 29 or not removing):
+        if partition.is_reassigning and (finalized_level(self.state) < 29 or not removing):
             assert not replicas - removing <= isr
-        if rules_of(self.state) >= 30 and adding and not removing:
+        if finalized_level(self.state) >= 30 and adding and not removing:
             assert not adding <= isr
         if partition.original_order:
             assert partition.is_reassigning

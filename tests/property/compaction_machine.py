@@ -164,7 +164,7 @@ class CompactionMachine(RuleBasedStateMachine):
     @rule()
     def finalize_the_upgrade(self) -> None:
         self.disk.manifests = True
-        self.disk.manager.use_manifests()
+        self.disk.manager.enable_manifests()
         self.disk.keep_house()
 
     @rule()

@@ -24,7 +24,7 @@ from ottla.record.build import build_batch
 from ottla.record.control import ControlRecordType, control_record_key, end_transaction_value
 from storage.checkpoints.cache import Checkpoints, MemoryStore
 from storage.config import LogConfig
-from storage.directories.free_space import HOLD_MS
+from storage.directories.free_space import REFUSAL_BACKOFF_MS
 from storage.log.expiry import delete_old_segments
 from storage.log.log import Log
 from storage.manager.manager import LogManager, StopState
@@ -99,7 +99,7 @@ class LogMachine(RuleBasedStateMachine):
         )
         self.manager.mark_running(1)  # first: it syncs the directory, and must not help the log
         if self.manifests:
-            self.manager.use_manifests(with_blocks=self.blocks)
+            self.manager.enable_manifests(with_blocks=self.blocks)
         self.log: Log = self.manager.open_log("t", 0, TOPIC_ID, CONFIG)
         self.failed = False
 
@@ -116,13 +116,13 @@ class LogMachine(RuleBasedStateMachine):
             self.vfs.process_crash()
         self._open()
         if inside is not None and not inside.batches:
-            self._emptied()
+            self._remove_all_records()
         expected = StopState.UNCLEAN if power_cut else StopState.PROCESS_CRASH
         state = self.manager.directories[0].stop_state
         assert state in (expected, StopState.UNCLEAN)
-        self._adopt(versions, exact=not power_cut and inside is None)
+        self._set_identity(versions, exact=not power_cut and inside is None)
 
-    def _adopt(self, versions: list[Version], *, exact: bool) -> None:
+    def _set_identity(self, versions: list[Version], *, exact: bool) -> None:
         """Find the version that the log is a prefix of, and go on from there."""
         end, first = self.log.log_end_offset, self.log.log_start_offset
         if not self.log.size_bytes and self.may_be_empty:
@@ -147,7 +147,7 @@ class LogMachine(RuleBasedStateMachine):
         self.log_start = first
         self._learn_sequences()
 
-    def _emptied(self) -> None:
+    def _remove_all_records(self) -> None:
         self.may_be_empty = True
         self.flushed = 0
 
@@ -167,7 +167,7 @@ class LogMachine(RuleBasedStateMachine):
         self.versions.clear()
         self.may_be_empty = False
         self.flushed = self.model.end
-        self._adopt([self.model], exact=True)
+        self._set_identity([self.model], exact=True)
 
     def _run(self, operation: Callable[[], object], inside: Version, crash_in: int | None) -> bool:
         """Do `operation`, which makes the model `inside`; or crash within it. Whether it ended."""
@@ -184,7 +184,7 @@ class LogMachine(RuleBasedStateMachine):
             self.versions.append(self.model)
             self.flushed = min(self.flushed, inside.end)
             if not inside.batches:
-                self._emptied()
+                self._remove_all_records()
         self.model = inside
         return True
 
@@ -296,7 +296,7 @@ class LogMachine(RuleBasedStateMachine):
         if before > log_start:
             return
         batch = self._stored(build_batch(self._record(before + count, 9)), log_start - before)
-        self._emptied()
+        self._remove_all_records()
         inside = Version(log_start - before, [batch])
         data = memoryview(bytearray(batch))
         if self._run(lambda: self.log.append_as_follower(data), inside, crash_in):
@@ -392,9 +392,9 @@ class LogMachine(RuleBasedStateMachine):
     def finalize_the_upgrade(self, with_blocks: bool) -> None:
         """A later sync imports the folder, and may crash."""
         self.manifests, self.blocks = True, self.blocks or with_blocks
-        self.manager.use_manifests(with_blocks=self.blocks)
-        self.manager._directories.use_manifests(self.log.directory)
-        self.log.facts.ask_for_manifest()
+        self.manager.enable_manifests(with_blocks=self.blocks)
+        self.manager._directories.enable_manifests(self.log.directory)
+        self.log.facts.request_manifest()
 
     # Faults
 
@@ -409,7 +409,7 @@ class LogMachine(RuleBasedStateMachine):
                 self._append(batch, None)
             self.model = before
             self.vfs.capacity = None
-            self.clock.advance(HOLD_MS)
+            self.clock.advance(REFUSAL_BACKOFF_MS)
             space = self.log.directory.free_space
             assert not space.note(space.measure())
         else:

@@ -113,7 +113,7 @@ class History:
             assert (queue.held_records, queue.held_bytes()) == (len(held), sum(held))
 
     def commit(self):
-        for partition, bookmark in self.scheduler.take_bookmarks().items():
+        for partition, bookmark in self.scheduler.pop_changed_bookmarks().items():
             assert bookmark.offset >= self.committed[partition][0]
             self.committed[partition] = bookmark.offset, bookmark.metadata()
         self.durable = set(self.finished)
@@ -140,7 +140,7 @@ def test_a_stuck_key_pauses_its_partition_before_the_metadata_is_too_long(step):
     stuck = scheduler.take(1, 0)
     while run := scheduler.take(500, 0):
         scheduler.settle(run, len(run.records))
-    bookmark = scheduler.take_bookmarks()[A]
+    bookmark = scheduler.pop_changed_bookmarks()[A]
     assert 2_000 < len(bookmark.metadata()) < 4_096
     assert Bookmark.parse(0, bookmark.metadata()) == bookmark
     assert scheduler.plan_fetch() == {A}
@@ -148,7 +148,7 @@ def test_a_stuck_key_pauses_its_partition_before_the_metadata_is_too_long(step):
     while run := scheduler.take(500, 0):
         scheduler.settle(run, len(run.records))
     assert scheduler.plan_fetch() == set()
-    assert scheduler.take_bookmarks() == {A: Bookmark(9_999 * step + 1)}
+    assert scheduler.pop_changed_bookmarks() == {A: Bookmark(9_999 * step + 1)}
 
 
 def test_fetching_stops_at_the_limits_of_records_and_bytes():
@@ -168,7 +168,7 @@ def test_a_revoked_partition_starts_nothing_but_its_calls_still_count():
     scheduler.revoke([A])
     scheduler.settle(running, 1)
     assert scheduler.take(1, 10) is None
-    assert scheduler.take_bookmarks() == {A: Bookmark(2, (0,))}
+    assert scheduler.pop_changed_bookmarks() == {A: Bookmark(2, (0,))}
 
 
 def test_an_unfinished_record_that_was_compacted_does_not_hold_the_offset():
@@ -176,7 +176,7 @@ def test_an_unfinished_record_that_was_compacted_does_not_hold_the_offset():
     run = scheduler.take(9, 0)
     assert offsets(run) == [7, 9]
     scheduler.settle(run, 2)
-    assert scheduler.take_bookmarks() == {A: Bookmark(10)}
+    assert scheduler.pop_changed_bookmarks() == {A: Bookmark(10)}
 
 
 def test_the_bookmark_of_an_earlier_log_skips_nothing():

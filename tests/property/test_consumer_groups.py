@@ -321,7 +321,9 @@ class ConsumerGroupMachine(RuleBasedStateMachine):
     def no_partition_is_given_twice(self) -> None:
         group = self.driver.machine.groups.get(GROUP)
         given: list[Any] = []
-        for current in group.currents.values() if isinstance(group, ConsumerGroup) else ():
+        for current in (
+            group.current_assignments.values() if isinstance(group, ConsumerGroup) else ()
+        ):
             given += [*current.assigned, *current.pending_revocation]
         assert len(given) == len(set(given))
 

@@ -57,7 +57,7 @@ class Story:
                 replica.log.truncate_to(
                     chance.randint(replica.log_start_offset, replica.log_end_offset)
                 )
-                replica.truncated()
+                replica.on_truncated()
             return lead(replica, 1, replica.leader_epoch + 1)
         records = [
             (None, chance.randbytes(4), (), broker.host.clock.timestamp_ms())
@@ -265,7 +265,7 @@ def _without_waking(method):
 PLANTED = {
     **{
         f"no wake-up in {name}": (Partition, name, _without_waking(getattr(Partition, name)))
-        for name in ("moved", "_rewritten", "apply", "_end")
+        for name in ("on_high_watermark_moved", "_on_rewritten", "apply", "_stop_serving")
     },
     "no wake-up for rights": (FetchSessionCache, "wake_all", lambda _: None),
     "rights stay resolved": (resolved, "invalidate", lambda: None),

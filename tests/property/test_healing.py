@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from controller.mover.history import History
-from controller.mover.planning import REPORTS_MS_MAX
+from controller.mover.history import MoverHistory
+from controller.mover.planning import REPORT_WAIT_MS_MAX
 from tests.support.controller.healing_cluster import DELAY_MS, ROUND_MS, HealingCluster
 from tests.support.examples import examples
 
@@ -58,13 +58,13 @@ def disturb(cluster: CheckedCluster, chance: random.Random) -> None:
     elif event < 0.3:
         cluster.boot(chance.randint(1, 9))
     elif event < 0.35:
-        cluster.history, cluster.reports = History(), {}
+        cluster.history, cluster.reports = MoverHistory(), {}
     for one in cluster.partitions():
         if chance.random() < 0.3:
             cluster.catch_up(one)
     after_ms, reports = chance.choice((ROUND_MS, DELAY_MS)), chance.random() < 0.6
     # Reports may be old or late. Without any, healing guesses sizes, and cannot promise the limit.
-    is_due = cluster.now_ms + after_ms - cluster.history.started_ms >= REPORTS_MS_MAX
+    is_due = cluster.now_ms + after_ms - cluster.history.started_ms >= REPORT_WAIT_MS_MAX
     for broker_id in cluster.live():
         if is_due and broker_id not in cluster.reports:
             cluster.report(broker_id)

@@ -184,7 +184,7 @@ def check(
     if name == TOPIC and not broker.fake_broker.services.authorizer.allows(session, *describe):
         # A name does not reveal its id, nor an id its name.
         assert (NAME if by_id else repr(broker.topic.topic_id)) not in text(response), story
-    if not (need.hides and resource is ResourceType.CLUSTER and "authorized" in asked):
+    if not (need.omits_unauthorized and resource is ResourceType.CLUSTER and "authorized" in asked):
         secrets = [one for one in SECRETS[resource] if one not in asked]
         assert [one for one in secrets if one in text(response)] == [], story
     else:

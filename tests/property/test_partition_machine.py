@@ -187,7 +187,7 @@ class LeaderMachine(RuleBasedStateMachine):
             assert pending is not None or id not in self.machine.isr or self.paused()
 
     def paused(self) -> bool:
-        until = self.machine._quiet_until_ms
+        until = self.machine._no_proposal_until_ms
         return until is not None and self.now_ms < until
 
     @rule(milliseconds=st.integers(1, 800))

@@ -19,9 +19,9 @@ from broker.api.handlers.spec import HandlerSpec
 from broker.api.network.connection import Connection
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.listener import Server
-from broker.api.network.pending import contained
+from broker.api.network.pending import catch_failure
 from broker.api.security.authorizer import AllowAll
-from broker.api.security.guesses import Guesses
+from broker.api.security.guesses import PasswordGuessLimiter
 from broker.api.security.sasl.authentication import SaslListener
 from broker.api.security.sasl.credentials import Credentials
 from broker.api.security.sasl.mechanisms import Mechanisms
@@ -89,7 +89,7 @@ class Host(Server):
     """The host of a connection without a port."""
 
     def start_task(self, response: Coroutine[Any, Any, Any]) -> asyncio.Future[Any]:
-        return asyncio.ensure_future(contained(response))
+        return asyncio.ensure_future(catch_failure(response))
 
 
 class Failures(logging.Handler):
@@ -127,7 +127,7 @@ async def served(sent: Sequence[bytes | int]) -> list[tuple[str, int]]:
         clock=clock,
         telemetry=None,
         metadata=USERS,
-        guesses=Guesses(),
+        guesses=PasswordGuessLimiter(),
     )
     dispatcher = Dispatcher(
         [*handlers, api_versions_handler(handlers)], cast(BrokerServices, services)

@@ -12,7 +12,7 @@ import pytest
 from broker.coordinators.groups.machine import GroupMachine
 from broker.coordinators.groups.settings import GroupSettings
 from broker.shares.groups.requests import ListTopics
-from broker.shares.state.operations import settle
+from broker.shares.state.operations import complete_future
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.examples import examples
 from tests.support.in_loop import in_loop, turns
@@ -58,7 +58,7 @@ def serve(cluster: ShareGroupCluster, rng: random.Random) -> None:
         if not future.done():
             failure, luck = ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE), rng.random()
             outcome = failure if luck < 0.04 else cluster.states.execute(operation)[0]
-            settle(future, failure if luck < 0.08 else outcome)
+            complete_future(future, failure if luck < 0.08 else outcome)
 
 
 def stored(machine: GroupMachine) -> list[Any]:

@@ -10,8 +10,8 @@ from itertools import pairwise
 import pytest
 
 from broker.shares.delivery.acknowledgements import Acknowledgement, AcknowledgeType
-from broker.shares.delivery.machine import Counts, ShareMachine, Write
-from broker.shares.delivery.rules import Rules
+from broker.shares.delivery.machine import RecordCounts, ShareMachine, StateWrite
+from broker.shares.delivery.rules import ShareGroupRules
 from broker.shares.state.interfaces import DeliveryState, ShareState
 from broker.shares.state.merging import merge
 from ottla.core.errors import ProtocolError
@@ -41,7 +41,9 @@ class Story:
 
     def __init__(self, seed: int) -> None:
         self.random = rng = random.Random(seed)
-        self.rules = Rules(50, rng.randint(2, 6), rng.choice((8, 40)), True, rng.random() < 0.5)
+        self.rules = ShareGroupRules(
+            50, rng.randint(2, 6), rng.choice((8, 40)), True, rng.random() < 0.5
+        )
         cuts = sorted({0, LOG_END, *rng.sample(range(LOG_END), 30)})
         self.log = [(a, b - 1, rng.random() < 0.85) for a, b in pairwise(cuts)]
         self.model = [Entry()] * LOG_END
@@ -49,8 +51,8 @@ class Story:
         self.highest_counts = [0] * LOG_END
         self.log_start = self.now_ms = 0
         self.stored = ShareState(0, 0)
-        self.writing: tuple[Write, list[Entry]] | None = None
-        self.machine = ShareMachine(0, (), self.rules, Counts())
+        self.writing: tuple[StateWrite, list[Entry]] | None = None
+        self.machine = ShareMachine(0, (), self.rules, RecordCounts())
 
     def window(self) -> list[tuple[int, Entry]]:
         runs = self.machine.runs
@@ -152,7 +154,7 @@ class Story:
 
     def fail_over(self) -> None:
         self.machine = ShareMachine(
-            self.stored.start_offset, self.stored.batches, self.rules, Counts()
+            self.stored.start_offset, self.stored.batches, self.rules, RecordCounts()
         )
         self.machine.on_log_start(self.log_start)
         self.model, self.writing = self.durable[:], None

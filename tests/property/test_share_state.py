@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from broker.shares.state import wire
 from broker.shares.state.interfaces import DeliveryState, ShareKey, ShareState, StateBatch
 from broker.shares.state.merging import merge
-from broker.shares.state.operations import Kind, Operation, Outcome
+from broker.shares.state.operations import Operation, OperationKind, Outcome
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.examples import examples
 from tests.support.shares.share_states import MemoryShareStates
@@ -42,18 +42,18 @@ class Model:
 
 def expected(models: dict[ShareKey, Model], asked: Operation) -> Model | ErrorCode | None:
     key, model = asked.key, models.get(asked.key)
-    if asked.kind is Kind.READ_SUMMARY:
+    if asked.kind is OperationKind.READ_SUMMARY:
         return model
-    if asked.kind is Kind.DELETE:
+    if asked.kind is OperationKind.DELETE:
         models.pop(key, None)
-    elif asked.kind is Kind.INITIALIZE:
+    elif asked.kind is OperationKind.INITIALIZE:
         if model is None or asked.state_epoch > model.state_epoch:
             models[key] = Model(asked.state_epoch, asked.start_offset)
         elif asked.state_epoch < model.state_epoch:
             return ErrorCode.FENCED_STATE_EPOCH
     elif model is not None and asked.leader_epoch < (model.leader_epoch or 0):
         return ErrorCode.FENCED_LEADER_EPOCH
-    elif asked.kind is Kind.READ:
+    elif asked.kind is OperationKind.READ:
         if model is None:
             return ErrorCode.INVALID_REQUEST
         models[key] = Model(model.state_epoch, model.start, asked.leader_epoch, model.offsets)
@@ -99,7 +99,7 @@ def any_write(chance: random.Random) -> tuple[int | None, tuple[StateBatch, ...]
 def any_operation(chance: random.Random, models: dict[ShareKey, Model]) -> Operation:
     key = chance.choice(KEYS)
     model = models.get(key, Model(0, None))
-    (kind,) = chance.choices(list(Kind), weights=(4, 6, 25, 1, 2))
+    (kind,) = chance.choices(list(OperationKind), weights=(4, 6, 25, 1, 2))
     state_epoch, leader_epoch = (
         max(0, epoch + chance.choice((-1, 0, 0, 0, 0, 0, 1)))
         for epoch in (model.state_epoch, model.leader_epoch or 0)

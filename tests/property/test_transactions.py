@@ -22,8 +22,12 @@ from hypothesis.stateful import (
     rule,
 )
 
-from broker.coordinators.transactions.records import EPOCH_GIVEN_MAX
-from broker.coordinators.transactions.requests import NeedsProducerId, Prepared, ProducerIdentity
+from broker.coordinators.transactions.records import USABLE_EPOCH_MAX
+from broker.coordinators.transactions.requests import (
+    NeedsProducerId,
+    PreparedTransaction,
+    ProducerIdentity,
+)
 from broker.coordinators.transactions.states import TransactionState as State
 from ottla.core.errors import ErrorCode
 from tests.support.coordinators.transaction_driver import TransactionDriver
@@ -66,7 +70,7 @@ class Transactions(RuleBasedStateMachine):
         self.next_id = 100
         self.written: dict[tuple[int, int, str, int], bool] = {}
         """(producer id, marker's epoch, partition) → whether it was a commit."""
-        self.open: list[Prepared] = []
+        self.open: list[PreparedTransaction] = []
         self.promised: dict[tuple[str, int, int], tuple[bool, frozenset[tuple[str, int]]]] = {}
         """(name, identity of the transaction) → the end that was confirmed, and its partitions."""
         self.holders: dict[ProducerIdentity, object] = {}
@@ -115,12 +119,12 @@ class Transactions(RuleBasedStateMachine):
     def _give(self, identity: ProducerIdentity, client: _Client) -> None:
         assert not client.is_replaced, "a producer that was replaced got an epoch"
         assert self.holders.setdefault(identity, client) is client, "two producers are the same"
-        assert identity.producer_epoch <= EPOCH_GIVEN_MAX
+        assert identity.producer_epoch <= USABLE_EPOCH_MAX
 
     def _exhaust(self, name: str) -> ProducerIdentity:
         """Give the id its last epoch but one."""
         stored = self.driver.machine.transactions[name]
-        last = ProducerIdentity(stored.producer_id, EPOCH_GIVEN_MAX - 1)
+        last = ProducerIdentity(stored.producer_id, USABLE_EPOCH_MAX - 1)
         self.driver.put(replace(stored, producer_epoch=last.producer_epoch), name)
         return last
 
@@ -189,11 +193,11 @@ class Transactions(RuleBasedStateMachine):
     @rule(data=st.data())
     def write_marker(self, data: st.DataObject) -> None:
         if self.open:
-            prepared: Prepared = data.draw(st.sampled_from(self.open))
+            prepared: PreparedTransaction = data.draw(st.sampled_from(self.open))
             for partition in sorted(prepared.transaction.partitions)[:1]:
                 self._mark(prepared, partition)
 
-    def _mark(self, prepared: Prepared, partition: tuple[str, int]) -> None:
+    def _mark(self, prepared: PreparedTransaction, partition: tuple[str, int]) -> None:
         stored = prepared.transaction
         key = (stored.producer_id, stored.producer_epoch, *partition)
         is_commit = stored.state is State.PREPARE_COMMIT

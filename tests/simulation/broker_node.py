@@ -16,7 +16,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from broker.api.discovery.departures import Departures
-from broker.api.discovery.metadata_responses import MetadataResponses
+from broker.api.discovery.metadata_responses import MetadataResponseCache
 from broker.api.fetching.sessions import FetchSessionCache
 from broker.api.fetching.settings import FetchSettings
 from broker.api.handlers import delete_records, fetch, list_offsets, metadata, offset_fetch, produce
@@ -42,7 +42,7 @@ from broker.control.requests import (
 )
 from broker.control.settings import ControlSettings
 from broker.repair.service import RepairService
-from broker.replication.leader.service import Refused
+from broker.replication.leader.service import HandshakeRefused
 from broker.replication.logs.replica_logs import PartitionKey
 from broker.replication.manager import ReplicaManager
 from broker.replication.partition import Partition
@@ -149,11 +149,11 @@ class WatchedConfirmation(Confirmation):
         return verdict
 
 
-_real_move = Partition.moved
+_real_move = Partition.on_high_watermark_moved
 
 
 def watched_move(partition: Partition) -> None:
-    """Replaces `Partition.moved`."""
+    """Replaces `Partition.on_high_watermark_moved`."""
     if (on_move := getattr(partition.host, "on_move", None)) is not None:
         on_move(partition)
     _real_move(partition)
@@ -337,7 +337,7 @@ class BrokerNode:
                 control=SimpleNamespace(auto_create_topics=False),
             ),
             departures=Departures(),
-            metadata_responses=MetadataResponses(),
+            metadata_responses=MetadataResponseCache(),
             errors=ErrorCounts(),
             deadlines=Deadlines(),
             refused_batches=RefusedBatches(),
@@ -362,10 +362,10 @@ class BrokerNode:
         )
         self.host.listener = self
         group.create_task(client.run(waits_for_id=self._waits_for_id))
-        await self._until(client.registered)
+        await self._interruptible_wait(client.registered)
         await asyncio.to_thread(logs.mark_running, client.broker_epoch or 0)
         group.create_task(logs.run_writers(lambda name: DiskWorker(self.disk, name)))
-        logs.housekeeping.yield_to_start(replicas.opened)
+        logs.housekeeping.postpone_until_opened(replicas.opened)
         group.create_task(logs.housekeeping.run())
         if len(logs.directories) > 1:
             reports = DirectoryReports(
@@ -375,9 +375,9 @@ class BrokerNode:
         self.add_log_work(group, logs)
         group.create_task(self.repair.run())
         group.create_task(replicas.run())
-        await self._until(replicas.opened)
+        await self._interruptible_wait(replicas.opened)
         ready.set()
-        await self._until(client.unfenced)
+        await self._interruptible_wait(client.unfenced)
         group.create_task(confirmation.run())
         self.serving = True
         await self._stop.wait()
@@ -409,7 +409,7 @@ class BrokerNode:
     def add_log_work(self, tasks: asyncio.TaskGroup, logs: LogManager) -> None:
         """A subclass starts further work on the logs here, once they may be written."""
 
-    async def _until(self, event: asyncio.Event) -> None:
+    async def _interruptible_wait(self, event: asyncio.Event) -> None:
         waits = [asyncio.ensure_future(event.wait()), asyncio.ensure_future(self._stop.wait())]
         try:
             await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
@@ -449,7 +449,7 @@ class BrokerNode:
         assert self.replicas is not None
         try:
             await self.replicas.service.serve(ReplicaEnd(end), PlaintextCaller())
-        except (Refused, StreamClosed):
+        except (HandshakeRefused, StreamClosed):
             pass
         finally:
             end.close()

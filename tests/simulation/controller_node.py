@@ -12,7 +12,7 @@ from controller.decisions.upgrades import Software
 from controller.metadata.state import Record
 from controller.service import ControllerService
 from controller.settings import ControllerSettings
-from controller.state_machine import Applied, Crossing, Event, MetadataStateMachine
+from controller.state_machine import Applied, Event, EventBridge, MetadataStateMachine
 from ottla.core.errors import ConfigError
 from tests.simulation.loop import Process
 from tests.simulation.network import Host, Network
@@ -24,18 +24,18 @@ SOFTWARE: ContextVar[Software | None] = ContextVar("software", default=None)
 """What the controller runs whose code is executed."""
 
 
-class WatchedCrossing(Crossing):
+class WatchedCrossing(EventBridge):
     """Tells of each command what this controller has decided."""
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, decided: Callable[[int, Sequence[Record]], None]
     ) -> None:
         super().__init__(loop)
-        self._decided = decided
+        self._acknowledged = decided
 
     def send(self, event: Event) -> None:
         if isinstance(event, Applied):
-            self._decided(event.index, event.records)
+            self._acknowledged(event.index, event.records)
         super().send(event)
 
 
@@ -44,7 +44,7 @@ class StateMachine(MetadataStateMachine):
 
     def _check_level(self) -> None:
         software = SOFTWARE.get()
-        if software is not None and (fault := software.fault_at(self.level)) is not None:
+        if software is not None and (fault := software.level_support_fault(self.level)) is not None:
             raise ConfigError(fault)
 
 
@@ -67,7 +67,7 @@ class ControllerNode:
         self._quorum = quorum
         self.settings = settings
         self._chance = chance
-        self._decided = decided
+        self._acknowledged = decided
         self.software = software
         self.voter_type = Voter
         self.process: Process
@@ -84,7 +84,7 @@ class ControllerNode:
     def _start(self) -> None:
         process = self.process
         self._quorum.software[self.node_id] = self.software
-        crossing = WatchedCrossing(process.loop, self._decided)
+        crossing = WatchedCrossing(process.loop, self._acknowledged)
         voter = self.voter_type(self._quorum, self.node_id, process, StateMachine(crossing))
         before = getattr(self, "service", None)
         self.service = ControllerService(

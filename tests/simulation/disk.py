@@ -10,7 +10,7 @@ from collections.abc import Callable
 from ottla.core.identifiers import random_uuid
 from storage.checkpoints.cache import MemoryStore
 from storage.directories import marks
-from storage.directories.writer import SMALL
+from storage.directories.writer import SMALL_WRITES_THREAD
 from tests.support.storage.memory_vfs import MemoryVfs
 
 FOLDER = "/logs"
@@ -75,7 +75,7 @@ class Disk(MemoryVfs):
                 content[position] ^= 1 << bit
 
     def fill(self, spare_bytes: int) -> None:
-        """Let no more than `spare_bytes` be written."""
+        """Let no more than `spare_ballast_bytes` be written."""
         self.capacity = self.used_bytes() + spare_bytes
 
     def empty(self) -> None:
@@ -94,7 +94,7 @@ class DiskWorker:
 
     def __init__(self, disk: Disk, name: str) -> None:
         self._disk = disk
-        self._is_small = name == SMALL
+        self._is_small = name == SMALL_WRITES_THREAD
 
     def start(self, job, done) -> None:
         disk = self._disk

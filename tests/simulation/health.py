@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from controller.metadata.rules import RULES_FEATURE, rules_of
+from controller.metadata.rules import METADATA_VERSION_FEATURE, finalized_level
 from ottla.core.levels import Level
 from tests.simulation.ledger import Violation
 
@@ -23,7 +23,7 @@ def all_live(world: World) -> bool:
 def is_healthy(world: World) -> bool:
     """All live, the latest level finalized, all replicas in sync and equal, nobody waits,
     consumers are at the end."""
-    if not all_live(world) or rules_of(world.oracle.state) < Level.LATEST:
+    if not all_live(world) or finalized_level(world.oracle.state) < Level.LATEST:
         return False
     if world.making_anew or not all(producer.done for producer in world.producers):
         return False
@@ -53,8 +53,8 @@ def describe(world: World) -> str:
     """What is not as it should be."""
     state = world.oracle.state
     lines = []
-    if rules_of(state) < Level.LATEST:
-        lines.append(f"{RULES_FEATURE} is still {rules_of(state)}")
+    if finalized_level(state) < Level.LATEST:
+        lines.append(f"{METADATA_VERSION_FEATURE} is still {finalized_level(state)}")
     for broker_id, node in world.brokers.items():
         if not (node.serving and state.is_active(broker_id)):
             lines.append(

@@ -20,11 +20,11 @@ from broker.replication.state import isr_change
 from broker.replication.state.isr import CommittedIsr, IsrChange, PendingExpand, PendingShrink
 from broker.replication.state.partition_machine import PartitionMachine
 from broker.replication.state.progress import FollowerProgress, PartitionView
-from broker.replication.stream.truncation import Matched, Verdict, decide_verdict
+from broker.replication.stream.truncation import LogComparison, Matched, compare_logs
 from controller import service
 from controller.decisions import broker_commands, partition_commands, quota_commands
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, PartitionMetadata
 from controller.partitions import elections
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -109,23 +109,23 @@ def pending_member_does_not_count() -> list[Patch]:
     """Waiting for who is about to join does much the same, so that is gone too."""
     return [
         (PendingExpand, "maximal", property(lambda self: frozenset(self.members))),
-        (PartitionMachine, "_end_of_joining", lambda self, now_ms: self.counted_end),
+        (PartitionMachine, "_lowest_end_of_joining", lambda self, now_ms: self.counted_end),
     ]
 
 
 def high_watermark_below_min_isr() -> list[Patch]:
-    real = PartitionMachine._maybe_advance
+    real = PartitionMachine._maybe_advance_high_watermark
 
     def maybe_advance(self: PartitionMachine, effects: list[Any], now_ms: int) -> None:
         kept, self.min_insync_replicas = self.min_insync_replicas, 1
-        self._resolve()
+        self._resolve_start_offsets()
         try:
             real(self, effects, now_ms)
         finally:
             self.min_insync_replicas = kept
-            self._resolve()
+            self._resolve_start_offsets()
 
-    return [(PartitionMachine, "_maybe_advance", maybe_advance)]
+    return [(PartitionMachine, "_maybe_advance_high_watermark", maybe_advance)]
 
 
 def unsynced_counts_in_durable_mode() -> list[Patch]:
@@ -136,12 +136,12 @@ def unsynced_counts_in_durable_mode() -> list[Patch]:
 
 
 def prefix_not_proven() -> list[Patch]:
-    def verdict(ask: Any, entries: Any, log_start: int, log_end: int) -> Verdict:
+    def verdict(ask: Any, entries: Any, log_start: int, log_end: int) -> LogComparison:
         if log_start <= ask.log_end_offset <= log_end:
             return Matched()
-        return decide_verdict(ask, entries, log_start, log_end)
+        return compare_logs(ask, entries, log_start, log_end)
 
-    return [(subscription, "decide_verdict", verdict)]
+    return [(subscription, "compare_logs", verdict)]
 
 
 def truncate_by_high_watermark() -> list[Patch]:
@@ -205,18 +205,18 @@ def follower_appends_anywhere() -> list[Patch]:
         first = next(batches_in(batches), None)
         return real_check(batches, end if first is None else first.base, newest, name)
 
-    def leave(self: FollowerSession, followed: Any, *, tell: bool) -> None:
+    def leave(self: FollowerSession, followed: Any, *, unsubscribe: bool) -> None:
         subscription = followed.subscription
-        real_leave(self, followed, tell=tell)
+        real_leave(self, followed, unsubscribe=unsubscribe)
         if subscription is not None:
             self._streaming[subscription] = followed
 
-    real_data, real_leave = FollowerSession._data, FollowerSession._leave
+    real_data, real_leave = FollowerSession._on_data, FollowerSession._stop_replicating
     return [
-        (FollowerSession, "_data", data),
+        (FollowerSession, "_on_data", data),
         (storage.log.following, "check_replicated", check),
         (storage.log.validation, "check_replicated", check),
-        (FollowerSession, "_leave", leave),
+        (FollowerSession, "_stop_replicating", leave),
     ]
 
 
@@ -252,7 +252,7 @@ def joins_below_the_high_watermark() -> list[Patch]:
 
 
 def time_out_settles_a_change() -> list[Patch]:
-    real = isr_proposals.settle
+    real = isr_proposals.send_until_resolved
 
     class Impatient:
         """Takes a change that was not answered in time for one that was taken."""
@@ -276,7 +276,7 @@ def time_out_settles_a_change() -> list[Patch]:
     async def settle(partition: Partition, change: IsrChange, controller: Any, rng: Any) -> None:
         await real(partition, change, Impatient(partition, change, controller), rng)  # type: ignore[arg-type]
 
-    return [(isr_proposals, "settle", settle)]
+    return [(isr_proposals, "send_until_resolved", settle)]
 
 
 def older_metadata_accepted() -> list[Patch]:
@@ -316,7 +316,7 @@ def replaced_incarnation_accepted() -> list[Patch]:
 
 
 def partition_epoch_not_compared() -> list[Patch]:
-    real = partition_commands._alter
+    real = partition_commands._alter_partition
 
     def alter(state: Any, broker_id: int, wanted: pb.AlterPartition, *rest: Any) -> Any:
         partition = state.partition(wanted.topic_id, wanted.index)
@@ -326,7 +326,7 @@ def partition_epoch_not_compared() -> list[Patch]:
             asked.partition_epoch = partition.partition_epoch
         return real(state, broker_id, asked, *rest)
 
-    return [(partition_commands, "_alter", alter)]
+    return [(partition_commands, "_alter_partition", alter)]
 
 
 def restart_keeps_the_leader_epoch() -> list[Patch]:
@@ -362,7 +362,7 @@ def unclean_election_without_leave() -> list[Patch]:
 
 
 def unclean_directory_keeps_membership() -> list[Patch]:
-    return [(broker_commands, "_may_have_lost", lambda before, command: False)]
+    return [(broker_commands, "_may_have_lost_data", lambda before, command: False)]
 
 
 def quotas_ignore_the_level() -> list[Patch]:
@@ -370,9 +370,9 @@ def quotas_ignore_the_level() -> list[Patch]:
 
     def own_level(state: ClusterState) -> int:
         software = SOFTWARE.get()
-        return rules_of(state) if software is None else software.level_max
+        return finalized_level(state) if software is None else software.level_max
 
-    return [(quota_commands, "rules_of", own_level)]
+    return [(quota_commands, "finalized_level", own_level)]
 
 
 def level_finalized_too_early() -> list[Patch]:
@@ -406,14 +406,14 @@ def folder_of_an_old_topic_opened() -> list[Patch]:
 
 
 def batch_before_the_log_start_refused() -> list[Patch]:
-    real = storage.log.following._begin_with
+    real = storage.log.following._prepare_empty_log
 
     def begin_with(self: storage.log.log.Log, header: BatchHeader) -> None:
         if header.base_offset < self.log_end_offset:
             raise ProtocolError(ErrorCode.OFFSET_OUT_OF_RANGE)
         real(self, header)
 
-    return [(storage.log.following, "_begin_with", begin_with)]
+    return [(storage.log.following, "_prepare_empty_log", begin_with)]
 
 
 def log_start_saved_by_nobody() -> list[Patch]:

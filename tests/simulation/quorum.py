@@ -79,7 +79,7 @@ class Quorum:
 
     # ---- QuorumAdmin, as far as it is asked
 
-    def other_clocks(self) -> dict[int, int | None]:
+    def other_voter_clocks(self) -> dict[int, int | None]:
         """For the calling voter. As in Raft, followers do not hear each other."""
         host = PROCESS.get().host
         own = next(one for one in self.voters.values() if one.process.host == host)
@@ -155,9 +155,11 @@ class Quorum:
             self._append(command)
         term = self.term
         # The no-op is committed and applied before anybody is told to lead.
-        self.loop.schedule(0.002 + self.chance.random() * 0.05, self._lead, leader, term)
+        self.loop.schedule(
+            0.002 + self.chance.random() * 0.05, self._exchange_as_leader, leader, term
+        )
 
-    def _lead(self, leader: Voter, term: int) -> None:
+    def _exchange_as_leader(self, leader: Voter, term: int) -> None:
         if self.term == term and leader.process.alive:
             leader.catch_up()
             leader.believe(leader.node_id, term)
@@ -303,10 +305,10 @@ class Voter:
 
     # ---- ResigningVoter
 
-    def report_searching(self, broker_ids: frozenset[int]) -> None:
+    def report_searching_brokers(self, broker_ids: frozenset[int]) -> None:
         self._searching = broker_ids
 
-    def searching_elsewhere(self) -> dict[int, frozenset[int]]:
+    def brokers_searching_at_followers(self) -> dict[int, frozenset[int]]:
         quorum = self._quorum
         return {
             node_id: other._searching

@@ -13,7 +13,7 @@ from broker.replication.state import isr_change
 from controller import service as controller_service
 from controller.active.leases import Leases
 from controller.active.sessions import Sessions
-from controller.active.succession import Succession
+from controller.active.succession import SuccessorChooser
 from tests.simulation.broker_node import BrokerTimes
 from tests.simulation.faults import Faults
 from tests.simulation.lasting.firewall import FirewalledNetwork
@@ -270,12 +270,12 @@ async def connect_over_a_slow_line(story):
 
 
 GUARDS = [
-    (close_the_port_of_the_controller, 3, (Succession, "choose", lambda *_, **__: None)),
-    (close_the_port_after_a_fencing, 3, (isr_change, "_eligible_successor", lambda *_: ())),
+    (close_the_port_of_the_controller, 3, (SuccessorChooser, "choose", lambda *_, **__: None)),
+    (close_the_port_after_a_fencing, 3, (isr_change, "_choose_elr_successor", lambda *_: ())),
     (cut_the_last_follower_off, 3, (Sessions, "cannot_follow", lambda *_: False)),
     (lose_large_packets_to_the_followers, 3, (replication_service, "PADDING", b"")),
     (lose_large_packets_of_the_controller, 3, (controller_service, "PADDING", b"")),
-    (cut_the_controller_off_five_times, 1, (Leases, "_doubts_itself", lambda *_: False)),
+    (cut_the_controller_off_five_times, 1, (Leases, "_suspects_own_isolation", lambda *_: False)),
     (connect_over_a_slow_line, 3, (FollowerStream, "_on_welcome_part", lambda *_: None)),
 ]
 

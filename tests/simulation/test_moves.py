@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from controller.mover.planning import Round
-from controller.mover.space import Disk, Space
+from controller.mover.planning import PlanningRound
+from controller.mover.space import ClusterSpace, Disk
 from tests.simulation.campaign import named, run_each, run_many, run_planted
 from tests.simulation.ledger import Violation
 from tests.simulation.limits import JOBS
@@ -44,10 +44,15 @@ def test_no_goal_is_blocked_while_a_safe_move_makes_progress() -> None:
 @pytest.mark.parametrize(
     ("owner", "name", "broken", "symptom"),
     [
-        (Round, "_cannot_store", lambda *_: False, "is blocked, although"),
-        (Round, "is_movable", lambda *_: False, "is blocked, although"),
+        (PlanningRound, "_cannot_store", lambda *_: False, "is blocked, although"),
+        (PlanningRound, "is_movable", lambda *_: False, "is blocked, although"),
         (Disk, "free_bytes", lambda disk, limit: limit(disk.spaces), "moves overfill"),
-        (Space, "choose", lambda space, b, sizes, _: space.usable[b][:1] * len(sizes), "overfill"),
+        (
+            ClusterSpace,
+            "choose",
+            lambda space, b, sizes, _: space.usable[b][:1] * len(sizes),
+            "overfill",
+        ),
     ],
 )
 def test_the_stories_find_a_fault_in_the_mover(monkeypatch, owner, name, broken, symptom) -> None:

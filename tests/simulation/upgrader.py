@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.control.client import ControllerClient
 from controller.decisions.upgrades import THIS_RELEASE
-from controller.metadata.rules import RULES_FEATURE, rules_of
+from controller.metadata.rules import METADATA_VERSION_FEATURE, finalized_level
 from ottla.core.errors import ErrorCode
 from ottla.core.levels import Level
 from ottla.core.security.quota_types import IP
@@ -38,13 +38,13 @@ class Upgrader:
 
     async def run(self) -> None:
         world, chance = self._world, self._chance
-        while world.troubled or rules_of(world.oracle.state) < Level.LATEST:
+        while world.troubled or finalized_level(world.oracle.state) < Level.LATEST:
             await asyncio.sleep(chance.expovariate(1 / PAUSE_S))
             await self._change_quota()
             older = [one for one in world.controllers.values() if one.software != THIS_RELEASE]
             if older and chance.random() < UPGRADE_SHARE:
                 world.upgrade_controller(chance.choice(older).node_id)
-            if rules_of(world.oracle.state) < Level.LATEST:
+            if finalized_level(world.oracle.state) < Level.LATEST:
                 await self._finalize()
 
     async def _change_quota(self) -> None:
@@ -62,7 +62,7 @@ class Upgrader:
 
     async def _finalize(self) -> None:
         async def finalize(client: ControllerClient) -> ErrorCode:
-            wanted = [(RULES_FEATURE, Level.LATEST, False)]
+            wanted = [(METADATA_VERSION_FEATURE, Level.LATEST, False)]
             await client.features.update(wanted, validate_only=False, timeout_ms=CALL_MS)
             return ErrorCode.NONE
 
@@ -70,7 +70,7 @@ class Upgrader:
         self._world.note("upgrader", "finalize: %s", code)
         if code == ErrorCode.INVALID_UPDATE_VERSION:
             self._world.counts["levels refused"] += 1
-        elif rules_of(self._world.oracle.state) == Level.LATEST and self._world.troubled:
+        elif finalized_level(self._world.oracle.state) == Level.LATEST and self._world.troubled:
             self._world.counts["levels finalized amid faults"] += 1
 
     async def _ask(self, change: object) -> object:

@@ -33,6 +33,6 @@ def pausing_everywhere(
         mock.patch.multiple(staging, RECORDS_PER_STEP=1, OBJECTS_PER_STEP=1),
         mock.patch.multiple(metadata_cache, RECORDS_PER_STEP=1, OBJECTS_PER_STEP=1),
         mock.patch.object(codec, "RECORDS_PER_STEP", 1),
-        mock.patch.object(assigned_partitions, "NOTES_PER_STEP", 1),
+        mock.patch.object(assigned_partitions, "WORK_UNITS_PER_STEP", 1),
     ):
         yield

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from docs.generator.__main__ import PAGES
-from docs.generator.measurements import measured_files
+from docs.generator.measurements import render_measurement_files
 from docs.generator.results import load
 from ottla.client import Admin
 from tests.kafka_suite.verdicts import read_left_out
@@ -169,5 +169,7 @@ def test_troubleshooting_quotes_real_log_lines_and_metrics():
 
 
 def test_the_measured_figures_are_those_of_the_result_files():
-    for path, text in measured_files(load(), (ROOT / "README.md").read_text("utf-8")).items():
+    for path, text in render_measurement_files(
+        load(), (ROOT / "README.md").read_text("utf-8")
+    ).items():
         assert (ROOT / path).read_text("utf-8") == text, "run `make generate`"

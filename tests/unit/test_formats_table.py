@@ -21,7 +21,7 @@ WRITTEN = {
     "`stop.mark`": marks.FORMAT_VERSION,
     "`checkpoints.lmdb`": checkpoints.FORMAT_VERSION,
     "`partition.metadata`": marks.PARTITION_METADATA_VERSION,
-    "`moving`": marks.MOVING_VERSION,
+    "`moving`": marks.MOVING_FILE_VERSION,
     "`manifest`": manifest.VERSION,
     "`*.log`": MAGIC,
     "`*.txnindex`": transaction_index._VERSION,

@@ -31,10 +31,10 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from broker.api.audit.changes import CHANGES, Change, Changed, changed
-from broker.api.audit.entry import DENIED, Entry, cut, is_change
-from broker.api.audit.journal import OF_CLIENT_MAX, Journal
-from broker.api.audit.refusals import name_of, refused
+from broker.api.audit.changes import CHANGE_SPECS, ChangedResource, ChangeSpec, changed_resources
+from broker.api.audit.entry import DENIED_CODES, AuditEntry, may_have_changed, truncate_text
+from broker.api.audit.journal import ENTRIES_PER_CLIENT_MAX, Journal
+from broker.api.audit.refusals import name_of, refused_resources
 from broker.api.audit.rotated_file import RotatedFile
 from broker.api.audit.settings import AuditSettings
 from broker.api.audit.topic import AuditTopic
@@ -55,22 +55,24 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-_RESOURCES: Final = {
+_RESOURCE_TYPES_BY_CODE: Final = {
     int(code): resource
     for resource, code in REFUSAL_CODES.items()
     if resource is not ResourceType.SUBJECT  # no Kafka request names a subject
 }
 _CREATE_ON_DEMAND: Final = (Operation.CREATE, True)
-_CREATED: Final = (ErrorCode.NONE, ErrorCode.LEADER_NOT_AVAILABLE)
+_CREATED_CODES: Final = (ErrorCode.NONE, ErrorCode.LEADER_NOT_AVAILABLE)
 """The error codes that Metadata reports for a topic that it has just created."""
-_LOGIN: Final = (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE)
-_OF_TOKENS: Final = (ApiKey.RENEW_DELEGATION_TOKEN, ApiKey.EXPIRE_DELEGATION_TOKEN)
+_LOGIN_APIS: Final = (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE)
+_TOKEN_CHANGE_APIS: Final = (ApiKey.RENEW_DELEGATION_TOKEN, ApiKey.EXPIRE_DELEGATION_TOKEN)
 _HTTP: Final = "HTTP"
 """The API of entries about HTTP requests, and the mechanism of their users' sessions."""
-_SLICE: Final = 100
+_ENTRIES_PER_SLICE: Final = 100
 """How many entries are made before the event loop does other work."""
 
-Look: TypeAlias = Callable[[HandlerSpec, "BrokerServices", RequestContext, Any, Any], None]
+ResponseObserver: TypeAlias = Callable[
+    [HandlerSpec, "BrokerServices", RequestContext, Any, Any], None
+]
 """A function that receives a request together with its response, or with the handler's error."""
 
 
@@ -92,7 +94,7 @@ class Audit:
         """Wait a limited time until all entries are written."""
         await asyncio.gather(*(journal.flush() for journal in self.journals))
 
-    def _note(self, entry: Entry) -> None:
+    def _add_entry(self, entry: AuditEntry) -> None:
         for journal in self.journals:
             journal.note(entry)
 
@@ -102,24 +104,32 @@ class Audit:
 
     def wrap(self, spec: HandlerSpec, *, has_authorizer: bool) -> HandlerSpec:
         """Return `spec`, or a copy of it whose handler also makes audit entries."""
-        change_spec = CHANGES.get(spec.api_key)
+        change_spec = CHANGE_SPECS.get(spec.api_key)
         if change_spec is not None:
-            return dataclasses.replace(spec, handle=partial(self._change, spec, change_spec))
+            return dataclasses.replace(spec, handle=partial(self._handle_change, spec, change_spec))
         if spec.api_key is ApiKey.FETCH and self._has_http_reads:
-            spec = dataclasses.replace(spec, handle=partial(self._read, spec))
+            spec = dataclasses.replace(spec, handle=partial(self._handle_http_read, spec))
         elif spec.api_key is ApiKey.STREAMS_GROUP_HEARTBEAT:
-            spec = dataclasses.replace(spec, handle=partial(_listen, spec, self._look_for_topics))
-        elif _CREATE_ON_DEMAND in ((access.operation, access.by_handler) for access in spec.access):
-            spec = dataclasses.replace(spec, handle=partial(self._find, spec))
-        if spec.api_key in _LOGIN:
-            return dataclasses.replace(spec, handle=partial(_listen, spec, self._look_at_login))
-        if not has_authorizer or not any(access.by_handler for access in spec.access):
+            spec = dataclasses.replace(
+                spec, handle=partial(_handle_and_observe, spec, self._audit_streams_topics)
+            )
+        elif _CREATE_ON_DEMAND in (
+            (access.operation, access.checked_by_handler) for access in spec.access
+        ):
+            spec = dataclasses.replace(spec, handle=partial(self._handle_auto_creation, spec))
+        if spec.api_key in _LOGIN_APIS:
+            return dataclasses.replace(
+                spec, handle=partial(_handle_and_observe, spec, self._audit_login)
+            )
+        if not has_authorizer or not any(access.checked_by_handler for access in spec.access):
             return spec
         if spec.api_key is ApiKey.FETCH:
-            return dataclasses.replace(spec, handle=partial(self._fetch, spec))
-        return dataclasses.replace(spec, handle=partial(_listen, spec, self._look))
+            return dataclasses.replace(spec, handle=partial(self._handle_fetch, spec))
+        return dataclasses.replace(
+            spec, handle=partial(_handle_and_observe, spec, self._audit_refusals)
+        )
 
-    def notes_reads(self, session: Session) -> bool:
+    def audits_reads(self, session: Session) -> bool:
         return self._has_http_reads and session.mechanism == _HTTP
 
     def note_fetch(
@@ -129,7 +139,7 @@ class Audit:
         if any(
             partition.error_code for topic in response.responses for partition in topic.partitions
         ):
-            self._refuse(services, context, spec, refused(response))
+            self._note_refusals(services, context, spec, refused_resources(response))
 
     def note_refused(
         self,
@@ -140,13 +150,13 @@ class Audit:
         code: ErrorCode,
     ) -> None:
         """Make entries for the `part` of a request that dispatch has refused."""
-        resource = _RESOURCES[code]
+        resource = _RESOURCE_TYPES_BY_CODE[code]
         if resource is ResourceType.CLUSTER:
             names: list[Any] = [CLUSTER_NAME]
         else:
             found = entities(part, context.api_version, pause)
             names = [name for kind in ENTITY_TYPES[resource] for name in found.get(kind, ())]
-        self._refuse(services, context, spec, ((name, code) for name in names))
+        self._note_refusals(services, context, spec, ((name, code) for name in names))
 
     def note_refused_http(
         self, session: Session, operation: Operation, resource: ResourceType, name: str
@@ -154,7 +164,7 @@ class Audit:
         """Make an entry for a user whom the console or the HTTP API refused before sending a
         request.
         """
-        self._note(_http_entry(session, operation, resource, name, REFUSAL_CODES[resource]))
+        self._add_entry(_http_entry(session, operation, resource, name, REFUSAL_CODES[resource]))
 
     def note_registry_change(
         self,
@@ -170,34 +180,39 @@ class Audit:
         `change` has a few short values, such as the version and the id, and never a schema.
         """
         shortened = {
-            key: cut(value) if isinstance(value, str) else value for key, value in change.items()
+            key: truncate_text(value) if isinstance(value, str) else value
+            for key, value in change.items()
         }
         entry = _http_entry(session, operation, resource, name, error)
-        self._note(dataclasses.replace(entry, change=shortened) if is_change(error) else entry)
+        self._add_entry(
+            dataclasses.replace(entry, change=shortened) if may_have_changed(error) else entry
+        )
 
     def note_login(self, session: Session, api: str, mechanism: str | None = None) -> None:
         """Make an entry for a login, if logins are audited. `api` is SASL_AUTHENTICATE, TLS or
         HTTP.
         """
         if self._has_logins:
-            entry = _repeated(session, api)
-            self._note(dataclasses.replace(entry, mechanism=mechanism or session.mechanism))
+            entry = _series_entry(session, api)
+            self._add_entry(dataclasses.replace(entry, mechanism=mechanism or session.mechanism))
 
     def note_read_http(self, session: Session, path: str) -> None:
         """Make an entry for a read of a console page or an HTTP API resource, if such reads are
         audited.
         """
         if self._has_http_reads:
-            self._note(_repeated(session, _HTTP, resource_type="PATH", name=cut(path)))
+            self._add_entry(
+                _series_entry(session, _HTTP, resource_type="PATH", name=truncate_text(path))
+            )
 
     def note_refused_login(self, session: Session, api: ApiKey, reason: str) -> None:
         """Make an entry for a client that failed to authenticate. `api` is the request that was
         refused.
         """
-        self._note(
-            Entry(
-                principal=cut(session.principal),
-                client_id=None if session.client_id is None else cut(session.client_id),
+        self._add_entry(
+            AuditEntry(
+                principal=truncate_text(session.principal),
+                client_id=None if session.client_id is None else truncate_text(session.client_id),
                 host=session.host,
                 listener=session.listener_name,
                 api=api.name,
@@ -205,25 +220,25 @@ class Audit:
                 resource_type=None,
                 resource_name=None,
                 error=ErrorCode.SASL_AUTHENTICATION_FAILED,
-                reason=cut(reason),
+                reason=truncate_text(reason),
             )
         )
 
     # --- APIs that change something ---
 
-    def _change(
+    def _handle_change(
         self,
         spec: HandlerSpec,
-        change_spec: Change,
+        change_spec: ChangeSpec,
         services: BrokerServices,
         context: RequestContext,
         request: Any,
     ) -> Reply[Response]:
         if change_spec.applies is not None and not change_spec.applies(request):
             return spec.handle(services, context, request)
-        if spec.api_key in _OF_TOKENS and services.tokens is not None:
+        if spec.api_key in _TOKEN_CHANGE_APIS and services.tokens is not None:
             # the token may not exist after the request
-            token = services.tokens.with_hmac(request.hmac)
+            token = services.tokens.find_by_hmac(request.hmac)
             change_spec = dataclasses.replace(change_spec, name=lambda _: token and token.token_id)
         reply: Reply[Response] | Exception
         try:
@@ -231,13 +246,15 @@ class Audit:
         except Exception as error:
             reply = error
         if spec.api_key is ApiKey.OFFSET_COMMIT:
-            request = dataclasses.replace(request, topics=[*_named(services, request.topics)])
-        return self._finish(spec, change_spec, context, request, reply)
+            request = dataclasses.replace(
+                request, topics=[*_with_topic_names(services, request.topics)]
+            )
+        return self._finish_change(spec, change_spec, context, request, reply)
 
-    async def _finish(
+    async def _finish_change(
         self,
         spec: HandlerSpec,
-        change_spec: Change,
+        change_spec: ChangeSpec,
         context: RequestContext,
         request: Any,
         reply: Reply[Response] | Exception,
@@ -255,24 +272,28 @@ class Audit:
             code = error.code
             raise
         finally:
-            changes = changed(change_spec, request, response, code)
+            changes = changed_resources(change_spec, request, response, code)
             await self._note_changes(spec, change_spec, context, request, changes)
 
     async def _note_changes(
         self,
         spec: HandlerSpec,
-        change_spec: Change,
+        change_spec: ChangeSpec,
         context: RequestContext,
         request: Any,
-        changes: Iterable[Changed],
+        changes: Iterable[ChangedResource],
     ) -> None:
         is_dry_run = getattr(request, "validate_only", False)
         operation = spec.access[0].operation.name if spec.access else None
         try:
             for number, changed_resource in enumerate(changes, 1):
-                if not is_dry_run or changed_resource.error in DENIED:
-                    change = changed_resource.change if is_change(changed_resource.error) else None
-                    name = _text(changed_resource.name)
+                if not is_dry_run or changed_resource.error in DENIED_CODES:
+                    change = (
+                        changed_resource.change
+                        if may_have_changed(changed_resource.error)
+                        else None
+                    )
+                    name = _name_text(changed_resource.name)
                     right = changed_resource.operation or operation
                     entry = _entry(
                         context,
@@ -284,14 +305,14 @@ class Audit:
                     )
                     if change_spec.is_frequent:
                         entry = dataclasses.replace(entry, series=changed_resource.places)
-                    self._note(entry)
-                if number % _SLICE == 0:
+                    self._add_entry(entry)
+                if number % _ENTRIES_PER_SLICE == 0:
                     await asyncio.sleep(0)
         except Exception:  # the change is made, and its client must get the response
             logger.exception("the audit log lacks a change by %s", context.client())
             self._note_loss(1)
 
-    def _find(
+    def _handle_auto_creation(
         self, spec: HandlerSpec, services: BrokerServices, context: RequestContext, request: Any
     ) -> Reply[Response]:
         """Call the handler, and make entries for the topics that it creates on demand.
@@ -316,13 +337,13 @@ class Audit:
     ) -> Response:
         response = await reply
         for topic in paced(getattr(response, "topics", ())):
-            if topic.name in missing and topic.error_code in _CREATED:
-                self._note(
+            if topic.name in missing and topic.error_code in _CREATED_CODES:
+                self._add_entry(
                     _entry(context, Operation.CREATE.name, ResourceType.TOPIC.name, topic.name, 0)
                 )
         return response
 
-    def _look_for_topics(
+    def _audit_streams_topics(
         self,
         spec: HandlerSpec,
         services: BrokerServices,
@@ -334,11 +355,13 @@ class Audit:
         created.
         """
         for name in context.created_topics:
-            self._note(_entry(context, Operation.CREATE.name, ResourceType.TOPIC.name, name, 0))
+            self._add_entry(
+                _entry(context, Operation.CREATE.name, ResourceType.TOPIC.name, name, 0)
+            )
 
     # --- APIs that check rights or passwords by themselves ---
 
-    def _look_at_login(
+    def _audit_login(
         self,
         spec: HandlerSpec,
         services: BrokerServices,
@@ -357,7 +380,7 @@ class Audit:
         ):
             self.note_login(context.session, spec.api_key.name)
 
-    def _read(
+    def _handle_http_read(
         self, spec: HandlerSpec, services: BrokerServices, context: RequestContext, request: Any
     ) -> Reply[Response]:
         """Make entries for the topics that an HTTP user reads, and call the Fetch handler.
@@ -371,10 +394,14 @@ class Audit:
                 known = services.metadata.state.topics.get(topic.topic_id)
                 name = topic.topic if known is None else known.name
                 if name and services.authorizer.allows(session, *right, name):
-                    self._note(_repeated(session, spec.api_key.name, "READ", "TOPIC", cut(name)))
+                    self._add_entry(
+                        _series_entry(
+                            session, spec.api_key.name, "READ", "TOPIC", truncate_text(name)
+                        )
+                    )
         return spec.handle(services, context, request)
 
-    def _fetch(
+    def _handle_fetch(
         self, spec: HandlerSpec, services: BrokerServices, context: RequestContext, request: Any
     ) -> Reply[Response]:
         """Call the Fetch handler, and make entries for its refusals.
@@ -385,10 +412,10 @@ class Audit:
         refusals = services.errors.refusals
         reply = spec.handle(services, context, request)
         if services.errors.refusals != refusals:
-            self._look(spec, services, context, request, reply)
+            self._audit_refusals(spec, services, context, request, reply)
         return reply
 
-    def _look(
+    def _audit_refusals(
         self,
         spec: HandlerSpec,
         services: BrokerServices,
@@ -399,14 +426,14 @@ class Audit:
         """Make an entry for each resource that the response or the handler's error refuses."""
         found: Iterable[tuple[str | bytes, int]]
         if isinstance(outcome, ProtocolError):
-            found = [("", outcome.code)] if outcome.code in DENIED else []
+            found = [("", outcome.code)] if outcome.code in DENIED_CODES else []
         else:
-            found = refused(outcome)
-        self._refuse(
+            found = refused_resources(outcome)
+        self._note_refusals(
             services, context, spec, ((name or name_of(request), code) for name, code in found)
         )
 
-    def _refuse(
+    def _note_refusals(
         self,
         services: BrokerServices,
         context: RequestContext,
@@ -415,9 +442,9 @@ class Audit:
     ) -> None:
         """Make an entry for each resource (a name or a topic id) and error code."""
         remaining = iter(refusals)
-        for name_or_id, code in islice(remaining, OF_CLIENT_MAX):
-            resource = _RESOURCES.get(code)
-            name = _text(name_or_id)
+        for name_or_id, code in islice(remaining, ENTRIES_PER_CLIENT_MAX):
+            resource = _RESOURCE_TYPES_BY_CODE.get(code)
+            name = _name_text(name_or_id)
             if resource is ResourceType.CLUSTER:
                 name = CLUSTER_NAME
             elif isinstance(name_or_id, bytes):
@@ -435,13 +462,13 @@ class Audit:
                 None,
             )
             kind = None if resource is None else resource.name
-            self._note(_entry(context, operation, kind, name, code))
+            self._add_entry(_entry(context, operation, kind, name, code))
         self._note_loss(sum(1 for _ in paced(remaining)))
 
 
-def _listen(
+def _handle_and_observe(
     spec: HandlerSpec,
-    observer: Look,
+    observer: ResponseObserver,
     services: BrokerServices,
     context: RequestContext,
     request: Any,
@@ -454,15 +481,17 @@ def _listen(
         observe(error)
         raise
     if isinstance(reply, Coroutine):
-        return _seen(reply, observe)
+        return _await_and_observe(reply, observe)
     if isinstance(reply, asyncio.Future):
-        reply.add_done_callback(partial(_see_when_done, observe))
+        reply.add_done_callback(partial(_observe_when_done, observe))
     else:
         observe(reply)
     return reply
 
 
-async def _seen(reply: Coroutine[Any, Any, Response], observe: Callable[[Any], None]) -> Response:
+async def _await_and_observe(
+    reply: Coroutine[Any, Any, Response], observe: Callable[[Any], None]
+) -> Response:
     try:
         response = await reply
     except ProtocolError as error:
@@ -472,7 +501,7 @@ async def _seen(reply: Coroutine[Any, Any, Response], observe: Callable[[Any], N
     return response
 
 
-def _see_when_done(observe: Callable[[Any], None], reply: asyncio.Future[Any]) -> None:
+def _observe_when_done(observe: Callable[[Any], None], reply: asyncio.Future[Any]) -> None:
     if not reply.cancelled():
         observe(reply.exception() or reply.result())
 
@@ -484,11 +513,11 @@ def _entry(
     name: str | None,
     error: int,
     change: Any = None,
-) -> Entry:
+) -> AuditEntry:
     session = context.session
-    return Entry(
-        cut(session.principal),
-        None if context.client_id is None else cut(context.client_id),
+    return AuditEntry(
+        truncate_text(session.principal),
+        None if context.client_id is None else truncate_text(context.client_id),
         session.host,
         session.listener_name,
         context.api_key.name,
@@ -502,34 +531,34 @@ def _entry(
 
 def _http_entry(
     session: Session, operation: Operation, resource: ResourceType, name: str, error: int
-) -> Entry:
-    return Entry(
-        principal=cut(session.principal),
+) -> AuditEntry:
+    return AuditEntry(
+        principal=truncate_text(session.principal),
         client_id=None,
         host=session.host,
         listener=session.listener_name,
         api=_HTTP,
         operation=operation.name,
         resource_type=resource.name,
-        resource_name=cut(name),
+        resource_name=truncate_text(name),
         error=error,
     )
 
 
-def _repeated(
+def _series_entry(
     session: Session,
     api: str,
     operation: str | None = None,
     resource_type: str | None = None,
     name: str | None = None,
-) -> Entry:
+) -> AuditEntry:
     """Return the entry for a login or a read. Clients repeat these events, so the entry belongs to
     a series.
     """
     is_named = session.client_id is not None and session.mechanism != _HTTP
-    client_id = cut(session.client_id or "") if is_named else None
-    return Entry(
-        principal=cut(session.principal),
+    client_id = truncate_text(session.client_id or "") if is_named else None
+    return AuditEntry(
+        principal=truncate_text(session.principal),
         client_id=client_id,
         host=session.host,
         listener=session.listener_name,
@@ -541,7 +570,7 @@ def _repeated(
     )
 
 
-def _named(services: BrokerServices, topics: Iterable[Any]) -> Iterator[Any]:
+def _with_topic_names(services: BrokerServices, topics: Iterable[Any]) -> Iterator[Any]:
     """Yield the topics of a request, with names in place of ids."""
     for topic in paced(topics):
         known = services.metadata.state.topics.get(topic.topic_id)
@@ -549,11 +578,11 @@ def _named(services: BrokerServices, topics: Iterable[Any]) -> Iterator[Any]:
         yield dataclasses.replace(topic, name=name)
 
 
-def _text(name: str | bytes | int | None) -> str | None:
+def _name_text(name: str | bytes | int | None) -> str | None:
     """Return a name, a topic id or a number as text."""
     if name is None:
         return None
-    return uuid_text(name) if isinstance(name, bytes) else cut(str(name))
+    return uuid_text(name) if isinstance(name, bytes) else truncate_text(str(name))
 
 
 def open_audit(

@@ -1,6 +1,6 @@
 """The table of the APIs that change something, by which the audit log finds their changes.
 
-A `Change` describes where the request lists the changed resources, and where the response has
+A `ChangeSpec` describes where the request lists the changed resources, and where the response has
 their results. Each resource becomes one entry of the audit log, or one for each result of its
 partitions.
 """
@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from broker.api.audit.entry import DENIED
-from broker.api.audit.partitions import Leaf, Place, Results, leaves, split
+from broker.api.audit.entry import DENIED_CODES
+from broker.api.audit.partitions import Leaf, LeafPartition, ResponseCodes, leaves, split_by_error
 from broker.api.audit.refusals import first_error, name_of
-from broker.api.audit.summary import call_arguments, call_subject, summary, word
-from broker.api.configs.resources import BROKER_TYPE, KINDS
+from broker.api.audit.summary import call_arguments, call_subject, enum_name, summary
+from broker.api.configs.resources import BROKER_TYPE, KINDS_BY_TYPE
 from ottla.core.security.accounts import USERS
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.protocol.api import ApiKey
@@ -24,7 +24,7 @@ from storage.process.slicing import paced
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class ChangeSpec:
     """Describes what one API changes. A *part* is an entry of a list, or the whole request or
     response.
     """
@@ -54,28 +54,30 @@ class Change:
     """Finds the parts of a request, if no list has them."""
     applies: Callable[[Any], bool] | None = None
     """Returns whether a request is an administrator's. If the field is None, all requests are."""
-    completed: Callable[[Any, Any], Any] | None = None
+    complete_request: Callable[[Any, Any], Any] | None = None
     """Returns the request, completed with values that only its response has."""
     is_frequent: bool = False
     """Whether ordinary clients may send such requests all the time (series.py)."""
-    describe: Callable[[Any, int], Iterator[Changed]] | None = None
+    describe: Callable[[Any, int], Iterator[ChangedResource]] | None = None
     """Finds the changes from a request and its error code, in place of the fields above."""
 
 
 @dataclass(frozen=True, slots=True)
-class Changed:
+class ChangedResource:
     """A resource that a request changed, or could not change."""
 
     resource_type: str
     name: Any
     error: int
     change: dict[str, Any]
-    places: tuple[Place, ...] = ()
+    places: tuple[LeafPartition, ...] = ()
     operation: str | None = None
     """The right that the change needs, if it is not the first right of the API."""
 
 
-def changed(spec: Change, request: Any, response: Any, error: int) -> Iterator[Changed]:
+def changed_resources(
+    spec: ChangeSpec, request: Any, response: Any, error: int
+) -> Iterator[ChangedResource]:
     """Yield the resources that `request` changed.
 
     `response` is None if the handler failed as a whole, with the code `error`.
@@ -85,58 +87,70 @@ def changed(spec: Change, request: Any, response: Any, error: int) -> Iterator[C
     if spec.describe is not None:
         yield from spec.describe(request, error)
     elif spec.is_in_response and response is not None:
-        request_summary = summary(request, _LEFT_OUT) if spec.has_partitions else {}
+        request_summary = summary(request, _OMITTED_FIELDS) if spec.has_partitions else {}
         request_summary.pop("topic_partitions", None)
         for part in results or [response]:
             if spec.has_partitions and results:
-                yield from _by_partitions(spec, part, [*leaves(part, error=error)], request_summary)
+                yield from _changes_by_partition(
+                    spec, part, [*leaves(part, error=error)], request_summary
+                )
             else:
-                details = request_summary | summary(part, _LEFT_OUT)
-                yield _changed(spec, part, first_error(part) or error, details)
+                details = request_summary | summary(part, _OMITTED_FIELDS)
+                yield _changed_resource(spec, part, first_error(part) or error, details)
     elif spec.has_partitions and not error:
-        request = request if spec.completed is None else spec.completed(request, response)
-        codes = Results(response, is_in_order=spec.is_in_order, repeats_first=spec.repeats_first)
-        for _, part in _parts(spec, request):
+        request = (
+            request if spec.complete_request is None else spec.complete_request(request, response)
+        )
+        codes = ResponseCodes(
+            response, is_in_order=spec.is_in_order, repeats_first=spec.repeats_first
+        )
+        for _, part in _request_parts(spec, request):
             part_leaves = [
                 leaf._replace(error=code)
                 for leaf in leaves(part)
                 if (code := codes.pop_code(leaf)) is not None
             ]
-            yield from _by_partitions(spec, part, part_leaves, {})
+            yield from _changes_by_partition(spec, part, part_leaves, {})
     else:
-        yield from _by_resources(spec, request, results, error)
+        yield from _changes_by_resource(spec, request, results, error)
 
 
-def _by_partitions(
-    spec: Change, part: Any, part_leaves: list[Leaf], request_summary: dict[str, Any]
-) -> Iterator[Changed]:
-    for error, subset, places in split(part, part_leaves):
+def _changes_by_partition(
+    spec: ChangeSpec, part: Any, part_leaves: list[Leaf], request_summary: dict[str, Any]
+) -> Iterator[ChangedResource]:
+    for error, subset, places in split_by_error(part, part_leaves):
         yield replace(
-            _changed(spec, subset, error, request_summary | summary(subset, _LEFT_OUT)),
+            _changed_resource(
+                spec, subset, error, request_summary | summary(subset, _OMITTED_FIELDS)
+            ),
             places=places,
         )
 
 
-def _by_resources(spec: Change, request: Any, results: list[Any], error: int) -> Iterator[Changed]:
+def _changes_by_resource(
+    spec: ChangeSpec, request: Any, results: list[Any], error: int
+) -> Iterator[ChangedResource]:
     by_key: defaultdict[Any, deque[Any]] = defaultdict(deque)
     for index, result in enumerate(paced(results)):
         by_key[index if spec.is_in_order else spec.name(result)].append(result)
-    for index, (field, part) in enumerate(_parts(spec, request)):
+    for index, (field, part) in enumerate(_request_parts(spec, request)):
         # If the request repeats a name, the response has one result for it, or one for each time.
         matching = by_key.get(index if spec.is_in_order else spec.name(part))
         if matching is None:
             result = None
         else:
             result = matching.popleft() if len(matching) > 1 else matching[0]
-        details = {} if isinstance(part, str) else summary(part, _LEFT_OUT)
+        details = {} if isinstance(part, str) else summary(part, _OMITTED_FIELDS)
         if spec.details and result is not None:
-            details |= summary(result, _LEFT_OUT)
+            details |= summary(result, _OMITTED_FIELDS)
         if len(spec.lists) > 1:
             details = {field: details}
-        yield _changed(spec, part, error if result is None else first_error(result), details)
+        yield _changed_resource(
+            spec, part, error if result is None else first_error(result), details
+        )
 
 
-def _parts(spec: Change, request: Any) -> Iterator[tuple[str, Any]]:
+def _request_parts(spec: ChangeSpec, request: Any) -> Iterator[tuple[str, Any]]:
     """Yield the parts of the request, each with the name of its list."""
     if not spec.lists:
         for part in [request] if spec.parts is None else spec.parts(request):
@@ -146,12 +160,14 @@ def _parts(spec: Change, request: Any) -> Iterator[tuple[str, Any]]:
             yield field, part
 
 
-def _changed(spec: Change, part: Any, error: int, details: dict[str, Any]) -> Changed:
+def _changed_resource(
+    spec: ChangeSpec, part: Any, error: int, details: dict[str, Any]
+) -> ChangedResource:
     resource = spec.resource if isinstance(spec.resource, str) else spec.resource(part)
-    return Changed(resource, spec.name(part), error, details)
+    return ChangedResource(resource, spec.name(part), error, details)
 
 
-def _with_offsets(request: Any, response: Any) -> Any:
+def _with_resolved_offsets(request: Any, response: Any) -> Any:
     """Return a DeleteRecords request with the new log start offset in place of -1, which means the
     high watermark.
     """
@@ -165,7 +181,7 @@ def _with_offsets(request: Any, response: Any) -> Any:
     return replace(request, topics=topics)
 
 
-def _marked_topics(request: Any) -> Iterator[Any]:
+def _markers_by_topic(request: Any) -> Iterator[Any]:
     """Yield each marker of WriteTxnMarkers, once for each of its topics."""
     for marker in request.markers:
         for topic in marker.topics:
@@ -193,20 +209,20 @@ def _quota_name(part: Any) -> str:
     )
 
 
-def _of_call(request: Any, error: int) -> Iterator[Changed]:
+def _call_changes(request: Any, error: int) -> Iterator[ChangedResource]:
     """Yield the change of an OttlaCall. A call that changes nothing has an entry only if it is
     refused.
     """
     from ottla.protocol.calls.table import CALLS  # a node starts faster without it
 
     call = CALLS.get(request.name)
-    if call is not None and (call.changes or error in DENIED):
+    if call is not None and (call.changes or error in DENIED_CODES):
         arguments = call_arguments(request.arguments, has_secrets=call.has_secrets)
         right = call.right_for(validate_only=request.validate_only)
         name = call_subject(request.arguments, call.subject) if call.subject else call.name
         operation = (right or (Operation.ALTER if call.changes else Operation.DESCRIBE)).name
         change = {"call": call.name, "arguments": arguments}
-        yield Changed(call.family.upper(), name, error, change, operation=operation)
+        yield ChangedResource(call.family.upper(), name, error, change, operation=operation)
 
 
 def _config_type(part: Any) -> str:
@@ -216,7 +232,7 @@ def _config_type(part: Any) -> str:
         return family.upper()
     if _is_account(part):
         return "USER"
-    return KINDS.get(part.resource_type, str(part.resource_type)).upper().replace("-", "_")
+    return KINDS_BY_TYPE.get(part.resource_type, str(part.resource_type)).upper().replace("-", "_")
 
 
 def _config_name(part: Any) -> Any:
@@ -227,80 +243,82 @@ def _is_account(part: Any) -> bool:
     return bool(part.resource_type == BROKER_TYPE and part.resource_name.startswith(USERS))
 
 
-_CONFIGS: Final = Change(_config_type, ("resources",), "responses", _config_name, is_in_order=True)
+_CONFIG_CHANGE: Final = ChangeSpec(
+    _config_type, ("resources",), "responses", _config_name, is_in_order=True
+)
 
-CHANGES: Final[Mapping[ApiKey, Change]] = {
-    ApiKey.CREATE_TOPICS: Change("TOPIC", ("topics",), "topics"),
-    ApiKey.DELETE_TOPICS: Change(
+CHANGE_SPECS: Final[Mapping[ApiKey, ChangeSpec]] = {
+    ApiKey.CREATE_TOPICS: ChangeSpec("TOPIC", ("topics",), "topics"),
+    ApiKey.DELETE_TOPICS: ChangeSpec(
         "TOPIC",
         results="responses",
         is_in_response=True,
         parts=lambda request: [*request.topic_names, *request.topics],
     ),
-    ApiKey.CREATE_PARTITIONS: Change("TOPIC", ("topics",), "results"),
-    ApiKey.DELETE_RECORDS: Change(
-        "TOPIC", ("topics",), has_partitions=True, completed=_with_offsets
+    ApiKey.CREATE_PARTITIONS: ChangeSpec("TOPIC", ("topics",), "results"),
+    ApiKey.DELETE_RECORDS: ChangeSpec(
+        "TOPIC", ("topics",), has_partitions=True, complete_request=_with_resolved_offsets
     ),
-    ApiKey.ALTER_PARTITION_REASSIGNMENTS: Change(
+    ApiKey.ALTER_PARTITION_REASSIGNMENTS: ChangeSpec(
         "TOPIC", ("topics",), has_partitions=True, repeats_first=True
     ),
-    ApiKey.ELECT_LEADERS: Change(
+    ApiKey.ELECT_LEADERS: ChangeSpec(
         "TOPIC", results="replica_election_results", is_in_response=True, has_partitions=True
     ),
-    ApiKey.ALTER_REPLICA_LOG_DIRS: Change(
+    ApiKey.ALTER_REPLICA_LOG_DIRS: ChangeSpec(
         "LOG_DIRECTORY", ("dirs",), name=lambda part: part.path, has_partitions=True
     ),
-    ApiKey.WRITE_TXN_MARKERS: Change(
-        "TOPIC", name=lambda part: part.topics[0].name, has_partitions=True, parts=_marked_topics
+    ApiKey.WRITE_TXN_MARKERS: ChangeSpec(
+        "TOPIC", name=lambda part: part.topics[0].name, has_partitions=True, parts=_markers_by_topic
     ),
-    ApiKey.OTTLA_CALL: Change("", describe=_of_call),
-    ApiKey.ALTER_CONFIGS: _CONFIGS,
-    ApiKey.INCREMENTAL_ALTER_CONFIGS: _CONFIGS,
-    ApiKey.ALTER_CLIENT_QUOTAS: Change("QUOTA", ("entries",), "entries", _quota_name),
-    ApiKey.ALTER_USER_SCRAM_CREDENTIALS: Change("USER", ("deletions", "upsertions"), "results"),
-    ApiKey.CREATE_ACLS: Change(
-        lambda part: word(ResourceType, part.resource_type),
+    ApiKey.OTTLA_CALL: ChangeSpec("", describe=_call_changes),
+    ApiKey.ALTER_CONFIGS: _CONFIG_CHANGE,
+    ApiKey.INCREMENTAL_ALTER_CONFIGS: _CONFIG_CHANGE,
+    ApiKey.ALTER_CLIENT_QUOTAS: ChangeSpec("QUOTA", ("entries",), "entries", _quota_name),
+    ApiKey.ALTER_USER_SCRAM_CREDENTIALS: ChangeSpec("USER", ("deletions", "upsertions"), "results"),
+    ApiKey.CREATE_ACLS: ChangeSpec(
+        lambda part: enum_name(ResourceType, part.resource_type),
         ("creations",),
         "results",
         is_in_order=True,
     ),
-    ApiKey.DELETE_ACLS: Change(
-        lambda part: word(ResourceType, part.resource_type_filter),
+    ApiKey.DELETE_ACLS: ChangeSpec(
+        lambda part: enum_name(ResourceType, part.resource_type_filter),
         ("filters",),
         "filter_results",
         lambda part: part.resource_name_filter,
         is_in_order=True,
         details="matching_acls",
     ),
-    ApiKey.CREATE_DELEGATION_TOKEN: Change("DELEGATION_TOKEN", is_in_response=True),
-    ApiKey.RENEW_DELEGATION_TOKEN: Change("DELEGATION_TOKEN"),
-    ApiKey.EXPIRE_DELEGATION_TOKEN: Change("DELEGATION_TOKEN"),
-    ApiKey.DELETE_GROUPS: Change("GROUP", ("groups_names",), "results"),
+    ApiKey.CREATE_DELEGATION_TOKEN: ChangeSpec("DELEGATION_TOKEN", is_in_response=True),
+    ApiKey.RENEW_DELEGATION_TOKEN: ChangeSpec("DELEGATION_TOKEN"),
+    ApiKey.EXPIRE_DELEGATION_TOKEN: ChangeSpec("DELEGATION_TOKEN"),
+    ApiKey.DELETE_GROUPS: ChangeSpec("GROUP", ("groups_names",), "results"),
     # A reset of offsets is a commit from outside the group. So is the commit of a consumer that
     # assigns partitions to itself.
-    ApiKey.OFFSET_COMMIT: Change(
+    ApiKey.OFFSET_COMMIT: ChangeSpec(
         "GROUP",
         is_in_order=True,
         has_partitions=True,
         applies=lambda request: request.generation_id_or_member_epoch < 0,
         is_frequent=True,
     ),
-    ApiKey.LEAVE_GROUP: Change(
+    ApiKey.LEAVE_GROUP: ChangeSpec(
         "GROUP", is_in_order=True, has_partitions=True, applies=_removes_members
     ),
-    ApiKey.OFFSET_DELETE: Change("GROUP", has_partitions=True),
-    ApiKey.ALTER_SHARE_GROUP_OFFSETS: Change("GROUP", has_partitions=True),
-    ApiKey.DELETE_SHARE_GROUP_OFFSETS: Change("GROUP", has_partitions=True),
-    ApiKey.UNREGISTER_BROKER: Change("BROKER", name=lambda part: part.broker_id),
-    ApiKey.UPDATE_FEATURES: Change(
+    ApiKey.OFFSET_DELETE: ChangeSpec("GROUP", has_partitions=True),
+    ApiKey.ALTER_SHARE_GROUP_OFFSETS: ChangeSpec("GROUP", has_partitions=True),
+    ApiKey.DELETE_SHARE_GROUP_OFFSETS: ChangeSpec("GROUP", has_partitions=True),
+    ApiKey.UNREGISTER_BROKER: ChangeSpec("BROKER", name=lambda part: part.broker_id),
+    ApiKey.UPDATE_FEATURES: ChangeSpec(
         "FEATURE", ("feature_updates",), "results", lambda part: part.feature
     ),
-    ApiKey.UNREGISTER_CONTROLLER: Change("CONTROLLER", name=lambda part: part.controller_id),
-    ApiKey.ADD_RAFT_VOTER: Change("CONTROLLER", name=lambda part: part.voter_id),
-    ApiKey.REMOVE_RAFT_VOTER: Change("CONTROLLER", name=lambda part: part.voter_id),
+    ApiKey.UNREGISTER_CONTROLLER: ChangeSpec("CONTROLLER", name=lambda part: part.controller_id),
+    ApiKey.ADD_RAFT_VOTER: ChangeSpec("CONTROLLER", name=lambda part: part.voter_id),
+    ApiKey.REMOVE_RAFT_VOTER: ChangeSpec("CONTROLLER", name=lambda part: part.voter_id),
 }
 
-_LEFT_OUT: Final = frozenset(
+_OMITTED_FIELDS: Final = frozenset(
     {
         *("name", "topic", "topic_name", "group_id", "user", "resource_name", "resource_type"),
         *("resource_name_filter", "resource_type_filter", "entity", "feature", "path", "token_id"),

@@ -38,12 +38,12 @@ LINE_BYTES_MAX: Final = 65_536
 TEXT_CHARACTERS_MAX: Final = 1_000
 """The longest text in an entry. Longer texts are truncated."""
 
-DENIED: Final = frozenset(
+DENIED_CODES: Final = frozenset(
     code
     for code in ErrorCode
     if code.name.endswith("_AUTHORIZATION_FAILED") or code is ErrorCode.SASL_AUTHENTICATION_FAILED
 )
-_UNKNOWN: Final = frozenset(
+_UNKNOWN_OUTCOME_CODES: Final = frozenset(
     {
         ErrorCode.REQUEST_TIMED_OUT,
         ErrorCode.NOT_CONTROLLER,
@@ -60,7 +60,7 @@ is replicated."""
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class AuditEntry:
     """One request for one resource, and its result.
 
     Two entries are equal if they differ only in `change` and `series`.
@@ -96,42 +96,44 @@ class Entry:
             "operation": self.operation,
             "resource_type": self.resource_type,
             "resource_name": self.resource_name,
-            "result": _result(self.error),
+            "result": _result_name(self.error),
             "error": self._error_name() if self.error else None,
             "reason": self.reason,
             "mechanism": self.mechanism,
             "count": count if count > 1 else None,
             "change": self.change or None,
         }
-        line = _line(event)
+        line = _encode_line(event)
         if len(line) > LINE_BYTES_MAX:
-            line = _line({**event, "change": "too long for this log"})
+            line = _encode_line({**event, "change": "too long for this log"})
         return line
 
     def _error_name(self) -> str:
-        if self.resource_type == "SUBJECT" and self.error in DENIED:  # Kafka has no code for it
+        if (
+            self.resource_type == "SUBJECT" and self.error in DENIED_CODES
+        ):  # Kafka has no code for it
             return "SUBJECT_AUTHORIZATION_FAILED"
         return code_name(self.error)
 
 
-def is_change(error: int) -> bool:
+def may_have_changed(error: int) -> bool:
     """Return whether a request with this error code has changed something, or may have."""
-    return not error or error in _UNKNOWN
+    return not error or error in _UNKNOWN_OUTCOME_CODES
 
 
-def cut(text: str) -> str:
+def truncate_text(text: str) -> str:
     """Return `text`, shortened if it is long."""
     return text if len(text) <= TEXT_CHARACTERS_MAX else f"{text[:TEXT_CHARACTERS_MAX]}…"
 
 
-def _result(error: int) -> str:
+def _result_name(error: int) -> str:
     if not error:
         return "allowed"
-    if error in DENIED:
+    if error in DENIED_CODES:
         return "denied"
-    return "unknown" if error in _UNKNOWN else "failed"
+    return "unknown" if error in _UNKNOWN_OUTCOME_CODES else "failed"
 
 
-def _line(event: dict[str, Any]) -> bytes:
+def _encode_line(event: dict[str, Any]) -> bytes:
     known = {key: value for key, value in event.items() if value is not None}
     return json.dumps(known, allow_nan=False).encode("ascii") + b"\n"

@@ -10,8 +10,8 @@ from contextlib import suppress
 from itertools import islice
 from typing import Final
 
-from broker.api.audit.entry import Entry, is_change
-from broker.api.audit.series import Series
+from broker.api.audit.entry import AuditEntry, may_have_changed
+from broker.api.audit.series import EventSeries
 from ottla.core.clock import Clock
 from ottla.core.errors import ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
@@ -21,35 +21,38 @@ logger = logging.getLogger(__name__)
 
 ENTRIES_MAX: Final = 1_000
 """How many different entries are counted at once."""
-OF_CLIENT_MAX: Final = 100
+ENTRIES_PER_CLIENT_MAX: Final = 100
 """How many of the counted entries may belong to one principal at one address. A client that invents
 names therefore cannot displace the entries of others.
 """
 
 
-class Repeats:
+class RepeatCounter:
     """Counts equal entries, and keeps the distinct entries in the order of their first events."""
 
-    __slots__ = ("_counts", "_of_client")
+    __slots__ = ("_counts", "_entries_by_client")
 
     def __init__(self) -> None:
-        self._counts: dict[Entry, tuple[int, int]] = {}
+        self._counts: dict[AuditEntry, tuple[int, int]] = {}
         """The time of the first event, and the number of events."""
-        self._of_client: Counter[tuple[str, str]] = Counter()
+        self._entries_by_client: Counter[tuple[str, str]] = Counter()
 
     def __len__(self) -> int:
         return len(self._counts)
 
-    def note(self, entry: Entry, timestamp_ms: int) -> bool:
+    def note(self, entry: AuditEntry, timestamp_ms: int) -> bool:
         """Count an event. Returns False if the event is lost, because there are too many different
         entries.
         """
         known = self._counts.get(entry)
         if known is None:
             client = entry.principal, entry.host
-            if len(self._counts) >= ENTRIES_MAX or self._of_client[client] >= OF_CLIENT_MAX:
+            if (
+                len(self._counts) >= ENTRIES_MAX
+                or self._entries_by_client[client] >= ENTRIES_PER_CLIENT_MAX
+            ):
                 return False
-            self._of_client[client] += 1
+            self._entries_by_client[client] += 1
             known = timestamp_ms, 0
         first_timestamp_ms, count = known
         self._counts[entry] = first_timestamp_ms, count + 1
@@ -59,28 +62,28 @@ class Repeats:
         """Return the lines of all entries, and forget the entries."""
         lines = [entry.line(first, node_id, n) for entry, (first, n) in self._counts.items()]
         self._counts.clear()
-        self._of_client.clear()
+        self._entries_by_client.clear()
         return lines
 
 
 WAITING_BYTES_MAX: Final = 8 * 1024 * 1024
 """The most bytes of lines that may wait to be written."""
-COUNT_SECONDS: Final = 1.0
+REPEAT_WINDOW_SECONDS: Final = 1.0
 """How long equal entries are counted before their line is written."""
 SERIES_SECONDS: Final = 60.0
 """How long the events of a series are joined before their line is written."""
 RETRY_SECONDS: Final = 1.0
-LINES_MAX: Final = 1_000
+LINES_PER_WRITE_MAX: Final = 1_000
 """How many lines are written at once."""
-CLOSE_SECONDS: Final = 2.0
+CLOSE_TIMEOUT_SECONDS: Final = 2.0
 """How long a node that stops waits for the last lines."""
-FAILING_MS: Final = 60_000
+FAILURE_REPORTED_AFTER_MS: Final = 60_000
 """Writes that fail for this long are a problem of the node."""
 LOSS_REPORTED_MS: Final = 3_600_000
-_LOSS_PAUSE_MS: Final = 60_000
+_LOSS_LOG_INTERVAL_MS: Final = 60_000
 """The shortest time between two log lines about lost entries."""
 
-Write = Callable[[Sequence[bytes]], Awaitable[int]]
+LineWriter = Callable[[Sequence[bytes]], Awaitable[int]]
 """A function that writes the first lines and returns how many it wrote. It raises OSError or
 ProtocolError if it wrote none.
 """
@@ -89,20 +92,20 @@ ProtocolError if it wrote none.
 class Journal:
     """The queue of lines for one destination.
 
-    The line of a change is written at once, unless it continues a series (`Series`). Refusals and
-    failures are counted for a second (`Repeats`). Lines that cannot be written wait, up to
+    The line of a change is written at once, unless it continues a series (`EventSeries`). Refusals and
+    failures are counted for a second (`RepeatCounter`). Lines that cannot be written wait, up to
     `WAITING_BYTES_MAX`. Further entries are lost: a metric counts them, and a log line says how
     many there were.
     """
 
-    def __init__(self, name: str, write: Write, clock: Clock, node_id: int) -> None:
+    def __init__(self, name: str, write: LineWriter, clock: Clock, node_id: int) -> None:
         self._name = name
         self._write = write
         self._clock = clock
         self._node_id = node_id
-        self._repeats = Repeats()
-        self._series = Series()
-        self._period: asyncio.TimerHandle | None = None
+        self._repeats = RepeatCounter()
+        self._series = EventSeries()
+        self._period_timer: asyncio.TimerHandle | None = None
         self._lines: deque[bytes] = deque()
         self._waiting_bytes = 0
         self._wake = asyncio.Event()
@@ -125,7 +128,7 @@ class Journal:
         now_ms = self._clock.now_ms()
         if self.lost > self._seen_loss[0]:
             self._seen_loss = self.lost, now_ms + LOSS_REPORTED_MS
-        if self._failure is not None and now_ms - self._failure[0] >= FAILING_MS:
+        if self._failure is not None and now_ms - self._failure[0] >= FAILURE_REPORTED_AFTER_MS:
             cause = f"the audit log cannot be written to {self._name}: {self._failure[1]}"
             step = manual_step(Action.INVESTIGATE, "mend that before further entries are lost")
         elif now_ms < self._seen_loss[1]:
@@ -135,16 +138,16 @@ class Journal:
             return
         yield Problem.with_steps(ProblemKind.BACKGROUND_WORK_FAILS, cause, step)
 
-    def note(self, entry: Entry) -> None:
+    def note(self, entry: AuditEntry) -> None:
         """Add an entry. This returns at once, whatever the state of the file is."""
         timestamp_ms = self._clock.timestamp_ms()
-        if is_change(entry.error):
+        if may_have_changed(entry.error):
             if entry.series is None or not self._series.join(entry, timestamp_ms):
                 self._append(entry.line(timestamp_ms, self._node_id))
             self._begin_period()
             return
         if not self._repeats:
-            asyncio.get_running_loop().call_later(COUNT_SECONDS, self._end_count)
+            asyncio.get_running_loop().call_later(REPEAT_WINDOW_SECONDS, self._flush_repeats)
         if not self._repeats.note(entry, timestamp_ms):
             self.lost += 1
 
@@ -155,35 +158,37 @@ class Journal:
             await asyncio.wait([writer])
             writer.result()  # the writer ends only with an error
         finally:
-            self._end_count()
+            self._flush_repeats()
             self._end_period()
             self._is_closing = True
             self._wake.set()
-            await asyncio.wait([writer], timeout=CLOSE_SECONDS)
+            await asyncio.wait([writer], timeout=CLOSE_TIMEOUT_SECONDS)
             writer.cancel()
             self.lost += len(self._lines)
             self._report_loss()
 
     async def flush(self) -> None:
         """Wait until all entries are written, for at most CLOSE_SECONDS."""
-        self._end_count()
+        self._flush_repeats()
         self._end_period()
         with suppress(TimeoutError):
-            async with asyncio.timeout(CLOSE_SECONDS):
+            async with asyncio.timeout(CLOSE_TIMEOUT_SECONDS):
                 await self._is_written.wait()
 
-    def _end_count(self) -> None:
+    def _flush_repeats(self) -> None:
         for line in self._repeats.take(self._node_id):
             self._append(line)
 
     def _begin_period(self) -> None:
-        if self._series and self._period is None:
-            self._period = asyncio.get_running_loop().call_later(SERIES_SECONDS, self._end_period)
+        if self._series and self._period_timer is None:
+            self._period_timer = asyncio.get_running_loop().call_later(
+                SERIES_SECONDS, self._end_period
+            )
 
     def _end_period(self) -> None:
-        if self._period is not None:
-            self._period.cancel()
-            self._period = None
+        if self._period_timer is not None:
+            self._period_timer.cancel()
+            self._period_timer = None
         for line in self._series.end_period(self._node_id):
             self._append(line)
         self._begin_period()
@@ -205,7 +210,7 @@ class Journal:
                 await self._wake.wait()
                 continue
             try:
-                count = await self._write(list(islice(self._lines, LINES_MAX)))
+                count = await self._write(list(islice(self._lines, LINES_PER_WRITE_MAX)))
             except (OSError, ProtocolError) as error:
                 if self._is_closing:
                     return
@@ -231,7 +236,9 @@ class Journal:
         """Log how many entries were lost, once they can be written again."""
         lost = self.lost - self._reported_lost
         now_ms = self._clock.now_ms()
-        is_early = self._reported_ms is not None and now_ms - self._reported_ms < _LOSS_PAUSE_MS
+        is_early = (
+            self._reported_ms is not None and now_ms - self._reported_ms < _LOSS_LOG_INTERVAL_MS
+        )
         if not lost or (not self._is_closing and (self._is_failing or is_early)):
             return
         logger.warning("the audit log has lost entries: %d", lost)

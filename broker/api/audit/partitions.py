@@ -16,26 +16,26 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from broker.api.audit.summary import ITEMS_MAX
 from storage.process.slicing import paced
 
-_LISTS: Final = (
+_LIST_FIELDS: Final = (
     *("markers", "topics", "responses", "results", "replica_election_results", "members"),
     *("partitions", "partition_indexes", "partition_result"),
 )
 
-Place: TypeAlias = tuple[str | None, int | None]
+LeafPartition: TypeAlias = tuple[str | None, int | None]
 """A topic and a partition."""
 
 
 class Leaf(NamedTuple):
     """An innermost entry of a request or a response, usually a partition."""
 
-    place: Place
+    place: LeafPartition
     path: tuple[int, ...]
     """The position in each list on the way to the leaf."""
     error: int
     """In a response, the first error code on the path to the leaf."""
 
 
-class Results:
+class ResponseCodes:
     """The error codes of a response. Each is used once, since a request may repeat a partition.
 
     With `is_in_order`, the response has the order of the request. With `repeats_first`, it reports
@@ -45,7 +45,7 @@ class Results:
     def __init__(self, response: Any, *, is_in_order: bool, repeats_first: bool) -> None:
         self._is_in_order = is_in_order
         self._pop = deque.pop if repeats_first else deque.popleft
-        self._codes: defaultdict[Place | None, deque[int]] = defaultdict(deque)
+        self._codes: defaultdict[LeafPartition | None, deque[int]] = defaultdict(deque)
         for leaf in leaves(response):
             self._codes[None if is_in_order else leaf.place].append(leaf.error)
 
@@ -64,17 +64,21 @@ def leaves(
     if isinstance(message, int):
         yield Leaf((topic, message), path, error)
         return
-    topic = _first(message, "name", "topic_name", "topic") or topic
+    topic = _first_attribute(message, "name", "topic_name", "topic") or topic
     error = error or getattr(message, "error_code", 0)
-    field = _list_of(message)
+    field = _list_field(message)
     if field is None:
-        yield Leaf((topic, _first(message, "partition_index", "partition_id")), path, error)
+        yield Leaf(
+            (topic, _first_attribute(message, "partition_index", "partition_id")), path, error
+        )
         return
     for position, item in enumerate(paced(getattr(message, field) or ())):
         yield from leaves(item, topic, (*path, position), error)
 
 
-def split(part: Any, found: Sequence[Leaf]) -> Iterator[tuple[int, Any, tuple[Place, ...]]]:
+def split_by_error(
+    part: Any, found: Sequence[Leaf]
+) -> Iterator[tuple[int, Any, tuple[LeafPartition, ...]]]:
     """Yield (error code, copy of `part` with only the leaves that have this code, their places).
 
     A copy has at most `ITEMS_MAX` leaves, so that its summary is complete.
@@ -87,26 +91,26 @@ def split(part: Any, found: Sequence[Leaf]) -> Iterator[tuple[int, Any, tuple[Pl
             chunk = same_error[start : start + ITEMS_MAX]
             yield (
                 error,
-                _only(part, [leaf.path for leaf in chunk]),
+                _keep_leaves(part, [leaf.path for leaf in chunk]),
                 tuple(leaf.place for leaf in chunk),
             )
 
 
-def _only(message: Any, paths: list[tuple[int, ...]]) -> Any:
-    field = _list_of(message)
+def _keep_leaves(message: Any, paths: list[tuple[int, ...]]) -> Any:
+    field = _list_field(message)
     if field is None:
         return message
     items = getattr(message, field)
     kept = [
-        _only(items[position], [path[1:] for path in below])
+        _keep_leaves(items[position], [path[1:] for path in below])
         for position, below in groupby(paths, lambda path: path[0])
     ]
     return dataclasses.replace(message, **{field: kept})
 
 
-def _list_of(message: Any) -> str | None:
-    return next((field for field in _LISTS if hasattr(message, field)), None)
+def _list_field(message: Any) -> str | None:
+    return next((field for field in _LIST_FIELDS if hasattr(message, field)), None)
 
 
-def _first(message: Any, *fields: str) -> Any:
+def _first_attribute(message: Any, *fields: str) -> Any:
     return next((getattr(message, field) for field in fields if hasattr(message, field)), None)

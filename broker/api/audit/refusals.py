@@ -11,10 +11,10 @@ from dataclasses import is_dataclass
 from functools import cache
 from typing import Any, Final, get_args, get_type_hints
 
-from broker.api.audit.entry import DENIED
+from broker.api.audit.entry import DENIED_CODES
 from storage.process.slicing import paced
 
-_NAMES: Final = (
+_NAME_FIELDS: Final = (
     "name",
     "topic",
     "topic_id",
@@ -25,10 +25,12 @@ _NAMES: Final = (
     "user",
     "token_id",
 )
-_CODES: Final = ("error_code", "partition_error_code", "acknowledge_error_code")
+_CODE_FIELDS: Final = ("error_code", "partition_error_code", "acknowledge_error_code")
 
 
-def refused(message: Any, name: str | bytes | None = None) -> Iterator[tuple[str | bytes, int]]:
+def refused_resources(
+    message: Any, name: str | bytes | None = None
+) -> Iterator[tuple[str | bytes, int]]:
     """Yield the name or topic id of each refused resource, with the error code.
 
     `name` names the resource to which the message belongs. The name is empty if the response
@@ -36,7 +38,7 @@ def refused(message: Any, name: str | bytes | None = None) -> Iterator[tuple[str
     """
     name = name_of(message) or name
     code = _code_of(message)
-    if code in DENIED:
+    if code in DENIED_CODES:
         yield name or "", code
         return
     kind: type = type(message)
@@ -44,7 +46,7 @@ def refused(message: Any, name: str | bytes | None = None) -> Iterator[tuple[str
         entries = getattr(message, field) or ()
         # Rights belong to topics. All partitions of a refused topic have the same error.
         for entry in paced(entries[:1] if "partition" in field else entries):
-            yield from refused(entry, name)
+            yield from refused_resources(entry, name)
 
 
 def first_error(message: Any) -> int:
@@ -67,7 +69,7 @@ def name_of(message: Any) -> str | bytes | None:
     """
     if isinstance(message, str):
         return message
-    for field in _NAMES:
+    for field in _NAME_FIELDS:
         value: str | bytes | None = getattr(message, field, None)
         if value:
             return value
@@ -75,7 +77,7 @@ def name_of(message: Any) -> str | bytes | None:
 
 
 def _code_of(message: Any) -> int:
-    for field in _CODES:
+    for field in _CODE_FIELDS:
         code: int = getattr(message, field, 0)
         if code:
             return code
@@ -89,7 +91,7 @@ def _lists_with_codes(kind: type) -> tuple[str, ...]:
         field
         for field, hint in get_type_hints(kind).items()
         for entry in _entry_types(hint)
-        if any(hasattr(entry, code) for code in _CODES) or _lists_with_codes(entry)
+        if any(hasattr(entry, code) for code in _CODE_FIELDS) or _lists_with_codes(entry)
     )
 
 

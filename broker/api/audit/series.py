@@ -6,35 +6,35 @@ from collections.abc import Hashable
 from dataclasses import dataclass
 from typing import Final
 
-from broker.api.audit.entry import Entry
+from broker.api.audit.entry import AuditEntry
 
-SINGLE_MAX: Final = 5
+UNJOINED_EVENTS_MAX: Final = 5
 """How many events at the start of a series have a line each."""
 SERIES_MAX: Final = 1_000
 """The most open series. Beyond this limit, each event of a further series has its own line."""
 
 
 @dataclass(slots=True)
-class _Open:
-    singles_left: int = SINGLE_MAX
+class _OpenSeries:
+    unjoined_left: int = UNJOINED_EVENTS_MAX
     count: int = 0
     """The number of events in this period that have no line yet. `last` is the last of them."""
-    last: Entry | None = None
+    last: AuditEntry | None = None
     timestamp_ms: int = 0
 
 
-class Series:
+class EventSeries:
     """The open series. A series ends with a period in which none of its events is joined."""
 
     __slots__ = ("_open",)
 
     def __init__(self) -> None:
-        self._open: dict[tuple[Entry, Hashable], _Open] = {}
+        self._open: dict[tuple[AuditEntry, Hashable], _OpenSeries] = {}
 
     def __len__(self) -> int:
         return len(self._open)
 
-    def join(self, entry: Entry, timestamp_ms: int) -> bool:
+    def join(self, entry: AuditEntry, timestamp_ms: int) -> bool:
         """Add an event to its series, and return whether it is counted there. If not, it needs its
         own line.
         """
@@ -43,9 +43,9 @@ class Series:
         if series is None:
             if len(self._open) >= SERIES_MAX:
                 return False
-            series = self._open[key] = _Open()
-        if series.singles_left:
-            series.singles_left -= 1
+            series = self._open[key] = _OpenSeries()
+        if series.unjoined_left:
+            series.unjoined_left -= 1
             return False
         series.count += 1
         series.last, series.timestamp_ms = entry, timestamp_ms
@@ -62,5 +62,5 @@ class Series:
                 del self._open[key]
             else:
                 lines.append(series.last.line(series.timestamp_ms, node_id, series.count))
-                self._open[key] = _Open(singles_left=0)
+                self._open[key] = _OpenSeries(unjoined_left=0)
         return lines

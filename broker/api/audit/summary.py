@@ -13,7 +13,7 @@ from collections.abc import Container, Mapping
 from enum import IntEnum
 from typing import Any, Final
 
-from broker.api.audit.entry import cut
+from broker.api.audit.entry import truncate_text
 from ottla.core.configs.broker_configs import RUN_TIME_BROKER_CONFIGS
 from ottla.core.configs.client_metrics_configs import CLIENT_METRICS_CONFIGS
 from ottla.core.configs.config_changes import ConfigOperation
@@ -43,7 +43,7 @@ class _ElectionType(IntEnum):
     UNCLEAN = 1
 
 
-_WORDS: Final[Mapping[str, type[IntEnum]]] = {
+_ENUMS_BY_FIELD: Final[Mapping[str, type[IntEnum]]] = {
     "config_operation": ConfigOperation,
     "election_type": _ElectionType,
     "mechanism": ScramMechanism,
@@ -56,7 +56,7 @@ _WORDS: Final[Mapping[str, type[IntEnum]]] = {
     "resource_type_filter": ResourceType,
 }
 """The enum that names the numbers of each field."""
-_KNOWN: Final = frozenset(
+_KNOWN_SETTINGS: Final = frozenset(
     {*TOPIC_CONFIGS, *GROUP_CONFIGS, *CLIENT_METRICS_CONFIGS, *RUN_TIME_BROKER_CONFIGS}
     | {UNDELETE, ARGUMENTS, SCRUB_ARGUMENTS, JOIN, LEAVE, CUT_OFF}
 )
@@ -78,8 +78,12 @@ def summary(message: Any, without: Container[str] = ()) -> dict[str, Any]:
             continue
         if value in (None, "", []) or isinstance(value, bytes | memoryview):
             continue
-        fields[name] = word(_WORDS[name], value) if name in _WORDS else _shown(value)
-    if isinstance(getattr(message, "value", None), str) and message.name not in _KNOWN:
+        fields[name] = (
+            enum_name(_ENUMS_BY_FIELD[name], value)
+            if name in _ENUMS_BY_FIELD
+            else _summarize_value(value)
+        )
+    if isinstance(getattr(message, "value", None), str) and message.name not in _KNOWN_SETTINGS:
         is_mirror = message.name == MIRROR_ARGUMENTS
         fields["value"] = _without_secrets(message.value) if is_mirror else _HIDDEN
     return fields
@@ -88,7 +92,7 @@ def summary(message: Any, without: Container[str] = ()) -> dict[str, Any]:
 def call_arguments(arguments: bytes, *, has_secrets: bool) -> str:
     """Return the JSON arguments of one of Ottla's own calls, shortened and without secrets."""
     text = arguments[:_CALL_CHARACTERS_MAX].decode(errors="replace")
-    return _without_secrets(text) if has_secrets else cut(text)
+    return _without_secrets(text) if has_secrets else truncate_text(text)
 
 
 def call_subject(arguments: bytes, field: str) -> str | None:
@@ -103,36 +107,42 @@ def call_subject(arguments: bytes, field: str) -> str | None:
 def _without_secrets(text: str) -> str:
     try:
         parsed = json.loads(text[:_CALL_CHARACTERS_MAX])
-        return cut(json.dumps(_public("", parsed))) if isinstance(parsed, dict) else _HIDDEN
+        return (
+            truncate_text(json.dumps(_public_value("", parsed)))
+            if isinstance(parsed, dict)
+            else _HIDDEN
+        )
     except (ValueError, RecursionError):
         return _HIDDEN
 
 
-def _public(name: str, value: object) -> object:
+def _public_value(name: str, value: object) -> object:
     """Return a field's value, or a placeholder unless the field is known to be public.
 
     An address is hidden if it may contain a password.
     """
     if isinstance(value, dict):
-        return {key: _public(key, item) for key, item in value.items() if item not in (None, "")}
+        return {
+            key: _public_value(key, item) for key, item in value.items() if item not in (None, "")
+        }
     is_public = name in _PUBLIC_ARGUMENTS or (name == "bootstrap" and "@" not in str(value))
     return value if is_public or isinstance(value, bool) else _HIDDEN
 
 
-def _shown(value: Any) -> Any:
+def _summarize_value(value: Any) -> Any:
     if isinstance(value, str):
-        return cut(value)
+        return truncate_text(value)
     if isinstance(value, float) and not math.isfinite(value):
         return str(value)  # JSON has no such numbers
     if isinstance(value, bool | int | float):
         return value
     if isinstance(value, list):
-        shown = [_shown(item) for item in value[:ITEMS_MAX]]
+        shown = [_summarize_value(item) for item in value[:ITEMS_MAX]]
         return shown if len(value) <= ITEMS_MAX else [*shown, f"and {len(value) - ITEMS_MAX} more"]
     return summary(value)
 
 
-def word(words: type[IntEnum], number: int) -> str:
+def enum_name(words: type[IntEnum], number: int) -> str:
     """Return the name of a number, or the number if it has none."""
     try:
         return words(number).name

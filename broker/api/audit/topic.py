@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from broker.control.requests import NewPartitions, NewTopic
-from broker.control.topic_creation import too_few_brokers
-from controller.metadata.rules import rules_of
+from broker.control.topic_creation import too_few_brokers_text
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import TopicMetadata
 from controller.partitions.cordons import cordoned_brokers
 from controller.partitions.demotion import drained_brokers
@@ -27,16 +27,16 @@ if TYPE_CHECKING:
 BATCH_BYTES_MAX: Final = 500_000
 """The most bytes of lines in one batch. Topics accept 1 MiB by default."""
 PARTITIONS_MAX: Final = 1_000
-LEADER_SECONDS: Final = 20.0
+LEADER_WAIT_SECONDS: Final = 20.0
 """How long a write waits until the broker leads a partition."""
 SEND_SECONDS_MAX: Final = 45.0
 """The time limit for a write. It is longer than a stalled follower stays in the ISR by default,
 because a retry creates duplicates.
 """
-_LOOK_SECONDS: Final = 0.1
+_POLL_SECONDS: Final = 0.1
 _TIMEOUT_MS: Final = 5_000
 _ACKS_ALL: Final = -1
-_OTHER_WAS_FASTER: Final = (ErrorCode.TOPIC_ALREADY_EXISTS, ErrorCode.INVALID_PARTITIONS)
+_LOST_RACE_CODES: Final = (ErrorCode.TOPIC_ALREADY_EXISTS, ErrorCode.INVALID_PARTITIONS)
 """The errors that mean that another broker created the topic or added its partition at the same
 moment.
 """
@@ -89,7 +89,7 @@ class AuditTopic:
 
         Raises ProtocolError if the lines may be missing. They then have to be written again.
         """
-        leader = self._led() or await self._find_leader()
+        leader = self._led_partition() or await self._find_leader()
         size = count = 0
         for line in lines:
             size += len(line)
@@ -99,20 +99,20 @@ class AuditTopic:
         now_ms = self._clock.timestamp_ms()
         batch = build_batch((None, line.rstrip(b"\n"), (), now_ms) for line in lines[:count])
         if isinstance(leader, int):
-            await _in_time(self._links.call(leader, bytes(batch)))
+            await _with_timeout(self._links.call(leader, bytes(batch)))
         else:
             await _append(leader, batch)
         return count
 
     async def serve(self, batch: bytes) -> bytes:
         """Append the batch of another broker, and return once it is committed."""
-        partition = self._led()
+        partition = self._led_partition()
         if partition is None:
             raise _not_leader()
-        await _in_time(_append(partition, bytearray(batch)))
+        await _with_timeout(_append(partition, bytearray(batch)))
         return b""
 
-    def _led(self) -> Partition | None:
+    def _led_partition(self) -> Partition | None:
         """Return a partition of the topic that this broker leads, or None."""
         topic = self._metadata.state.topic_named(self._name)
         for info in topic.partitions if topic is not None else ():
@@ -127,40 +127,42 @@ class AuditTopic:
 
         Raises ProtocolError if the wait takes too long, or the controller refuses the partition.
         """
-        for _ in range(int(LEADER_SECONDS / _LOOK_SECONDS)):
+        for _ in range(int(LEADER_WAIT_SECONDS / _POLL_SECONDS)):
             topic = self._metadata.state.topic_named(self._name)
             partitions = () if topic is None else topic.partitions
             assigned = next(
                 (info for info in partitions if info.replicas[0] == self._node_id), None
             )
-            if assigned is None and self._node_id in self._closed_brokers():
+            if assigned is None and self._node_id in self._drained_or_cordoned():
                 assigned = min(partitions, key=lambda info: info.leader_id is None, default=None)
             if assigned is None:
                 await self._add_partition(topic)
             elif (
                 assigned.leader_id not in (None, self._node_id)
-                and rules_of(self._metadata.state) >= Level.AUDIT_TOPIC
+                and finalized_level(self._metadata.state) >= Level.AUDIT_TOPIC
             ):
                 assert assigned.leader_id is not None
                 return assigned.leader_id
-            partition = self._led()
+            partition = self._led_partition()
             if partition is not None:
                 return partition
-            await asyncio.sleep(_LOOK_SECONDS)
+            await asyncio.sleep(_POLL_SECONDS)
         raise _not_leader()
 
-    def _closed_brokers(self) -> frozenset[int]:
+    def _drained_or_cordoned(self) -> frozenset[int]:
         """Return the brokers that are drained or cordoned."""
         return drained_brokers(self._metadata.state) | cordoned_brokers(self._metadata.state)
 
     async def _add_partition(self, topic: TopicMetadata | None) -> None:
         if topic is None:
             new_topic = NewTopic(
-                self._name, assignments={0: self._choose(self._replica_count)}, configs=CONFIGS
+                self._name,
+                assignments={0: self._choose_replicas(self._replica_count)},
+                configs=CONFIGS,
             )
             results = await self._controller.create_topics([new_topic], timeout_ms=_TIMEOUT_MS)
         elif len(topic.partitions) < PARTITIONS_MAX:
-            replicas = self._choose(len(topic.partitions[0].target_replicas))
+            replicas = self._choose_replicas(len(topic.partitions[0].target_replicas))
             new_partitions = NewPartitions(self._name, len(topic.partitions) + 1, [replicas])
             results = await self._controller.create_partitions(
                 [new_partitions], timeout_ms=_TIMEOUT_MS
@@ -168,10 +170,10 @@ class AuditTopic:
         else:
             raise ProtocolError(ErrorCode.INVALID_PARTITIONS, "the topic has too many partitions")
         for result in results:
-            if result.code and result.code not in _OTHER_WAS_FASTER:
+            if result.code and result.code not in _LOST_RACE_CODES:
                 raise ProtocolError(result.code, result.message)
 
-    def _choose(self, count: int) -> list[int]:
+    def _choose_replicas(self, count: int) -> list[int]:
         """Return this broker and the next brokers by id as replicas, so that brokers share the
         work.
 
@@ -196,7 +198,7 @@ class AuditTopic:
         if len(usable) < count:
             raise ProtocolError(
                 ErrorCode.INVALID_REPLICATION_FACTOR,
-                too_few_brokers(self._name, count, len(usable), "default.replication.factor"),
+                too_few_brokers_text(self._name, count, len(usable), "default.replication.factor"),
             )
         return usable[:count]
 
@@ -206,7 +208,7 @@ async def _append(partition: Partition, batch: bytearray) -> None:
     await partition.wait_committed(appended.last_offset + 1, appended.leader_epoch)
 
 
-async def _in_time(work: Awaitable[object]) -> None:
+async def _with_timeout(work: Awaitable[object]) -> None:
     try:
         async with asyncio.timeout(SEND_SECONDS_MAX):
             await work

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 from broker.api.configs.loggers import alter_loggers
 from broker.api.configs.resources import BROKER_LOGGER_TYPE, check_name, kind_of
 from broker.api.configs.tiering import Broker, check_tiering
-from broker.control.commands import ask
+from broker.control.commands import await_controller
 from controller.decisions.bounds import check_count
 from controller.metadata.state import GROUP, TOPIC
 from ottla.core.configs.config_changes import ConfigChange
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from broker.control.client import ControllerClient
 
 EntryT = TypeVar("EntryT")
-ALTER_MS: Final = 30_000
+CONTROLLER_TIMEOUT_MS: Final = 30_000
 """How long a response waits for the controller. The requests have no time-out of their own."""
 
 
@@ -51,7 +51,7 @@ class Outcome:
     message: str | None = None
 
 
-async def alter(
+async def alter_resources(
     controller: ControllerClient,
     bounds: GroupBounds,
     wanted: Iterable[tuple[Resource, Sequence[ConfigChange] | ProtocolError]],
@@ -83,7 +83,7 @@ async def alter(
             if isinstance(changes, ProtocolError):
                 raise changes
             kind = kind_of(resource.resource_type)
-            _check(resource, changes)
+            _check_changes(resource, changes)
             name = resource.resource_name
             if kind == GROUP:
                 stored = broker.metadata.state.configs.get((GROUP, name), {})
@@ -98,9 +98,9 @@ async def alter(
                     changes,
                     replace_all=replace_all,
                     validate_only=validate_only,
-                    timeout_ms=ALTER_MS,
+                    timeout_ms=CONTROLLER_TIMEOUT_MS,
                 )
-                await ask(change, ALTER_MS)
+                await await_controller(change, CONTROLLER_TIMEOUT_MS)
             elif replace_all:
                 raise ProtocolError(
                     ErrorCode.INVALID_REQUEST, "only IncrementalAlterConfigs changes loggers"
@@ -114,7 +114,7 @@ async def alter(
     return outcomes
 
 
-def rows(
+def response_entries(
     outcomes: Iterable[Outcome], make_entry: Callable[[int, str | None, int, str], EntryT]
 ) -> list[EntryT]:
     """Return the outcomes as entries of a response.
@@ -132,7 +132,7 @@ def rows(
     ]
 
 
-def _check(resource: Resource, changes: Sequence[ConfigChange]) -> None:
+def _check_changes(resource: Resource, changes: Sequence[ConfigChange]) -> None:
     check_name(resource.resource_type, resource.resource_name)
     check_count(changes, "settings")
     counts = Counter(change.key for change in changes)

@@ -20,10 +20,10 @@ import dataclasses
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from broker.settings.declared import declared, text_of, values
-from broker.settings.kafka import OTHER_NAMES
+from broker.settings.declared import declared_settings, text_of, values
+from broker.settings.kafka import KAFKA_ALIASES
 from controller.generated import control_pb2
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ALL_BROKERS, BROKER, MIN_INSYNC_REPLICAS, ClusterState
 from ottla import __version__
 from ottla.core.configs.broker_configs import (
@@ -41,46 +41,48 @@ from ottla.protocol.messages.describe_configs_response import (
     DescribeConfigsSynonym,
 )
 
-FROM_TOPIC: Final = 1
-FROM_CLIENT_METRICS: Final = 7
-FROM_GROUP: Final = 8
-_FROM_BROKER_AT_RUN_TIME: Final = 2
-_FROM_ALL_BROKERS_AT_RUN_TIME: Final = 3
-_FROM_BROKER: Final = 4
-_FROM_DEFAULT: Final = 5
+SOURCE_TOPIC: Final = 1
+SOURCE_CLIENT_METRICS: Final = 7
+SOURCE_GROUP: Final = 8
+_SOURCE_DYNAMIC_BROKER: Final = 2
+_SOURCE_DYNAMIC_DEFAULT_BROKER: Final = 3
+_SOURCE_STATIC_BROKER: Final = 4
+_SOURCE_DEFAULT: Final = 5
 VERSION: Final = "ottla.version"
 LEVEL_MIN: Final = "ottla.level.min"
 LEVEL_MAX: Final = "ottla.level.max"
 """The names of entries that are not settings, but have no other place in Kafka's protocol. Brokers
 report their levels in ApiVersions, so only the levels of controllers are reported here.
 """
-_STRING: Final = 2
-_PASSWORD: Final = 9  # ConfigEntry's type of values that are never reported
-_CUT_CHARACTERS: Final = 1_000  # the part that is shown of a value that is too long to report
+_STRING_TYPE: Final = 2
+_PASSWORD_TYPE: Final = 9  # ConfigEntry's type of values that are never reported
+_TRUNCATED_CHARACTERS: Final = 1_000  # the part that is shown of a value that is too long to report
 _INT_MAX: Final = 2**31 - 1
-_DERIVED: Final = {
-    name: ours for name, (ours, factor) in OTHER_NAMES.items() if factor > 1 or name == "broker.id"
+_DERIVED_NAMES: Final = {
+    name: ours
+    for name, (ours, factor) in KAFKA_ALIASES.items()
+    if factor > 1 or name == "broker.id"
 }
 """Kafka's other names of numbers, such as log.retention.hours. Monitoring tools read them."""
-_THROTTLES: Final = frozenset(
+_THROTTLE_SETTINGS: Final = frozenset(
     config.name for config in (LEADER_THROTTLED_RATE, FOLLOWER_THROTTLED_RATE, ALTER_LOG_DIRS_RATE)
 )
 
 Synonyms = list[DescribeConfigsSynonym]
 
 
-def of_report(name: str, text: str) -> DescribeConfigsResourceResult:
+def report_entry(name: str, text: str) -> DescribeConfigsResourceResult:
     """Return a state of this node, in the form of a read-only setting."""
     return DescribeConfigsResourceResult(
         name=name,
         value=text,
         read_only=True,
-        config_source=_FROM_BROKER,
-        config_type=_STRING,
+        config_source=_SOURCE_STATIC_BROKER,
+        config_type=_STRING_TYPE,
     )
 
 
-def of_controller(
+def controller_entries(
     software: control_pb2.Software, names: Iterable[str] | None
 ) -> list[DescribeConfigsResourceResult]:
     """Return the version and the levels of a node without a broker.
@@ -107,8 +109,8 @@ def of_controller(
             name=name,
             value=str(value),
             read_only=True,
-            config_source=_FROM_BROKER,
-            synonyms=[DescribeConfigsSynonym(name, str(value), _FROM_BROKER)],
+            config_source=_SOURCE_STATIC_BROKER,
+            synonyms=[DescribeConfigsSynonym(name, str(value), _SOURCE_STATIC_BROKER)],
             config_type=kind.value,
             documentation=documentation,
         )
@@ -134,20 +136,22 @@ class ConfigView:
     """The settings that apply to this broker: those of its file, and those changed at run time."""
 
     def __init__(self, node_id: int, settings: object, state: ClusterState) -> None:
-        self._file = broker_settings(settings)
-        self._of_broker = _broker_values(state, str(node_id))
-        self._of_all = _broker_values(state, ALL_BROKERS)
+        self._file_settings = broker_settings(settings)
+        self._broker_overrides = _broker_values(state, str(node_id))
+        self._cluster_values = _broker_values(state, ALL_BROKERS)
         # As in Kafka (KIP-966), the cluster always has this default.
-        if rules_of(state) >= Level.DEFAULT_MIN_ISR:
-            self._of_all.setdefault(MIN_INSYNC_REPLICAS, str(state.default_min_insync_replicas))
-        for name in (*self._of_broker, *self._of_all, CORDONED_LOG_DIRS.name):
-            if name not in self._file:  # it exists only at run time, or only in Kafka
-                self._file[name] = _setting_of(RUN_TIME_BROKER_CONFIGS[name])
-        self._file[VERSION] = BrokerSetting(
-            VERSION, "The version of Ottla that this node runs.", _STRING, __version__, None
+        if finalized_level(state) >= Level.DEFAULT_MIN_ISR:
+            self._cluster_values.setdefault(
+                MIN_INSYNC_REPLICAS, str(state.default_min_insync_replicas)
+            )
+        for name in (*self._broker_overrides, *self._cluster_values, CORDONED_LOG_DIRS.name):
+            if name not in self._file_settings:  # it exists only at run time, or only in Kafka
+                self._file_settings[name] = _default_setting(RUN_TIME_BROKER_CONFIGS[name])
+        self._file_settings[VERSION] = BrokerSetting(
+            VERSION, "The version of Ottla that this node runs.", _STRING_TYPE, __version__, None
         )
         # Elections use the settings file of the active controller, not that of this node.
-        self._elections = state.election_defaults()
+        self._election_defaults = state.election_defaults()
 
     def resource_entry(
         self, config: ConfigSpec, values: Mapping[str, str], source: int
@@ -157,11 +161,11 @@ class ConfigView:
         """
         synonyms: Synonyms = []
         if config.name in values:
-            value = _reported(config, values[config.name])
+            value = _reported_value(config, values[config.name])
             synonyms.append(DescribeConfigsSynonym(config.name, value, source))
         synonyms += self._synonyms(config.broker_setting or config.name, config.default)
         first = synonyms[0]
-        if source == FROM_CLIENT_METRICS:
+        if source == SOURCE_CLIENT_METRICS:
             synonyms.pop()  # Kafka lists no default for subscriptions
         return DescribeConfigsResourceResult(
             name=config.name,
@@ -172,18 +176,22 @@ class ConfigView:
             documentation=config.documentation,
         )
 
-    def of_broker(self, names: Iterable[str] | None) -> list[DescribeConfigsResourceResult]:
+    def broker_entries(self, names: Iterable[str] | None) -> list[DescribeConfigsResourceResult]:
         """Return the settings of this broker: all, or those of `names` that exist.
 
         As in Kafka, the full list omits a throttle that nobody has set. Tools would mistake its
         default for a throttle that is left over.
         """
-        known = self._file.keys() | {
-            name for name, canonical_name in _DERIVED.items() if canonical_name in self._file
+        known = self._file_settings.keys() | {
+            name
+            for name, canonical_name in _DERIVED_NAMES.items()
+            if canonical_name in self._file_settings
         }
         wanted = known if names is None else [name for name in names if name in known]
         entries = [
-            self._derived_entry(name) if name in _DERIVED else self._broker_entry(self._file[name])
+            self._derived_entry(name)
+            if name in _DERIVED_NAMES
+            else self._broker_entry(self._file_settings[name])
             for name in sorted(wanted)
         ]
         if names is not None:
@@ -191,22 +199,28 @@ class ConfigView:
         return [
             entry
             for entry in entries
-            if entry.name not in _THROTTLES or entry.config_source != _FROM_DEFAULT
+            if entry.name not in _THROTTLE_SETTINGS or entry.config_source != _SOURCE_DEFAULT
         ]
 
-    def of_all_brokers(self, names: Iterable[str] | None) -> list[DescribeConfigsResourceResult]:
+    def cluster_default_entries(
+        self, names: Iterable[str] | None
+    ) -> list[DescribeConfigsResourceResult]:
         """Return only the settings that were changed for all brokers at run time."""
-        wanted = self._of_all if names is None else [name for name in names if name in self._of_all]
+        wanted = (
+            self._cluster_values
+            if names is None
+            else [name for name in names if name in self._cluster_values]
+        )
         entries = []
         for name in sorted(wanted):
             config = RUN_TIME_BROKER_CONFIGS[name]
-            value = self._of_all[name]
+            value = self._cluster_values[name]
             entries.append(
                 DescribeConfigsResourceResult(
                     name=name,
                     value=value,
-                    config_source=_FROM_ALL_BROKERS_AT_RUN_TIME,
-                    synonyms=[DescribeConfigsSynonym(name, value, _FROM_ALL_BROKERS_AT_RUN_TIME)],
+                    config_source=_SOURCE_DYNAMIC_DEFAULT_BROKER,
+                    synonyms=[DescribeConfigsSynonym(name, value, _SOURCE_DYNAMIC_DEFAULT_BROKER)],
                     config_type=config.config_type.value,
                     documentation=config.documentation,
                 )
@@ -239,10 +253,10 @@ class ConfigView:
         It is never reported as a run-time value, because tools send such values back when they
         change another setting.
         """
-        canonical_name, factor = OTHER_NAMES[name]
-        entry = self._broker_entry(self._file[canonical_name])
+        canonical_name, factor = KAFKA_ALIASES[name]
+        entry = self._broker_entry(self._file_settings[canonical_name])
         value = str(min(int(entry.value or 0) // factor, _INT_MAX))  # -1 stays -1
-        source = max(entry.config_source, _FROM_BROKER)
+        source = max(entry.config_source, _SOURCE_STATIC_BROKER)
         return DescribeConfigsResourceResult(
             name=name,
             value=value,
@@ -259,19 +273,21 @@ class ConfigView:
         The last is the default.
         """
         synonyms: Synonyms = []
-        if name in self._of_broker:
+        if name in self._broker_overrides:
             synonyms.append(
-                DescribeConfigsSynonym(name, self._of_broker[name], _FROM_BROKER_AT_RUN_TIME)
+                DescribeConfigsSynonym(name, self._broker_overrides[name], _SOURCE_DYNAMIC_BROKER)
             )
-        if name in self._of_all:
+        if name in self._cluster_values:
             synonyms.append(
-                DescribeConfigsSynonym(name, self._of_all[name], _FROM_ALL_BROKERS_AT_RUN_TIME)
+                DescribeConfigsSynonym(
+                    name, self._cluster_values[name], _SOURCE_DYNAMIC_DEFAULT_BROKER
+                )
             )
-        file = self._file.get(name)
-        value = self._elections.get(name, None if file is None else file.value)
+        file = self._file_settings.get(name)
+        value = self._election_defaults.get(name, None if file is None else file.value)
         if value is not None and value != default:
-            synonyms.append(DescribeConfigsSynonym(name, value, _FROM_BROKER))
-        synonyms.append(DescribeConfigsSynonym(name, default, _FROM_DEFAULT))
+            synonyms.append(DescribeConfigsSynonym(name, value, _SOURCE_STATIC_BROKER))
+        synonyms.append(DescribeConfigsSynonym(name, default, _SOURCE_DEFAULT))
         return synonyms
 
 
@@ -285,15 +301,15 @@ def _broker_values(state: ClusterState, name: str) -> dict[str, str]:
     knows.
     """
     return {
-        key: _reported(RUN_TIME_BROKER_CONFIGS[key], value)
+        key: _reported_value(RUN_TIME_BROKER_CONFIGS[key], value)
         for key, value in state.configs.get((BROKER, name), {}).items()
         if key in RUN_TIME_BROKER_CONFIGS
     }
 
 
-def _reported(config: ConfigSpec, value: str) -> str:
+def _reported_value(config: ConfigSpec, value: str) -> str:
     if len(value) > VALUE_CHARACTERS_MAX:
-        return f"{value[:_CUT_CHARACTERS]}…"
+        return f"{value[:_TRUNCATED_CHARACTERS]}…"
     return config.canonical(value)
 
 
@@ -307,17 +323,17 @@ def broker_settings(settings: object) -> dict[str, BrokerSetting]:
         name: BrokerSetting(
             name,
             spec.documentation,
-            _PASSWORD if spec.secret else spec.config_type.value,
+            _PASSWORD_TYPE if spec.secret else spec.config_type.value,
             _public_text(found.get(name, spec.default)),
             text_of(spec.default),
             spec.required,
             spec.secret,
         )
-        for name, spec in declared(type(settings)).items()
+        for name, spec in declared_settings(type(settings)).items()
     }
 
 
-def _setting_of(config: ConfigSpec) -> BrokerSetting:
+def _default_setting(config: ConfigSpec) -> BrokerSetting:
     return BrokerSetting(
         config.name,
         config.documentation,

@@ -15,14 +15,14 @@ from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
-def _min_and_max(name: str) -> tuple[str, str]:
+def _bound_names(name: str) -> tuple[str, str]:
     kind, _, rest = name.partition(".")
     return f"group.{kind}.min.{rest}", f"group.{kind}.max.{rest}"
 
 
 _BOUNDS: Final[Mapping[str, tuple[str | None, str]]] = {
     **{
-        name: _min_and_max(name)
+        name: _bound_names(name)
         for name in (
             group_configs.SESSION_TIMEOUT_MS,
             group_configs.HEARTBEAT_INTERVAL_MS,
@@ -43,7 +43,7 @@ _BOUNDS: Final[Mapping[str, tuple[str | None, str]]] = {
 """Maps a group's setting to the broker's settings that hold its inclusive bounds. A lower bound of
 None means 0.
 """
-_TIMINGS: Final = tuple(
+_TIMEOUT_AND_HEARTBEAT_NAMES: Final = tuple(
     (f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms")
     for kind in ("consumer", "share", "streams")
 )
@@ -72,7 +72,7 @@ class GroupBounds:
                 if config.fault(text) is not None:
                     return  # the controller reports what is wrong
                 self._check_value(change.key, int(text))
-        for names in _TIMINGS:
+        for names in _TIMEOUT_AND_HEARTBEAT_NAMES:
             if any(change.key in names for change in changes):
                 pair = {name: after.get(name, str(self._values[f"group.{name}"])) for name in names}
                 if (fault := group_configs.group_configs_fault(pair)) is not None:

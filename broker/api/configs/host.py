@@ -13,13 +13,15 @@ from controller.settings import ControllerSettings
 from ottla.core.health.host import HostReport
 from ottla.core.system.operating_system import PLATFORM, mount_identity
 
-_SECONDS_MAX: Final = 2.0
-_VOLATILE: Final = ("tmpfs", "ramfs", "overlay", "fuse.fuse-overlayfs")
+_DISK_TIMEOUT_SECONDS: Final = 2.0
+_VOLATILE_FILE_SYSTEMS: Final = ("tmpfs", "ramfs", "overlay", "fuse.fuse-overlayfs")
 
 
 async def host_report(folders: tuple[str, ...], settings: ControllerSettings) -> HostReport | None:
     """Return the report about this node's host, or None if a disk does not respond."""
-    done, _ = await asyncio.wait([asyncio.wrap_future(_inspect(folders))], timeout=_SECONDS_MAX)
+    done, _ = await asyncio.wait(
+        [asyncio.wrap_future(_find_volatile_folders(folders))], timeout=_DISK_TIMEOUT_SECONDS
+    )
     if not done:
         return None
     return HostReport(
@@ -32,7 +34,7 @@ async def host_report(folders: tuple[str, ...], settings: ControllerSettings) ->
 
 
 @cache
-def _inspect(folders: tuple[str, ...]) -> Future[tuple[str, ...]]:
+def _find_volatile_folders(folders: tuple[str, ...]) -> Future[tuple[str, ...]]:
     """Find the folders on volatile file systems, in a thread.
 
     This runs only once, so that a disk that hangs occupies only one thread.
@@ -46,5 +48,5 @@ def _inspect(folders: tuple[str, ...]) -> Future[tuple[str, ...]]:
 def _is_volatile(folder: str) -> bool:
     with contextlib.suppress(OSError):  # the node reports a failed directory as a problem
         identity = mount_identity(folder) or ""
-        return any(f":{kind}:" in identity for kind in _VOLATILE)
+        return any(f":{kind}:" in identity for kind in _VOLATILE_FILE_SYSTEMS)
     return False

@@ -52,7 +52,7 @@ LEVELS: Final[Mapping[str, int]] = {
     "TRACE": 5,
 }
 """Kafka's levels, the highest first. Ottla logs nothing below DEBUG."""
-_FROM_LOGGER: Final = 6  # ConfigEntry's source DYNAMIC_BROKER_LOGGER_CONFIG
+_SOURCE_DYNAMIC_LOGGER: Final = 6  # ConfigEntry's source DYNAMIC_BROKER_LOGGER_CONFIG
 
 
 def describe_loggers(
@@ -65,7 +65,7 @@ def describe_loggers(
         DescribeConfigsResourceResult(
             name=name,
             value=_level_name(loggers[name].getEffectiveLevel()),
-            config_source=_FROM_LOGGER,
+            config_source=_SOURCE_DYNAMIC_LOGGER,
             config_type=ConfigType.STRING.value,
         )
         for name in sorted(loggers.keys() if names is None else loggers.keys() & names)
@@ -82,7 +82,7 @@ def alter_loggers(
     """
     _check_node(node_id, resource_name)
     loggers = _loggers()
-    levels = {change.key: _wanted_level(change, loggers) for change in changes}
+    levels = {change.key: _requested_level(change, loggers) for change in changes}
     if validate_only:
         return
     for name, level in levels.items():
@@ -123,7 +123,7 @@ def _check_node(node_id: int, resource_name: str) -> None:
         )
 
 
-def _wanted_level(change: ConfigChange, loggers: Mapping[str, logging.Logger]) -> int:
+def _requested_level(change: ConfigChange, loggers: Mapping[str, logging.Logger]) -> int:
     if change.operation not in (ConfigOperation.SET, ConfigOperation.DELETE):
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,

@@ -23,7 +23,7 @@ BROKER_LOGGER_TYPE: Final = 8
 CLIENT_METRICS_TYPE: Final = 16
 GROUP_TYPE: Final = 32
 
-KINDS: Final = {
+KINDS_BY_TYPE: Final = {
     TOPIC_TYPE: TOPIC,
     BROKER_TYPE: BROKER,
     BROKER_LOGGER_TYPE: "broker-logger",
@@ -39,9 +39,9 @@ def kind_of(resource_type: int) -> str:
     Raises INVALID_REQUEST if the type has no settings here.
     """
     try:
-        return KINDS[resource_type]
+        return KINDS_BY_TYPE[resource_type]
     except KeyError:
-        known = ", ".join(f"{kind} ({number})" for number, kind in KINDS.items())
+        known = ", ".join(f"{kind} ({number})" for number, kind in KINDS_BY_TYPE.items())
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,
             f"resource type {resource_type} has no settings here; these have: {known}",
@@ -51,7 +51,7 @@ def kind_of(resource_type: int) -> str:
 def access_to_configs(operation: Operation) -> tuple[Access, ...]:
     """Return the rights for a request that applies `operation` to the settings of any resource."""
     return tuple(
-        Access(operation, resource, by_handler=True, note=f"Settings of {whose}.")
+        Access(operation, resource, checked_by_handler=True, note=f"Settings of {whose}.")
         for resource, whose in (
             (ResourceType.TOPIC, "topics"),
             (ResourceType.GROUP, "groups"),

@@ -15,7 +15,7 @@ after this time only the controller decides."""
 RECOVERED_MS: Final = 60_000
 """A process that has outlived a refusal can count as dead again once it has refused nothing for
 this long. A firewall that limits its rate refuses only some connections."""
-_NOBODY: Final[frozenset[int]] = frozenset()
+_NO_BROKERS: Final[frozenset[int]] = frozenset()
 
 
 class Departures:
@@ -37,15 +37,15 @@ class Departures:
     `now_ms` is monotonic.
     """
 
-    __slots__ = ("_alive", "_dead", "_left", "_refused")
+    __slots__ = ("_alive", "_dead", "_fenced_ms", "_last_refusals")
 
     def __init__(self) -> None:
         self._alive: set[int] = set()
-        self._left: dict[int, int] = {}
+        self._fenced_ms: dict[int, int] = {}
         """When each broker was fenced."""
         self._dead: dict[int, tuple[int, int]] = {}
         """The broker epoch of each dead process, and until when the broker counts as dead."""
-        self._refused: dict[int, tuple[int, int]] = {}
+        self._last_refusals: dict[int, tuple[int, int]] = {}
         """The broker epoch of each process that has refused a connection, and when it last did."""
 
     def note_metadata(self, state: ClusterState, broker_ids: Iterable[int], now_ms: int) -> None:
@@ -54,35 +54,43 @@ class Departures:
             broker = state.brokers.get(broker_id)
             if broker is not None and not broker.fenced:
                 self._alive.add(broker_id)
-                self._left.pop(broker_id, None)
+                self._fenced_ms.pop(broker_id, None)
             elif broker_id in self._alive:
                 self._alive.discard(broker_id)
-                self._left[broker_id] = now_ms
+                self._fenced_ms[broker_id] = now_ms
 
     def note_dead(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
         """Record that the process with `broker_epoch` refuses connections. Only its first refusal
         counts.
         """
-        if broker_id not in self._refused or self._refused[broker_id][0] != broker_epoch:
+        if (
+            broker_id not in self._last_refusals
+            or self._last_refusals[broker_id][0] != broker_epoch
+        ):
             self._dead[broker_id] = (broker_epoch, now_ms + DEAD_MS_MAX)
-        self._refused[broker_id] = (broker_epoch, now_ms)
+        self._last_refusals[broker_id] = (broker_epoch, now_ms)
 
     def note_not_refused(self, broker_id: int, now_ms: int) -> None:
         """Record that the broker has accepted a connection, or has been silent."""
-        if broker_id in self._refused and now_ms - self._refused[broker_id][1] >= RECOVERED_MS:
-            del self._refused[broker_id]
+        if (
+            broker_id in self._last_refusals
+            and now_ms - self._last_refusals[broker_id][1] >= RECOVERED_MS
+        ):
+            del self._last_refusals[broker_id]
 
     def lingering(self, now_ms: int) -> frozenset[int]:
         """Return the brokers that were fenced less than `LINGER_MS` ago and have not returned."""
-        if not self._left:
-            return _NOBODY
-        self._left = {b: at_ms for b, at_ms in self._left.items() if now_ms - at_ms < LINGER_MS}
-        return frozenset(self._left)
+        if not self._fenced_ms:
+            return _NO_BROKERS
+        self._fenced_ms = {
+            b: at_ms for b, at_ms in self._fenced_ms.items() if now_ms - at_ms < LINGER_MS
+        }
+        return frozenset(self._fenced_ms)
 
     def dead(self, state: ClusterState, now_ms: int) -> frozenset[int]:
         """Return the dead brokers that are not fenced in the metadata."""
         if not self._dead:
-            return _NOBODY
+            return _NO_BROKERS
         self._dead = {
             broker_id: (broker_epoch, until_ms)
             for broker_id, (broker_epoch, until_ms) in self._dead.items()

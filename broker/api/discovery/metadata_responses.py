@@ -20,7 +20,7 @@ ENTRIES_MAX: Final = 256
 BYTES_MAX: Final = 16 * 1024 * 1024
 
 
-class MetadataResponses:
+class MetadataResponseCache:
     """The cached responses of one metadata offset."""
 
     __slots__ = (
@@ -42,7 +42,7 @@ class MetadataResponses:
         self._offset: int | None = None
         self._entries_max = entries_max
         self._bytes_max = bytes_max
-        budget.when_short(self._clear)
+        budget.register_cache(self._clear)
 
     def __len__(self) -> int:
         return len(self._responses)

@@ -14,14 +14,14 @@ from ottla.core.errors import ProtocolError
 if TYPE_CHECKING:
     from broker.api.discovery.departures import Departures
     from broker.control.metadata_cache import MetadataCache
-    from controller.active.fencing import Refuses
+    from controller.active.fencing import RefusalProbe
     from ottla.core.clock import Clock
 
-FRESH_MS: Final = 20
+CHECK_VALID_MS: Final = 20
 """How long the result of a check is valid."""
 DIAL_MS_MAX: Final = 50
 """How long a response waits for a silent host."""
-FENCE_MS_MAX: Final = 100
+FENCE_WAIT_MS_MAX: Final = 100
 """How long responses wait until a broker is fenced, from the time when it was found dead."""
 
 
@@ -37,7 +37,7 @@ class PeerCheck:
     nothing. If a leader is dead, the response waits briefly until the
     controller has fenced it, so that the response can name the new leader.
 
-    Metadata requests are rare. If there are many, each broker is checked once in `FRESH_MS`.
+    Metadata requests are rare. If there are many, each broker is checked once in `CHECK_VALID_MS`.
 
     `refuses` takes at most `DIAL_MS_MAX`. Dead brokers are noted in
     `departures`.
@@ -58,7 +58,7 @@ class PeerCheck:
         node_id: int,
         metadata: MetadataCache,
         departures: Departures,
-        refuses: Refuses,
+        refuses: RefusalProbe,
         clock: Clock,
     ) -> None:
         self._node_id = node_id
@@ -89,7 +89,7 @@ class PeerCheck:
     def _is_due(self, broker_id: int, now_ms: int) -> bool:
         if broker_id == self._node_id:
             return False
-        if now_ms - self._checked_ms.get(broker_id, -FRESH_MS) < FRESH_MS:
+        if now_ms - self._checked_ms.get(broker_id, -CHECK_VALID_MS) < CHECK_VALID_MS:
             return False
         broker = self._metadata.state.brokers.get(broker_id)
         return broker is not None and not broker.fenced
@@ -109,8 +109,8 @@ class PeerCheck:
     def _wait_ms(self, dead: Iterable[int]) -> int:
         """Return how long a response may still wait until these brokers are fenced."""
         now_ms = self._clock.now_ms()
-        found = (self._found_ms.get(broker_id, now_ms - FENCE_MS_MAX) for broker_id in dead)
-        return max((max(0, at_ms + FENCE_MS_MAX - now_ms) for at_ms in found), default=0)
+        found = (self._found_ms.get(broker_id, now_ms - FENCE_WAIT_MS_MAX) for broker_id in dead)
+        return max((max(0, at_ms + FENCE_WAIT_MS_MAX - now_ms) for at_ms in found), default=0)
 
     async def _dial(self, broker_id: int) -> None:
         broker = self._metadata.state.brokers.get(broker_id)
@@ -126,15 +126,15 @@ class PeerCheck:
             self._departures.note_not_refused(broker_id, now_ms)
 
 
-KNOWN_MS: Final = 5_000
+ADDRESS_TTL_MS: Final = 5_000
 LOOK_UP_MS_MAX: Final = 50
 """How long a check waits for a look-up. A slower look-up continues, for the next check."""
 
 
-class KnownAddresses:
+class CachingRefusalProbe:
     """Checks whether a host refuses connections, and caches the addresses of its name.
 
-    The addresses of a name are cached for `KNOWN_MS`, and so is a failed look-up. If a cached
+    The addresses of a name are cached for `ADDRESS_TTL_MS`, and so is a failed look-up. If a cached
     address refuses a connection, this proves nothing: the name may have a new address, and the old
     one may belong to another host. The name is then looked up again, and its current addresses are
     checked.
@@ -142,15 +142,15 @@ class KnownAddresses:
     `refuses` checks one address.
     """
 
-    __slots__ = ("_clock", "_known", "_looking", "_refuses")
+    __slots__ = ("_address_cache", "_clock", "_look_ups", "_refuses")
 
-    def __init__(self, refuses: Refuses, clock: Clock) -> None:
+    def __init__(self, refuses: RefusalProbe, clock: Clock) -> None:
         self._refuses = refuses
         self._clock = clock
-        self._known: dict[str, tuple[int, list[str]]] = {}
+        self._address_cache: dict[str, tuple[int, list[str]]] = {}
         """When the addresses of each name expire, and the addresses. A look-up removes expired
         entries."""
-        self._looking: dict[str, asyncio.Task[None]] = {}
+        self._look_ups: dict[str, asyncio.Task[None]] = {}
 
     async def __call__(self, host: str, port: int) -> bool:
         if _is_address(host):
@@ -158,14 +158,14 @@ class KnownAddresses:
         known = self._addresses(host)
         if known is not None and not await self._all_refuse(known, port):
             return False
-        look_up = self._looking.get(host)
+        look_up = self._look_ups.get(host)
         if look_up is None:
-            look_up = self._looking[host] = asyncio.create_task(self._look_up(host))
+            look_up = self._look_ups[host] = asyncio.create_task(self._look_up(host))
         await asyncio.wait([look_up], timeout=LOOK_UP_MS_MAX / 1000)
         return look_up.done() and await self._all_refuse(self._addresses(host) or [], port)
 
     def _addresses(self, host: str) -> list[str] | None:
-        until_ms, addresses = self._known.get(host, (0, []))
+        until_ms, addresses = self._address_cache.get(host, (0, []))
         return addresses if self._clock.now_ms() < until_ms else None
 
     async def _all_refuse(self, addresses: list[str], port: int) -> bool:
@@ -179,11 +179,13 @@ class KnownAddresses:
         except (OSError, UnicodeError):  # UnicodeError: an invalid name
             found = []
         finally:
-            del self._looking[host]
+            del self._look_ups[host]
         now_ms = self._clock.now_ms()
-        self._known = {name: known for name, known in self._known.items() if now_ms < known[0]}
+        self._address_cache = {
+            name: known for name, known in self._address_cache.items() if now_ms < known[0]
+        }
         addresses = list(dict.fromkeys(str(where[0]) for *_, where in found))
-        self._known[host] = now_ms + KNOWN_MS, addresses
+        self._address_cache[host] = now_ms + ADDRESS_TTL_MS, addresses
 
 
 def _is_address(host: str) -> bool:

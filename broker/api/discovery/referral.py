@@ -25,14 +25,14 @@ if TYPE_CHECKING:
     from controller.metadata.state import ClusterState, TopicMetadata
     from ottla.protocol.messages.metadata_response import MetadataResponse
 
-_ABSENT: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
+_UNKNOWN_TOPIC_CODES: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
 CLOSE_DELAY_MS: Final = 250
 """The delay between a response and the close of its connection.
 
 kafka-python discards a response if it reads the end of the connection together with it.
 """
 REPEATS_MAX: Final = 5
-REPEAT_MS: Final = 2_000
+REPEAT_GAP_MS_MAX: Final = 2_000
 """The longest gap at which a request counts as a repeat. Clients back off for at most a second."""
 
 
@@ -41,7 +41,7 @@ def close_after_response(session: Session, reason: str) -> None:
     asyncio.get_running_loop().call_later(CLOSE_DELAY_MS / 1000, session.end, reason)
 
 
-def move_stuck_client(
+def disconnect_stuck_client(
     session: Session,
     topics: Iterable[TopicMetadata],
     state: ClusterState,
@@ -59,9 +59,9 @@ def move_stuck_client(
         for partition in paced(topic.partitions)
     ):
         return
-    is_repeat = now_ms - session.metadata_asked_ms <= REPEAT_MS
+    is_repeat = now_ms - session.metadata_requested_ms <= REPEAT_GAP_MS_MAX
     session.metadata_repeats = session.metadata_repeats + 1 if is_repeat else 1
-    session.metadata_asked_ms = now_ms
+    session.metadata_requested_ms = now_ms
     if session.metadata_repeats == REPEATS_MAX:
         close_after_response(
             session, "the client keeps asking for metadata, and a silent broker may know more"
@@ -75,7 +75,7 @@ def refer_to_others(
     is_useless = verdict.is_cut_off and not serves_partition
     must_leave = is_useless
     for topic in paced(response.topics):
-        if topic.error_code in _ABSENT and not verdict.is_metadata_current:
+        if topic.error_code in _UNKNOWN_TOPIC_CODES and not verdict.is_metadata_current:
             topic.error_code, must_leave = int(ErrorCode.LEADER_NOT_AVAILABLE), True
         for entry in paced(topic.partitions):
             if entry.leader_id != verdict.node_id:
@@ -84,7 +84,7 @@ def refer_to_others(
                 )
                 continue
             partition = state.partition(topic.topic_id, entry.partition_index)
-            if partition is None or not verdict.covers_committed(state, partition):
+            if partition is None or not verdict.allows_committed_access(state, partition):
                 entry.leader_id, entry.error_code = -1, int(ErrorCode.LEADER_NOT_AVAILABLE)
                 must_leave = True
     others = [broker for broker in response.brokers if broker.node_id != verdict.node_id]

@@ -7,7 +7,7 @@ Each partition of a session is in one of two states:
     changed   Every fetch reads it: it is new, its replica has reported a change, the client has
               sent another offset, or its last read found records, a backlog or an error.
 
-A read makes a partition idle, without a pause in between (`note_read`, `keep_changed`). So does a
+A read makes a partition idle, without a pause in between (`note_read`, `mark_idle_except`). So does a
 request for the end offset of the last read, if the replica has reported nothing since (`move`). A
 response never does, so a response that is throttled, cancelled or lost cannot hide records.
 """
@@ -20,7 +20,7 @@ from itertools import count
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 
-from storage.process.slicing import FREE_STEPS, detach, pause
+from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, detach, pause
 
 if TYPE_CHECKING:
     from broker.api.fetching.history import FetchHistory
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 NO_SESSION: Final = 0
 
-Fetcher: TypeAlias = tuple[str, str]
+FetcherKey: TypeAlias = tuple[str, str]
 """The id and the host of a client."""
 
 _RANK: Final = attrgetter("rank")
@@ -112,7 +112,7 @@ class FetchedPartition:
 class FetchSession:
     """The partitions that one client fetches. A fetch without a session uses a closed session."""
 
-    lists_all = False
+    includes_idle = False
     """Whether each response also includes the idle partitions."""
 
     def __init__(self, by_topic_id: bool, owner: str = "") -> None:
@@ -123,7 +123,7 @@ class FetchSession:
         self.epoch = 1
         """The session epoch that the next request must have."""
         self.used_ms = 0
-        self.fetcher: Fetcher = ("", "")
+        self.fetcher: FetcherKey = ("", "")
         self.history: FetchHistory | None = None
         """Receives the partitions that leave the session."""
         self.is_closed = True
@@ -189,9 +189,9 @@ class FetchSession:
         if reader != self.reader and len(self.changed) < len(self.partitions):
             self.changed = dict.fromkeys(self.partitions.values())
         self.reader = reader
-        return self._in_order()
+        return self._changed_in_order()
 
-    def _in_order(self) -> list[FetchedPartition]:
+    def _changed_in_order(self) -> list[FetchedPartition]:
         return sorted(self.changed, key=_RANK)
 
     def note_read(
@@ -207,14 +207,14 @@ class FetchSession:
             self.note_idle(partition, idle_at)
             self.changed.pop(partition, None)
             self._removals += 1
-            if self._removals > FREE_STEPS + len(self.changed):
+            if self._removals > STEPS_BEFORE_FIRST_PAUSE + len(self.changed):
                 # A dict never shrinks, and each iteration would visit its empty slots.
                 self.changed, self._removals = dict.fromkeys([*self.changed]), 0
 
     def note_idle(self, partition: FetchedPartition, offsets: Offsets) -> None:
         partition.known = offsets
 
-    def keep_changed(self, partitions: Iterable[FetchedPartition]) -> None:
+    def mark_idle_except(self, partitions: Iterable[FetchedPartition]) -> None:
         """Mark all partitions except these as idle. The caller has just read all changed
         partitions.
         """
@@ -250,7 +250,7 @@ class FetchSession:
         if self.waiters:
             return
         partitions, self.partitions = self.partitions, {}
-        if len(partitions) <= FREE_STEPS:
+        if len(partitions) <= STEPS_BEFORE_FIRST_PAUSE:
             for partition in partitions.values():
                 self._release(partition)
             return

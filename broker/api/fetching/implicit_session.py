@@ -32,7 +32,7 @@ class ImplicitSession(FetchSession):
     It serves one request at a time, all with the same version and isolation level.
     """
 
-    lists_all = True
+    includes_idle = True
 
     def __init__(self, codec: Codec, committed_only: bool, owner: str) -> None:
         super().__init__(codec.by_topic_id, owner)
@@ -88,7 +88,7 @@ class ImplicitSession(FetchSession):
     def listed(self) -> list[FetchedPartition]:
         return [*chain.from_iterable(partitions for _, partitions in self._topics)]
 
-    def _in_order(self) -> list[FetchedPartition]:
+    def _changed_in_order(self) -> list[FetchedPartition]:
         return [*filter(self.changed.__contains__, self.listed())]
 
     def note_idle(self, partition: FetchedPartition, offsets: Offsets) -> None:

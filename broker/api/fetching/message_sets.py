@@ -25,15 +25,15 @@ from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import HEADER_SIZE, BatchHeader, iter_headers, read_varint
 from ottla.record.compression import DECOMPRESSED_BYTES_MAX, Buffer
 from ottla.record.spans import iter_spans
-from storage.lookups import computed
+from storage.lookups import compute_for_lookup
 from storage.process.slicing import Pace
-from storage.process.threads import read_bytes, unpacked
+from storage.process.threads import decompressed_records, read_bytes
 
 if TYPE_CHECKING:
     from storage.log.log import LogSlice
 
-VERSION_MAX: Final = 3
-BYTES_MAX: Final = 64 * 1024
+MESSAGE_SET_VERSION_MAX: Final = 3
+MESSAGE_SET_BYTES_MAX: Final = 64 * 1024
 SLICES_MAX: Final = 16
 """How many slices are read while they contain no record for the client. Such slices are left by
 aborted and compacted transactions.
@@ -41,11 +41,11 @@ aborted and compacted transactions.
 
 _RECORD_STEPS: Final = 4
 _TIMESTAMPS: Final = range(-(2**63), 2**63)
-_START: Final = Struct(">qiI")  # offset, size, crc
-_BODY_0: Final = Struct(">bb")  # format, attributes
-_BODY_1: Final = Struct(">bbq")  # and the timestamp
+_MESSAGE_HEADER: Final = Struct(">qiI")  # offset, size, crc
+_FORMAT_0_BODY: Final = Struct(">bb")  # format, attributes
+_FORMAT_1_BODY: Final = Struct(">bbq")  # and the timestamp
 _LENGTH: Final = Struct(">i")
-_APPEND_TIME: Final = 8  # an attribute: the broker has set the timestamp
+_LOG_APPEND_TIME_BIT: Final = 8  # an attribute: the broker has set the timestamp
 
 
 class MessageSet:
@@ -77,7 +77,7 @@ def message_set(
         if log_slice is None:
             return None
         try:
-            converted = computed(
+            converted = compute_for_lookup(
                 log_slice.base_offset, partial(_convert, log_slice, fetch_offset, version)
             )
         except DecodeError as error:
@@ -99,13 +99,15 @@ def _convert(log_slice: LogSlice, fetch_offset: int, version: int, pace: Pace) -
         packed = batches[position + HEADER_SIZE : position + header.size]
         size_before = len(out)
         try:
-            with unpacked(packed, header.compression, DECOMPRESSED_BYTES_MAX, pace) as data:
+            with decompressed_records(
+                packed, header.compression, DECOMPRESSED_BYTES_MAX, pace
+            ) as data:
                 for start, _, offset_delta, _, _, _ in iter_spans(data, header):
                     pace.step(_RECORD_STEPS)
                     if header.base_offset + offset_delta >= fetch_offset:
-                        _append(out, memoryview(data), start, header, version)
+                        _append_message(out, memoryview(data), start, header, version)
                         end_offset = header.base_offset + offset_delta + 1
-                        if len(out) >= BYTES_MAX:
+                        if len(out) >= MESSAGE_SET_BYTES_MAX:
                             return MessageSet(out, end_offset)
         except DecodeError:
             if not size_before:
@@ -114,19 +116,21 @@ def _convert(log_slice: LogSlice, fetch_offset: int, version: int, pace: Pace) -
     return MessageSet(out, end_offset)
 
 
-def _append(out: bytearray, data: Buffer, cursor: int, header: BatchHeader, version: int) -> None:
+def _append_message(
+    out: bytearray, data: Buffer, cursor: int, header: BatchHeader, version: int
+) -> None:
     """Append the record at `cursor`, whose lengths are checked."""
     _, cursor = read_varint(data, cursor)
     timestamp_delta, cursor = read_varint(data, cursor + 1)
     offset_delta, cursor = read_varint(data, cursor)
     start = len(out)
-    out += bytes(_START.size)
+    out += bytes(_MESSAGE_HEADER.size)
     if version < 2:
-        out += _BODY_0.pack(0, 0)
+        out += _FORMAT_0_BODY.pack(0, 0)
     elif header.log_append_time:
-        out += _BODY_1.pack(1, _APPEND_TIME, header.max_timestamp)
+        out += _FORMAT_1_BODY.pack(1, _LOG_APPEND_TIME_BIT, header.max_timestamp)
     elif header.base_timestamp + timestamp_delta in _TIMESTAMPS:
-        out += _BODY_1.pack(1, 0, header.base_timestamp + timestamp_delta)
+        out += _FORMAT_1_BODY.pack(1, 0, header.base_timestamp + timestamp_delta)
     else:
         raise DecodeError("a record's timestamp does not fit 64 bits")
     for _ in ("key", "value"):
@@ -135,6 +139,6 @@ def _append(out: bytearray, data: Buffer, cursor: int, header: BatchHeader, vers
         if length > 0:
             out += data[cursor : cursor + length]
             cursor += length
-    with memoryview(out)[start + _START.size :] as body:
+    with memoryview(out)[start + _MESSAGE_HEADER.size :] as body:
         size, crc = len(body) + 4, crc32(body)
-    _START.pack_into(out, start, header.base_offset + offset_delta, size, crc)
+    _MESSAGE_HEADER.pack_into(out, start, header.base_offset + offset_delta, size, crc)

@@ -10,7 +10,7 @@ from storage.process.slicing import TooLong, detach, paced
 
 if TYPE_CHECKING:
     from broker.api.fetching.fetched_partitions import FetchedPartition, FetchSession
-    from broker.api.fetching.read import Read
+    from broker.api.fetching.read import PartitionRead
     from broker.api.security.session import Session
 
 
@@ -22,26 +22,28 @@ class Fetch(Protocol):
     @property
     def min_bytes(self) -> int: ...
 
-    def read(self, requested: FetchedPartition, bytes_max: int, at_least_one: bool) -> Read:
+    def read(
+        self, requested: FetchedPartition, bytes_max: int, at_least_one: bool
+    ) -> PartitionRead:
         """Read up to `bytes_max` bytes of one partition."""
         ...
 
-    def read_changed(self) -> list[Read]:
+    def read_changed(self) -> list[PartitionRead]:
         """Read the changed partitions of the session. Omit those that become idle."""
         ...
 
-    def is_satisfied(self, reads: list[Read]) -> bool:
+    def is_satisfied(self, reads: list[PartitionRead]) -> bool:
         """Return whether the response can be sent without waiting for more records."""
         ...
 
-    def check(self, reads: list[Read]) -> bool:
+    def check(self, reads: list[PartitionRead]) -> bool:
         """Check the old records. Return False if an error has replaced some of them."""
         ...
 
-    def response(self, reads: list[Read]) -> FetchResponse: ...
+    def response(self, reads: list[PartitionRead]) -> FetchResponse: ...
 
 
-class Poll:
+class DelayedFetch:
     """A fetch that may wait for records. Its reads can pause, so they run inside a `Work`. Outside
     one, `begin` raises TooLong if a read has to wait. Call it again at once, inside a `Work`.
 
@@ -50,10 +52,10 @@ class Poll:
     """
 
     __slots__ = (
+        "_backlogged",
         "_client",
         "_dirty",
         "_fetch",
-        "_full",
         "_future",
         "_is_checking",
         "_is_due",
@@ -71,10 +73,10 @@ class Poll:
         self._dirty: dict[FetchedPartition | None, None] = {}  # changed since the last check
         self._sizes: dict[FetchedPartition, int] = {}  # the bytes that count towards `min_bytes`
         self._size = 0
-        self._full: set[FetchedPartition] = set()
+        self._backlogged: set[FetchedPartition] = set()
         self._is_checking = True  # a check runs or is scheduled, and will see all changes
         self._is_due = False
-        self._unchecked: list[Read] | None = None  # saves the second `begin` the look-ups
+        self._unchecked: list[PartitionRead] | None = None  # saves the second `begin` the look-ups
         session.waiters[self] = None
         client.expire_fetch = self._expire
 
@@ -83,10 +85,10 @@ class Poll:
             response = self._read()
         except BaseException as error:
             if not isinstance(error, TooLong):
-                self._leave()
+                self._leave_session()
             raise
         if response is not None:
-            self._leave()
+            self._leave_session()
             return response
         loop = asyncio.get_running_loop()
         self._future: asyncio.Future[FetchResponse] = loop.create_future()
@@ -123,7 +125,7 @@ class Poll:
         except Exception as error:
             response = error
         if future.done():
-            self._leave()
+            self._leave_session()
         elif response is None:
             self._end_check()
         else:
@@ -131,7 +133,7 @@ class Poll:
                 future.set_exception(response)
             else:
                 future.set_result(response)
-            self._leave()
+            self._leave_session()
 
     def _may_be_satisfied(self) -> bool:
         """Return whether the fetch may have enough records.
@@ -147,11 +149,11 @@ class Poll:
             if partition is None:
                 return True
             read = fetch.read(partition, partition.bytes_max, at_least_one=True)
-            if read.is_news or read.partition is None:
+            if read.needs_immediate_response or read.partition is None:
                 return True
             self._session.note_read(partition, read.partition, None)
-            self._count(read)
-        return self._size >= fetch.min_bytes or len(self._full) == count
+            self._count_bytes(read)
+        return self._size >= fetch.min_bytes or len(self._backlogged) == count
 
     def _read(self, *, may_repeat: bool = True) -> FetchResponse | None:
         fetch = self._fetch
@@ -161,9 +163,9 @@ class Poll:
             is_due = self._is_due
             reads = fetch.read_changed()
             if not (is_due or fetch.is_satisfied(reads)):
-                self._sizes, self._size, self._full = {}, 0, set()
+                self._sizes, self._size, self._backlogged = {}, 0, set()
                 for read in paced(reads):
-                    self._count(read)
+                    self._count_bytes(read)
                 return None
         try:
             are_intact = fetch.check(reads)
@@ -174,18 +176,18 @@ class Poll:
             return fetch.response(reads)
         return self._read(may_repeat=False)  # the log knows the damage now, so this read waits
 
-    def _count(self, read: Read) -> None:
+    def _count_bytes(self, read: PartitionRead) -> None:
         self._size += read.counted_bytes - self._sizes.get(read.requested, 0)
         self._sizes[read.requested] = read.counted_bytes
         if read.backlog_bytes is not None:
-            self._full.add(read.requested)
+            self._backlogged.add(read.requested)
 
     def _on_done(self, _: asyncio.Future[FetchResponse]) -> None:
         self._timer.cancel()
         if not self._is_checking:  # cancelled
             self._is_checking = True
-            self._leave()
+            self._leave_session()
 
-    def _leave(self) -> None:
+    def _leave_session(self) -> None:
         self._client.expire_fetch = None
         self._session.leave(self)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from storage.log.log import LogSlice
 
 
-class Read:
+class PartitionRead:
     """The result of reading one partition: its records, or the reason why there are none.
 
     The fetch sets the attributes.
@@ -28,7 +28,7 @@ class Read:
         "diverging",
         "error",
         "offsets",
-        "out_of_range_in",
+        "out_of_range_replica",
         "partition",
         "preferred_replica",
         "records",
@@ -50,7 +50,7 @@ class Read:
         """The error of the read. If `partition` is set too, a download or a repair is late. The
         fetch then still waits, so that the client does not ask again at once.
         """
-        self.out_of_range_in: tuple[Partition, int] | None = None
+        self.out_of_range_replica: tuple[Partition, int] | None = None
         """The replica and its leader epoch, if the fetch offset is beyond the log end."""
         self.preferred_replica: int | None = None
         """The replica from which the client should fetch instead. There are then no records."""
@@ -58,7 +58,7 @@ class Read:
         """Where the client's log diverges from this log. There are then no records."""
 
     @property
-    def is_news(self) -> bool:
+    def needs_immediate_response(self) -> bool:
         """Whether the response must be sent at once, even without records."""
         return (
             (self.error is not None and self.partition is None)

@@ -29,15 +29,15 @@ from weakref import WeakKeyDictionary
 from broker.api.fetching.fetched_partitions import (
     NO_SESSION,
     FetchedPartition,
-    Fetcher,
+    FetcherKey,
     FetchSession,
 )
 from broker.api.fetching.history import FetchHistory
 from broker.api.fetching.implicit_session import ImplicitSession
 from broker.api.fetching.wire import PartitionKey, TopicKey
-from broker.ports.fair_share import Budget, Holders, owner_of
+from broker.ports.fair_share import FairShareBudget, ItemsByOwner, owner_of
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.process.memory import Use, budget
+from storage.process.memory import BufferKind, budget
 from storage.process.slicing import paced
 
 if TYPE_CHECKING:
@@ -94,8 +94,10 @@ class FetchSessionCache:
         self._history = FetchHistory(now_ms)
         self._random = source
         self._sessions_max = sessions_max
-        self._partitions = Budget(budget.count_for(Use.SESSIONS, _PARTITION_BYTES, partitions_max))
-        self._holders: Holders[int] = Holders()
+        self._partitions = FairShareBudget(
+            budget.count_for(BufferKind.SESSIONS, _PARTITION_BYTES, partitions_max)
+        )
+        self._holders: ItemsByOwner[int] = ItemsByOwner()
         self._eviction_ms = eviction_ms
         self._sessions: dict[int, FetchSession] = {}
         self._open: OrderedDict[FetchSession, None] = OrderedDict()
@@ -103,7 +105,7 @@ class FetchSessionCache:
         first.
         """
         self._implicit: dict[Session, ImplicitSession] = {}  # by open connection
-        self._all: WeakKeyDictionary[FetchSession, None] = WeakKeyDictionary()
+        self._all_sessions: WeakKeyDictionary[FetchSession, None] = WeakKeyDictionary()
         """All sessions, including closed sessions whose last fetch may still wait."""
 
     @property
@@ -123,7 +125,7 @@ class FetchSessionCache:
         forgotten: Iterable[PartitionKey],
         now_ms: int,
         owner: str = "",
-        fetcher: Fetcher = ("", ""),
+        fetcher: FetcherKey = ("", ""),
     ) -> FetchContext:
         """Apply a request to its session, and return the partitions that it fetches.
 
@@ -138,11 +140,11 @@ class FetchSessionCache:
             return FetchContext(session, is_full=False)
         self.close(session_id)
         session = FetchSession(by_topic_id, owner)
-        self._begin(session, fetcher, now_ms)
+        self._register(session, fetcher, now_ms)
         for partition in paced(partitions):
             session.put(partition)
         if session_epoch == INITIAL_EPOCH:
-            self._maybe_keep(session, now_ms)
+            self._maybe_cache(session, now_ms)
         return FetchContext(session, is_full=True)
 
     def advance(
@@ -154,7 +156,7 @@ class FetchSessionCache:
         """
         session = self._sessions.get(session_id)
         if session is None or session.by_topic_id != by_topic_id or session.epoch != session_epoch:
-            raise ProtocolError(_mismatch(session, by_topic_id))
+            raise ProtocolError(_mismatch_code(session, by_topic_id))
         session.epoch = session.epoch + 1 if session.epoch < _EPOCH_MAX else 1
         session.used_ms = now_ms
         self._open.move_to_end(session)
@@ -219,24 +221,24 @@ class FetchSessionCache:
         self._close(self._implicit.get(client))
         owner = owner_of(client.principal, client.host)
         session = self._implicit[client] = ImplicitSession(codec, committed_only, owner)
-        self._begin(session, (client.client_id or "", client.host), now_ms)
+        self._register(session, (client.client_id or "", client.host), now_ms)
         session.is_closed, self._open[session] = False, None
         return session
 
-    def _begin(self, session: FetchSession, fetcher: Fetcher, now_ms: int) -> None:
+    def _register(self, session: FetchSession, fetcher: FetcherKey, now_ms: int) -> None:
         session.fetcher, session.history, session.used_ms = fetcher, self._history, now_ms
-        self._all[session] = None
+        self._all_sessions[session] = None
 
-    def by_fetcher(self) -> dict[Fetcher, list[FetchSession]]:
+    def by_fetcher(self) -> dict[FetcherKey, list[FetchSession]]:
         """Return the sessions of each client, for `silent_ms`."""
-        found: dict[Fetcher, list[FetchSession]] = {}
-        for session in paced([*self._all]):
+        found: dict[FetcherKey, list[FetchSession]] = {}
+        for session in paced([*self._all_sessions]):
             found.setdefault(session.fetcher, []).append(session)
         return found
 
     def silent_ms(
         self,
-        fetcher: Fetcher,
+        fetcher: FetcherKey,
         sessions: Iterable[FetchSession],
         keys: Sequence[PartitionKey],
         now_ms: int,
@@ -254,7 +256,7 @@ class FetchSessionCache:
 
     def wake_all(self) -> None:
         """Let the waiting fetches notice a change of rights, which no replica reports."""
-        for session in [*self._all]:
+        for session in [*self._all_sessions]:
             session.wake_all()
 
     def size(self, session_id: int) -> int:
@@ -271,7 +273,7 @@ class FetchSessionCache:
         """Close a session. An unknown id changes nothing."""
         self._close(self._sessions.get(session_id))
 
-    def _maybe_keep(self, session: FetchSession, now_ms: int) -> None:
+    def _maybe_cache(self, session: FetchSession, now_ms: int) -> None:
         count, owner = len(session.partitions), session.owner
         if not count or not self._maybe_evict(count, now_ms, owner):
             return
@@ -315,7 +317,7 @@ class FetchSessionCache:
             session.session_id, session.is_closed = NO_SESSION, True
 
 
-def _mismatch(session: FetchSession | None, by_topic_id: bool) -> ErrorCode:
+def _mismatch_code(session: FetchSession | None, by_topic_id: bool) -> ErrorCode:
     if session is None:
         return ErrorCode.FETCH_SESSION_ID_NOT_FOUND
     if session.by_topic_id != by_topic_id:

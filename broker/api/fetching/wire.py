@@ -21,27 +21,27 @@ from functools import cache, lru_cache
 from struct import Struct
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
-from broker.api.kafka_fields import CLASSIC, FLEXIBLE, UNUSUAL, Bytes, read_topic_id
+from broker.api.kafka_fields import CLASSIC, FALLBACK_ERRORS, FLEXIBLE, Bytes, read_topic_id
 from ottla.core.identifiers import Uuid
 
 if TYPE_CHECKING:
     from broker.replication.interfaces import Offsets
 
 VERSIONS: Final = range(9, 19)
-FROM_FOLLOWERS: Final = 11
+FOLLOWER_FETCH_VERSION: Final = 11
 """The first version with racks and preferred read replicas (KIP-392)."""
 TOPICS_MAX: Final = 2_000
-_FIRST_FLEXIBLE: Final = 12
-_BY_TOPIC_ID: Final = 13
-_WITHOUT_REPLICA_ID: Final = 15
-_END_BYTES_MAX: Final = 4_096
+_FLEXIBLE_VERSION: Final = 12
+_TOPIC_ID_VERSION: Final = 13
+_NO_REPLICA_ID_VERSION: Final = 15
+_TRAILER_BYTES_MAX: Final = 4_096
 """The most bytes that the forgotten topics and the rack may have together."""
 
 _LIMITS: Final = Struct(">iiib")
 _INDEX: Final = Struct(">i")
 _CLASSIC_PARTITION: Final = Struct(">iiq8xi")
 _FLEXIBLE_PARTITION: Final = Struct(">iiq12xix")
-_ANY: Final = re.compile(rb".*", re.DOTALL)
+_ANY_BYTES: Final = re.compile(rb".*", re.DOTALL)
 _FLEXIBLE_PARTITIONS: Final = re.compile(rb"(?:.{16}\xff{4}.{12}\0)*\0", re.DOTALL)
 """Matches partitions whose last fetched epoch is -1, if neither they nor their topic have tagged
 fields.
@@ -81,22 +81,22 @@ class Codec:
     """Decodes the requests and encodes the responses of one version of Fetch."""
 
     def __init__(self, version: int) -> None:
-        is_flexible = version >= _FIRST_FLEXIBLE
-        self.by_topic_id = version >= _BY_TOPIC_ID
-        self._has_rack = version >= FROM_FOLLOWERS
+        is_flexible = version >= _FLEXIBLE_VERSION
+        self.by_topic_id = version >= _TOPIC_ID_VERSION
+        self._has_rack = version >= FOLLOWER_FETCH_VERSION
         self._fields = fields = FLEXIBLE if is_flexible else CLASSIC
         self._read_topic: Callable[[Bytes, int], tuple[TopicKey, int]] = (
             read_topic_id if self.by_topic_id else fields.read_text
         )
-        self._topic: Callable[[Any], bytes] = bytes if self.by_topic_id else fields.text
-        replica_id = "" if version >= _WITHOUT_REPLICA_ID else "4x"
+        self._encode_topic: Callable[[Any], bytes] = bytes if self.by_topic_id else fields.text
+        replica_id = "" if version >= _NO_REPLICA_ID_VERSION else "4x"
         self._start = Struct(f">{replica_id}{_LIMITS.size}sii")
         partition = _FLEXIBLE_PARTITION if is_flexible else _CLASSIC_PARTITION
         self.partition_size = partition.size
         self.positions: Callable[[bytes], Iterator[Position]] = partition.iter_unpack
         """Decodes the bytes of a `Topic`."""
-        self._partitions = _FLEXIBLE_PARTITIONS if is_flexible else _ANY
-        self._indexes = _FLEXIBLE_INDEXES if is_flexible else _ANY
+        self._partitions = _FLEXIBLE_PARTITIONS if is_flexible else _ANY_BYTES
+        self._indexes = _FLEXIBLE_INDEXES if is_flexible else _ANY_BYTES
         self._options = lru_cache(maxsize=64)(self._decode_options)
         null = b"\0" if is_flexible else b"\xff" * 4
         no_replica = _NO_REPLICA if self._has_rack else b""
@@ -107,12 +107,14 @@ class Codec:
         """Decode a request. Returns None if the request has another layout, or is malformed."""
         try:
             limits, session_id, session_epoch = self._start.unpack_from(body)
-            topics, at = self._topics(body, self._start.size, self.partition_size, self._partitions)
+            topics, at = self._decode_topics(
+                body, self._start.size, self.partition_size, self._partitions
+            )
             return self._options(limits, body[at:]), session_id, session_epoch, topics
-        except UNUSUAL:
+        except FALLBACK_ERRORS:
             return None
 
-    def _topics(
+    def _decode_topics(
         self, body: bytes, at: int, size: int, usual: re.Pattern[bytes]
     ) -> tuple[list[Topic], int]:
         """Decode an array of topics whose partitions have `size` bytes each.
@@ -131,9 +133,9 @@ class Codec:
         return topics, at
 
     def _decode_options(self, limits: bytes, end: bytes) -> Options:
-        if len(end) > _END_BYTES_MAX:
+        if len(end) > _TRAILER_BYTES_MAX:
             raise ValueError("too many forgotten partitions")
-        topics, at = self._topics(end, 0, _INDEX.size, self._indexes)
+        topics, at = self._decode_topics(end, 0, _INDEX.size, self._indexes)
         rack_id, at = self._fields.read_text(end, at) if self._has_rack else ("", at)
         if at > len(end) or end[at:] != self._fields.no_tags:
             raise ValueError("tagged fields, or another length")
@@ -154,7 +156,7 @@ class Codec:
         count, no_tags = self._fields.count, self._fields.no_tags
         parts = [_RESPONSE_START.pack(session_id), count(len(topics))]
         for topic, partitions in topics:
-            parts += (self._topic(topic), count(len(partitions)), *partitions, no_tags)
+            parts += (self._encode_topic(topic), count(len(partitions)), *partitions, no_tags)
         return b"".join((*parts, no_tags))
 
 

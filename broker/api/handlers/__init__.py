@@ -1,7 +1,7 @@
 """One module for each Kafka API, or for a family of APIs that the broker refuses.
 
 `handlers` returns the table of supported APIs. The module of a rare API is loaded by the first
-request that needs it, or some seconds after the start (`load_later`).
+request that needs it, or some seconds after the start (`preload_handlers`).
 
 A node that publishes no metrics accepts none from clients, and does not offer the APIs for them
 (KIP-714).
@@ -27,18 +27,18 @@ from broker.api.handlers import (
     sync_group,
 )
 from broker.api.handlers.api_versions import api_versions_handler
-from broker.api.handlers.spec import Handler, HandlerSpec, RareHandler
+from broker.api.handlers.spec import Handler, HandlerSpec, LazyHandler
 from broker.coordinators.groups.all_kinds import all_kinds
 from ottla.protocol.api import ApiKey
 from storage.process.interpreter import compute_in_thread
 
 logger = logging.getLogger(__name__)
 
-LATER_SECONDS: Final = 5.0
-PAUSE_SECONDS: Final = 0.02
+PRELOAD_DELAY_SECONDS: Final = 5.0
+PRELOAD_PAUSE_SECONDS: Final = 0.02
 """The pause after each rare handler is loaded. Loading all at once would delay clients by 50 ms."""
 
-_OTHERS: Final[tuple[Handler, ...]] = (
+_STANDARD_HANDLERS: Final[tuple[Handler, ...]] = (
     produce.HANDLER,
     fetch.HANDLER,
     list_offsets.HANDLER,
@@ -50,72 +50,72 @@ _OTHERS: Final[tuple[Handler, ...]] = (
     leave_group.HANDLER,
     offset_commit.HANDLER,
     offset_fetch.HANDLER,
-    RareHandler(ApiKey.CONSUMER_GROUP_HEARTBEAT),
-    RareHandler(ApiKey.CONSUMER_GROUP_DESCRIBE),
-    RareHandler(ApiKey.STREAMS_GROUP_HEARTBEAT),
-    RareHandler(ApiKey.STREAMS_GROUP_DESCRIBE),
-    RareHandler(ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE),
-    RareHandler(ApiKey.SHARE_GROUP_HEARTBEAT),
-    RareHandler(ApiKey.SHARE_GROUP_DESCRIBE),
-    RareHandler(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS),
-    RareHandler(ApiKey.ALTER_SHARE_GROUP_OFFSETS),
-    RareHandler(ApiKey.DELETE_SHARE_GROUP_OFFSETS),
-    RareHandler(ApiKey.SHARE_FETCH),
-    RareHandler(ApiKey.SHARE_ACKNOWLEDGE),
-    RareHandler(ApiKey.DESCRIBE_GROUPS),
-    RareHandler(ApiKey.LIST_GROUPS),
-    RareHandler(ApiKey.DELETE_GROUPS),
-    RareHandler(ApiKey.OFFSET_DELETE),
-    RareHandler(ApiKey.CREATE_TOPICS),
-    RareHandler(ApiKey.DELETE_TOPICS),
-    RareHandler(ApiKey.DELETE_RECORDS),
-    RareHandler(ApiKey.CREATE_PARTITIONS),
-    RareHandler(ApiKey.DESCRIBE_CONFIGS),
-    RareHandler(ApiKey.ALTER_CONFIGS),
-    RareHandler(ApiKey.INCREMENTAL_ALTER_CONFIGS),
-    RareHandler(ApiKey.LIST_CONFIG_RESOURCES),
-    RareHandler(ApiKey.DESCRIBE_CLIENT_QUOTAS),
-    RareHandler(ApiKey.ALTER_CLIENT_QUOTAS),
-    RareHandler(ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS),
-    RareHandler(ApiKey.ALTER_USER_SCRAM_CREDENTIALS),
-    RareHandler(ApiKey.DESCRIBE_CLUSTER),
-    RareHandler(ApiKey.DESCRIBE_LOG_DIRS),
-    RareHandler(ApiKey.ALTER_REPLICA_LOG_DIRS),
-    RareHandler(ApiKey.ALTER_PARTITION_REASSIGNMENTS),
-    RareHandler(ApiKey.LIST_PARTITION_REASSIGNMENTS),
-    RareHandler(ApiKey.ELECT_LEADERS),
-    RareHandler(ApiKey.UNREGISTER_BROKER),
-    RareHandler(ApiKey.DESCRIBE_TOPIC_PARTITIONS),
-    RareHandler(ApiKey.UPDATE_FEATURES),
-    RareHandler(ApiKey.INIT_PRODUCER_ID),
-    RareHandler(ApiKey.ADD_PARTITIONS_TO_TXN),
-    RareHandler(ApiKey.ADD_OFFSETS_TO_TXN),
-    RareHandler(ApiKey.TXN_OFFSET_COMMIT),
-    RareHandler(ApiKey.END_TXN),
-    RareHandler(ApiKey.WRITE_TXN_MARKERS),
-    RareHandler(ApiKey.DESCRIBE_PRODUCERS),
-    RareHandler(ApiKey.DESCRIBE_TRANSACTIONS),
-    RareHandler(ApiKey.LIST_TRANSACTIONS),
-    RareHandler(ApiKey.OFFSET_FOR_LEADER_EPOCH),
-    RareHandler(ApiKey.DESCRIBE_QUORUM),
-    RareHandler(ApiKey.ADD_RAFT_VOTER),
-    RareHandler(ApiKey.REMOVE_RAFT_VOTER),
-    RareHandler(ApiKey.UNREGISTER_CONTROLLER),
-    RareHandler(ApiKey.DESCRIBE_ACLS, "acls"),
-    RareHandler(ApiKey.CREATE_ACLS, "acls"),
-    RareHandler(ApiKey.DELETE_ACLS, "acls"),
-    RareHandler(ApiKey.CREATE_DELEGATION_TOKEN, "delegation_tokens"),
-    RareHandler(ApiKey.RENEW_DELEGATION_TOKEN, "delegation_tokens"),
-    RareHandler(ApiKey.EXPIRE_DELEGATION_TOKEN, "delegation_tokens"),
-    RareHandler(ApiKey.DESCRIBE_DELEGATION_TOKEN, "delegation_tokens"),
-    RareHandler(ApiKey.OTTLA_CALL),
-    RareHandler(ApiKey.SASL_HANDSHAKE, "sasl"),
-    RareHandler(ApiKey.SASL_AUTHENTICATE, "sasl"),
+    LazyHandler(ApiKey.CONSUMER_GROUP_HEARTBEAT),
+    LazyHandler(ApiKey.CONSUMER_GROUP_DESCRIBE),
+    LazyHandler(ApiKey.STREAMS_GROUP_HEARTBEAT),
+    LazyHandler(ApiKey.STREAMS_GROUP_DESCRIBE),
+    LazyHandler(ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE),
+    LazyHandler(ApiKey.SHARE_GROUP_HEARTBEAT),
+    LazyHandler(ApiKey.SHARE_GROUP_DESCRIBE),
+    LazyHandler(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS),
+    LazyHandler(ApiKey.ALTER_SHARE_GROUP_OFFSETS),
+    LazyHandler(ApiKey.DELETE_SHARE_GROUP_OFFSETS),
+    LazyHandler(ApiKey.SHARE_FETCH),
+    LazyHandler(ApiKey.SHARE_ACKNOWLEDGE),
+    LazyHandler(ApiKey.DESCRIBE_GROUPS),
+    LazyHandler(ApiKey.LIST_GROUPS),
+    LazyHandler(ApiKey.DELETE_GROUPS),
+    LazyHandler(ApiKey.OFFSET_DELETE),
+    LazyHandler(ApiKey.CREATE_TOPICS),
+    LazyHandler(ApiKey.DELETE_TOPICS),
+    LazyHandler(ApiKey.DELETE_RECORDS),
+    LazyHandler(ApiKey.CREATE_PARTITIONS),
+    LazyHandler(ApiKey.DESCRIBE_CONFIGS),
+    LazyHandler(ApiKey.ALTER_CONFIGS),
+    LazyHandler(ApiKey.INCREMENTAL_ALTER_CONFIGS),
+    LazyHandler(ApiKey.LIST_CONFIG_RESOURCES),
+    LazyHandler(ApiKey.DESCRIBE_CLIENT_QUOTAS),
+    LazyHandler(ApiKey.ALTER_CLIENT_QUOTAS),
+    LazyHandler(ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS),
+    LazyHandler(ApiKey.ALTER_USER_SCRAM_CREDENTIALS),
+    LazyHandler(ApiKey.DESCRIBE_CLUSTER),
+    LazyHandler(ApiKey.DESCRIBE_LOG_DIRS),
+    LazyHandler(ApiKey.ALTER_REPLICA_LOG_DIRS),
+    LazyHandler(ApiKey.ALTER_PARTITION_REASSIGNMENTS),
+    LazyHandler(ApiKey.LIST_PARTITION_REASSIGNMENTS),
+    LazyHandler(ApiKey.ELECT_LEADERS),
+    LazyHandler(ApiKey.UNREGISTER_BROKER),
+    LazyHandler(ApiKey.DESCRIBE_TOPIC_PARTITIONS),
+    LazyHandler(ApiKey.UPDATE_FEATURES),
+    LazyHandler(ApiKey.INIT_PRODUCER_ID),
+    LazyHandler(ApiKey.ADD_PARTITIONS_TO_TXN),
+    LazyHandler(ApiKey.ADD_OFFSETS_TO_TXN),
+    LazyHandler(ApiKey.TXN_OFFSET_COMMIT),
+    LazyHandler(ApiKey.END_TXN),
+    LazyHandler(ApiKey.WRITE_TXN_MARKERS),
+    LazyHandler(ApiKey.DESCRIBE_PRODUCERS),
+    LazyHandler(ApiKey.DESCRIBE_TRANSACTIONS),
+    LazyHandler(ApiKey.LIST_TRANSACTIONS),
+    LazyHandler(ApiKey.OFFSET_FOR_LEADER_EPOCH),
+    LazyHandler(ApiKey.DESCRIBE_QUORUM),
+    LazyHandler(ApiKey.ADD_RAFT_VOTER),
+    LazyHandler(ApiKey.REMOVE_RAFT_VOTER),
+    LazyHandler(ApiKey.UNREGISTER_CONTROLLER),
+    LazyHandler(ApiKey.DESCRIBE_ACLS, "acls"),
+    LazyHandler(ApiKey.CREATE_ACLS, "acls"),
+    LazyHandler(ApiKey.DELETE_ACLS, "acls"),
+    LazyHandler(ApiKey.CREATE_DELEGATION_TOKEN, "delegation_tokens"),
+    LazyHandler(ApiKey.RENEW_DELEGATION_TOKEN, "delegation_tokens"),
+    LazyHandler(ApiKey.EXPIRE_DELEGATION_TOKEN, "delegation_tokens"),
+    LazyHandler(ApiKey.DESCRIBE_DELEGATION_TOKEN, "delegation_tokens"),
+    LazyHandler(ApiKey.OTTLA_CALL),
+    LazyHandler(ApiKey.SASL_HANDSHAKE, "sasl"),
+    LazyHandler(ApiKey.SASL_AUTHENTICATE, "sasl"),
 )
 
-_TELEMETRY: Final = (
-    RareHandler(ApiKey.GET_TELEMETRY_SUBSCRIPTIONS),
-    RareHandler(ApiKey.PUSH_TELEMETRY),
+_TELEMETRY_HANDLERS: Final = (
+    LazyHandler(ApiKey.GET_TELEMETRY_SUBSCRIPTIONS),
+    LazyHandler(ApiKey.PUSH_TELEMETRY),
 )
 
 
@@ -124,24 +124,24 @@ def handlers(*, telemetry: bool) -> tuple[Handler, ...]:
 
     ApiVersions reports no other APIs.
     """
-    others = (*_OTHERS, *_TELEMETRY) if telemetry else _OTHERS
+    others = (*_STANDARD_HANDLERS, *_TELEMETRY_HANDLERS) if telemetry else _STANDARD_HANDLERS
     return (*others, api_versions_handler(others))
 
 
-async def load_later() -> None:
+async def preload_handlers() -> None:
     """Load the modules that no request has needed yet, once the node is no longer busy starting.
 
     The first request for such an API then causes no import, which would delay other clients.
     """
-    await asyncio.sleep(LATER_SECONDS)
+    await asyncio.sleep(PRELOAD_DELAY_SECONDS)
     for handler in handlers(telemetry=True):
         try:
             await compute_in_thread(handler.load)
         except Exception:
             # The node serves all other APIs. A request for this one tries again.
             logger.exception("cannot load the handler of %s", handler.api_key.name)
-        if isinstance(handler, RareHandler):
-            await asyncio.sleep(PAUSE_SECONDS)
+        if isinstance(handler, LazyHandler):
+            await asyncio.sleep(PRELOAD_PAUSE_SECONDS)
     try:
         await compute_in_thread(all_kinds)
     except Exception:

@@ -19,11 +19,11 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.authorizer import no_authorizer
-from broker.control.commands import ask
+from broker.api.security.authorizer import no_authorizer_error
+from broker.control.commands import await_controller
 from broker.control.security_admin import AclResult
 from controller.decisions.bounds import check_count
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 from ottla.core.security.acls import Acl, AclFilter, AclPermission, PatternType
@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from broker.api.security.session import Session
 
-ALTER_MS: Final = 30_000
+CONTROLLER_TIMEOUT_MS: Final = 30_000
 """How long a response waits for the controller. The requests have no time-out of their own."""
 
 
@@ -56,8 +56,8 @@ def describe(
     services: BrokerServices, context: RequestContext, request: DescribeAclsRequest
 ) -> DescribeAclsResponse:
     if services.authorizer.allows_all:
-        raise no_authorizer("No Authorizer is configured on the broker")
-    acl_filter = _filter(
+        raise no_authorizer_error("No Authorizer is configured on the broker")
+    acl_filter = _parse_filter(
         request.resource_type_filter,
         request.pattern_type_filter,
         request.resource_name_filter,
@@ -84,11 +84,13 @@ async def create(
     services: BrokerServices, context: RequestContext, request: CreateAclsRequest
 ) -> CreateAclsResponse:
     if services.authorizer.allows_all:
-        raise no_authorizer()
+        raise no_authorizer_error()
     check_count(request.creations, "access control entries")
-    acls = [_entry(creation) for creation in paced(request.creations)]
-    call = services.controller.acls.create([acl for acl in acls if isinstance(acl, Acl)], ALTER_MS)
-    decided = iter(await ask(call, ALTER_MS))
+    acls = [_parse_creation(creation) for creation in paced(request.creations)]
+    call = services.controller.acls.create(
+        [acl for acl in acls if isinstance(acl, Acl)], CONTROLLER_TIMEOUT_MS
+    )
+    decided = iter(await await_controller(call, CONTROLLER_TIMEOUT_MS))
     results = [next(decided) if isinstance(acl, Acl) else acl for acl in acls]
     return CreateAclsResponse(
         results=[AclCreationResult(int(result.code), result.message) for result in results]
@@ -108,19 +110,24 @@ async def delete(
     services: BrokerServices, context: RequestContext, request: DeleteAclsRequest
 ) -> DeleteAclsResponse:
     if services.authorizer.allows_all:
-        raise no_authorizer()
+        raise no_authorizer_error()
     check_count(request.filters, "filters")
-    filters = [_deletion(requested) for requested in paced(request.filters)]
+    filters = [_parse_deletion_filter(requested) for requested in paced(request.filters)]
     valid = [acl_filter for acl_filter in filters if isinstance(acl_filter, AclFilter)]
     subject_filters = {}
-    if _knows_subjects(context.session) and rules_of(services.metadata.state) >= Level.SCHEMAS:
+    if (
+        _knows_subjects(context.session)
+        and finalized_level(services.metadata.state) >= Level.SCHEMAS
+    ):
         subject_filters = {
             index: replace(acl_filter, resource=ResourceType.SUBJECT)
             for index, acl_filter in enumerate(paced(valid))
             if acl_filter.resource is ResourceType.ANY
         }
-    call = services.controller.acls.delete([*valid, *subject_filters.values()], ALTER_MS)
-    outcomes = list(await ask(call, ALTER_MS))
+    call = services.controller.acls.delete(
+        [*valid, *subject_filters.values()], CONTROLLER_TIMEOUT_MS
+    )
+    outcomes = list(await await_controller(call, CONTROLLER_TIMEOUT_MS))
     for index, subject_result in zip(subject_filters, outcomes[len(valid) :], strict=True):
         worst = subject_result if subject_result.code else outcomes[index]
         outcomes[index] = worst._replace(
@@ -132,7 +139,7 @@ async def delete(
     ]
     return DeleteAclsResponse(
         filter_results=[
-            DeleteAclsFilterResult(int(result.code), result.message, _removed(result.removed))
+            DeleteAclsFilterResult(int(result.code), result.message, _matching_acls(result.removed))
             for result in results
         ]
     )
@@ -158,7 +165,7 @@ def _knows_subjects(session: Session) -> bool:
     return (major, minor) >= (0, 3)
 
 
-def _entry(creation: AclCreation) -> Acl | AclResult:
+def _parse_creation(creation: AclCreation) -> Acl | AclResult:
     """Return the ACL entry, or its error if a type is unknown. The controller checks the rest."""
     try:
         return Acl(
@@ -174,9 +181,9 @@ def _entry(creation: AclCreation) -> Acl | AclResult:
         return AclResult(ErrorCode.INVALID_REQUEST, f"the entry has an unknown type: {error}")
 
 
-def _deletion(requested: DeleteAclsFilter) -> AclFilter | AclResult:
+def _parse_deletion_filter(requested: DeleteAclsFilter) -> AclFilter | AclResult:
     try:
-        return _filter(
+        return _parse_filter(
             requested.resource_type_filter,
             requested.pattern_type_filter,
             requested.resource_name_filter,
@@ -189,7 +196,7 @@ def _deletion(requested: DeleteAclsFilter) -> AclFilter | AclResult:
         return AclResult(error.code, error.message)
 
 
-def _filter(
+def _parse_filter(
     resource: int,
     pattern: int,
     name: str | None,
@@ -215,7 +222,7 @@ def _filter(
         ) from None
 
 
-def _removed(acls: Iterable[Acl]) -> list[DeleteAclsMatchingAcl]:
+def _matching_acls(acls: Iterable[Acl]) -> list[DeleteAclsMatchingAcl]:
     return [
         DeleteAclsMatchingAcl(
             error_message=None,

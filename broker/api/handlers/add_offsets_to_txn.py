@@ -16,7 +16,7 @@ from broker.api.handlers.librdkafka import is_librdkafka
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.coordinators.runtime.internal_topic import TOPIC
-from broker.coordinators.transactions.requests import ProducerIdentity, fenced_code
+from broker.coordinators.transactions.requests import ProducerIdentity, fenced_code_for_version
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.add_offsets_to_txn_request import AddOffsetsToTxnRequest
@@ -41,7 +41,7 @@ async def handle(
             request.transactional_id, identity, [(TOPIC, partition.index)]
         )
     except ProtocolError as error:
-        code = fenced_code(error.code, is_new=context.api_version >= 2)
+        code = fenced_code_for_version(error.code, is_new=context.api_version >= 2)
         return AddOffsetsToTxnResponse(error_code=int(code))
     session = context.session
     if codes[0] is ErrorCode.NONE and is_librdkafka(session) and services.admissions.verifies:

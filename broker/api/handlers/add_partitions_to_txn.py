@@ -18,7 +18,7 @@ from broker.api.handlers.late_requests import check_not_late
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
-from broker.coordinators.transactions.requests import ProducerIdentity, fenced_code
+from broker.coordinators.transactions.requests import ProducerIdentity, fenced_code_for_version
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.add_partitions_to_txn_request import (
@@ -38,15 +38,23 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from broker.coordinators.transactions.interfaces import TopicPartition
 
-_MANY = 4
-_FENCED = 2
-_OF_CLIENTS: Final = "Versions 0 to 3."
+_BATCHED_VERSION = 4
+_PRODUCER_FENCED_VERSION = 2
+_CLIENT_VERSIONS_NOTE: Final = "Versions 0 to 3."
 _WRITE_TRANSACTION: Final = Access(
-    Operation.WRITE, ResourceType.TRANSACTIONAL_ID, by_handler=True, note=_OF_CLIENTS
+    Operation.WRITE,
+    ResourceType.TRANSACTIONAL_ID,
+    checked_by_handler=True,
+    note=_CLIENT_VERSIONS_NOTE,
 )
-_WRITE_TOPIC: Final = Access(Operation.WRITE, ResourceType.TOPIC, by_handler=True, note=_OF_CLIENTS)
+_WRITE_TOPIC: Final = Access(
+    Operation.WRITE, ResourceType.TOPIC, checked_by_handler=True, note=_CLIENT_VERSIONS_NOTE
+)
 _ACT_AS_BROKER: Final = Access(
-    Operation.CLUSTER_ACTION, ResourceType.CLUSTER, by_handler=True, note="Version 4 and later."
+    Operation.CLUSTER_ACTION,
+    ResourceType.CLUSTER,
+    checked_by_handler=True,
+    note="Version 4 and later.",
 )
 
 
@@ -54,10 +62,10 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: AddPartitionsToTxnRequest
 ) -> AddPartitionsToTxnResponse:
     version = context.api_version
-    if version >= _MANY:
+    if version >= _BATCHED_VERSION:
         Permission(services.authorizer, context.session, _ACT_AS_BROKER).check(CLUSTER_NAME)
     transactions = _transactions(request, version)
-    adding = [_add(services, context, requested) for requested in transactions]
+    adding = [_add_partitions(services, context, requested) for requested in transactions]
     return _response(version, [await added for added in paced(adding)])
 
 
@@ -65,7 +73,7 @@ def _transactions(
     request: AddPartitionsToTxnRequest, version: int
 ) -> list[AddPartitionsToTxnTransaction]:
     """Return the transactions of the request, in the form of version 4 and later."""
-    if version >= _MANY:
+    if version >= _BATCHED_VERSION:
         return request.transactions
     return [
         AddPartitionsToTxnTransaction(
@@ -78,7 +86,7 @@ def _transactions(
     ]
 
 
-def _add(
+def _add_partitions(
     services: BrokerServices, context: RequestContext, requested: AddPartitionsToTxnTransaction
 ) -> Coroutine[object, object, AddPartitionsToTxnResult]:
     """Add the partitions before returning. Only the wait for the commit happens later.
@@ -88,20 +96,24 @@ def _add(
     good.
     """
     partitions = _partitions(requested.topics)
-    faults = _refusals(services, context, requested, partitions) or _faults(services, partitions)
+    faults = _authorization_errors(services, context, requested, partitions) or _unknown_partitions(
+        services, partitions
+    )
     added = None
     if not faults:
         transactions = services.transactions
         identity = ProducerIdentity(requested.producer_id, requested.producer_epoch)
-        if context.api_version < _MANY:  # a broker's connection never replaces the producer's
+        if (
+            context.api_version < _BATCHED_VERSION
+        ):  # a broker's connection never replaces the producer's
             check_not_late(transactions.connections, context, requested.transactional_id, identity)
         added = transactions.add_partitions(
             requested.transactional_id, identity, partitions, verify_only=requested.verify_only
         )
-    return _added(services, requested, partitions, faults, added, context.api_version)
+    return _await_result(services, requested, partitions, faults, added, context.api_version)
 
 
-async def _added(
+async def _await_result(
     services: BrokerServices,
     requested: AddPartitionsToTxnTransaction,
     partitions: list[TopicPartition],
@@ -115,7 +127,7 @@ async def _added(
     try:
         added_codes = await added
     except ProtocolError as error:
-        code = fenced_code(error.code, is_new=version >= _FENCED)
+        code = fenced_code_for_version(error.code, is_new=version >= _PRODUCER_FENCED_VERSION)
         services.errors.on_error(ApiKey.ADD_PARTITIONS_TO_TXN, code, requested.transactional_id)
         return _result(requested, dict.fromkeys(partitions, code))
     # A partition that fails the verification has Kafka's code.
@@ -130,7 +142,7 @@ def _partitions(topics: Iterable[AddPartitionsToTxnTopic]) -> list[TopicPartitio
     return [(topic.name, index) for topic in topics for index in paced(topic.partitions)]
 
 
-def _refusals(
+def _authorization_errors(
     services: BrokerServices,
     context: RequestContext,
     requested: AddPartitionsToTxnTransaction,
@@ -140,7 +152,7 @@ def _refusals(
 
     All partitions are refused if the client may not use the transactional id.
     """
-    if context.api_version >= _MANY:
+    if context.api_version >= _BATCHED_VERSION:
         return {}
     may_write = Permission(services.authorizer, context.session, _WRITE_TRANSACTION)
     if not may_write.covers(requested.transactional_id):
@@ -153,7 +165,7 @@ def _refusals(
     }
 
 
-def _faults(
+def _unknown_partitions(
     services: BrokerServices, partitions: Iterable[TopicPartition]
 ) -> dict[TopicPartition, ErrorCode]:
     state = services.metadata.state
@@ -184,7 +196,7 @@ def _result(
 
 
 def _response(version: int, results: list[AddPartitionsToTxnResult]) -> AddPartitionsToTxnResponse:
-    if version >= _MANY:
+    if version >= _BATCHED_VERSION:
         return AddPartitionsToTxnResponse(results_by_transaction=results)
     return AddPartitionsToTxnResponse(
         results_by_topic_v3_and_below=results[0].topic_results,
@@ -202,7 +214,7 @@ def fail(
             for requested in _transactions(request, version)
         ],
     )
-    if version >= _MANY:
+    if version >= _BATCHED_VERSION:
         response.error_code = int(code)
     return response
 

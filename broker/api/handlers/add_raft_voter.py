@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import ask, bounded_timeout
+from broker.control.commands import await_controller, bounded_timeout
 from ottla.core.addresses import Address
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -41,7 +41,7 @@ async def handle(
                 ErrorCode.INVALID_REQUEST, "the request names no listener RAFT of the voter"
             )
         timeout_ms = bounded_timeout(request.timeout_ms)
-        await ask(
+        await await_controller(
             services.controller.voters.add(
                 request.voter_id,
                 request.voter_directory_id,

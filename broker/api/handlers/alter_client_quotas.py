@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import ask, repeated
+from broker.control.commands import await_controller, duplicate_names
 from controller.decisions.bounds import check_count
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.quota_types import QUOTA_TYPES
@@ -18,12 +18,15 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-ALTER_MS: Final = 30_000
+CONTROLLER_TIMEOUT_MS: Final = 30_000
 """How long a response waits for the controller. The request has no time-out of its own."""
-_PARTS_MAX: Final = len(QUOTA_TYPES) + 1
+_ENTITY_PARTS_MAX: Final = len(QUOTA_TYPES) + 1
 """The most parts of an entity that are forwarded. The controller refuses any entity with so many.
 """
-_TWICE: Final = (ErrorCode.INVALID_REQUEST, "the request names a quota of the entity twice")
+_DUPLICATE_QUOTA_ERROR: Final = (
+    ErrorCode.INVALID_REQUEST,
+    "the request names a quota of the entity twice",
+)
 
 
 async def handle(
@@ -33,30 +36,35 @@ async def handle(
     call = services.controller.quotas.alter(
         [
             (
-                tuple((part.entity_type, part.entity_name) for part in entry.entity[:_PARTS_MAX]),
+                tuple(
+                    (part.entity_type, part.entity_name)
+                    for part in entry.entity[:_ENTITY_PARTS_MAX]
+                ),
                 {op.key: None if op.remove else op.value for op in paced(entry.ops)},
             )
             for entry in request.entries
             if not _names_a_quota_twice(entry)
         ],
         validate_only=request.validate_only,
-        timeout_ms=ALTER_MS,
+        timeout_ms=CONTROLLER_TIMEOUT_MS,
     )
     try:
-        outcomes = await ask(call, ALTER_MS)
+        outcomes = await await_controller(call, CONTROLLER_TIMEOUT_MS)
     except ProtocolError as error:
         return fail(request, context.api_version, error.code, error.message)
     decided = iter(outcomes)
     return wire.AlterClientQuotasResponse(
         entries=[
-            _entry(entry, *(_TWICE if _names_a_quota_twice(entry) else next(decided)))
+            _entry(
+                entry, *(_DUPLICATE_QUOTA_ERROR if _names_a_quota_twice(entry) else next(decided))
+            )
             for entry in request.entries
         ]
     )
 
 
 def _names_a_quota_twice(entry: EntryData) -> bool:
-    return bool(repeated(op.key for op in entry.ops))
+    return bool(duplicate_names(op.key for op in entry.ops))
 
 
 def fail(

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from broker.api.configs.changes import Outcome, alter, rows
+from broker.api.configs.changes import Outcome, alter_resources, response_entries
 from broker.api.configs.group_bounds import GroupBounds
 from broker.api.configs.resources import access_to_configs, check_access
 from broker.api.handlers.spec import HandlerSpec, RequestContext
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 async def handle(
     services: BrokerServices, context: RequestContext, request: AlterConfigsRequest
 ) -> AlterConfigsResponse:
-    outcomes = await alter(
+    outcomes = await alter_resources(
         services.controller,
         GroupBounds(services.settings),
         [(resource, _changes(resource)) for resource in request.resources],
@@ -44,7 +44,7 @@ async def handle(
         replace_all=True,
         validate_only=request.validate_only,
     )
-    return AlterConfigsResponse(responses=rows(outcomes, AlterConfigsResourceResponse))
+    return AlterConfigsResponse(responses=response_entries(outcomes, AlterConfigsResourceResponse))
 
 
 def fail(
@@ -52,7 +52,7 @@ def fail(
 ) -> AlterConfigsResponse:
     """Return a response with the same error for every resource."""
     outcomes = (Outcome(resource, code, message) for resource in request.resources)
-    return AlterConfigsResponse(responses=rows(outcomes, AlterConfigsResourceResponse))
+    return AlterConfigsResponse(responses=response_entries(outcomes, AlterConfigsResourceResponse))
 
 
 def _changes(resource: AlterConfigsResource) -> Sequence[ConfigChange] | ProtocolError:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import ask, bounded_timeout
+from broker.control.commands import await_controller, bounded_timeout
 from broker.control.requests import PartitionResult
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -46,7 +46,7 @@ async def handle(
     if targets:
         timeout_ms = bounded_timeout(request.timeout_ms)
         try:
-            results += await ask(
+            results += await await_controller(
                 services.controller.partitions.reassign(
                     targets,
                     replication_factor_may_change=request.allow_replication_factor_change,

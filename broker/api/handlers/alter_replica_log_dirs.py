@@ -45,7 +45,9 @@ async def handle(
             target = moves.request(topic, index, key, path)
         except ProtocolError as error:
             code = error.code
-            if code is ErrorCode.REPLICA_NOT_AVAILABLE and not _exists(services, topic, index):
+            if code is ErrorCode.REPLICA_NOT_AVAILABLE and not _partition_exists(
+                services, topic, index
+            ):
                 code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             services.errors.note(ApiKey.ALTER_REPLICA_LOG_DIRS, code)
             return code
@@ -67,7 +69,7 @@ async def handle(
     return response
 
 
-def _exists(services: BrokerServices, topic: str, index: int) -> bool:
+def _partition_exists(services: BrokerServices, topic: str, index: int) -> bool:
     known = services.metadata.state.topic_named(topic)
     return known is not None and 0 <= index < len(known.partitions)
 

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
 _NO_OFFSET: Final = -1
-_READ_TOPIC: Final = Access(Operation.READ, ResourceType.TOPIC, by_handler=True)
+_READ_TOPIC: Final = Access(Operation.READ, ResourceType.TOPIC, checked_by_handler=True)
 
 
 async def handle(

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import ask
+from broker.control.commands import await_controller
 from controller.decisions.bounds import check_count
 from ottla.core.errors import ErrorCode
 from ottla.core.security.scram import ScramCredential, ScramMechanism
@@ -28,7 +28,7 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-ALTER_MS: Final = 30_000
+CONTROLLER_TIMEOUT_MS: Final = 30_000
 """How long a response waits for the controller. The request has no time-out of its own."""
 _MECHANISMS: Final = frozenset(ScramMechanism)
 
@@ -46,9 +46,9 @@ async def handle(
             ),
             *((deletion.name, deletion.mechanism, None) for deletion in request.deletions),
         ],
-        ALTER_MS,
+        CONTROLLER_TIMEOUT_MS,
     )
-    results = await ask(call, ALTER_MS)
+    results = await await_controller(call, CONTROLLER_TIMEOUT_MS)
     return AlterUserScramCredentialsResponse(
         results=[
             AlterUserScramCredentialsResult(user, int(code), message)

@@ -27,11 +27,11 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import Handler, HandlerSpec, RequestContext
 from controller.decisions.features import (
+    DEPENDENT_FEATURES,
     FEATURES,
-    FOLLOWING,
-    IMPLIED,
+    IMPLIED_LEVELS,
+    dependent_levels,
     finalized_levels,
-    following_levels,
 )
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
@@ -49,15 +49,18 @@ if TYPE_CHECKING:
 
 MIN_VERSION: Final = 0
 MAX_VERSION: Final = 5
-_TELEMETRY: Final = frozenset({ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, ApiKey.PUSH_TELEMETRY})
-_SUPPORTED: Final = (
+_TELEMETRY_APIS: Final = frozenset({ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, ApiKey.PUSH_TELEMETRY})
+_SUPPORTED_FEATURES: Final = (
     *(
         SupportedFeatureKey(name, feature.level_min, feature.level_max)
         for name, feature in FEATURES.items()
     ),
-    *(SupportedFeatureKey(name, 0, level) for name, level in {**FOLLOWING, **IMPLIED}.items()),
+    *(
+        SupportedFeatureKey(name, 0, level)
+        for name, level in {**DEPENDENT_FEATURES, **IMPLIED_LEVELS}.items()
+    ),
 )
-_SOFTWARE: Final = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
+_SOFTWARE_PATTERN: Final = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
 
 
 def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
@@ -66,7 +69,7 @@ def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
     table.append((ApiKey.API_VERSIONS, MIN_VERSION, MAX_VERSION))
     with_ottla_call = [ApiVersion(int(key), low, high) for key, low, high in sorted(table)]
     kafka_apis = [api for api in with_ottla_call if api.api_key != ApiKey.OTTLA_CALL]
-    without_telemetry = [api for api in kafka_apis if api.api_key not in _TELEMETRY]
+    without_telemetry = [api for api in kafka_apis if api.api_key not in _TELEMETRY_APIS]
 
     def handle(
         services: BrokerServices, context: RequestContext, request: ApiVersionsRequest
@@ -75,7 +78,7 @@ def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
         if context.api_version >= 3 and not asks_for_calls:
             name, version = request.client_software_name, request.client_software_version
             context.session.client_software = f"{name}/{version}"
-            if not (_SOFTWARE.fullmatch(name) and _SOFTWARE.fullmatch(version)):
+            if not (_SOFTWARE_PATTERN.fullmatch(name) and _SOFTWARE_PATTERN.fullmatch(version)):
                 return ApiVersionsResponse(error_code=int(ErrorCode.INVALID_REQUEST))
         code = _destination_code(services, request)
         if code is not ErrorCode.NONE:
@@ -83,14 +86,16 @@ def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
         # Clients below version 4 fail on a supported feature whose range begins with 0.
         accepts_level_zero = context.api_version >= 4
         changed = services.metadata.state.features
-        levels = {**finalized_levels(changed), **following_levels(changed), **IMPLIED}
+        levels = {**finalized_levels(changed), **dependent_levels(changed), **IMPLIED_LEVELS}
         telemetry = services.telemetry
         is_subscribed = telemetry is not None and telemetry.instances.has_subscriptions
         offered = kafka_apis if is_subscribed else without_telemetry
         return ApiVersionsResponse(
             api_keys=with_ottla_call if asks_for_calls else offered,
             supported_features=[
-                feature for feature in _SUPPORTED if feature.min_version > 0 or accepts_level_zero
+                feature
+                for feature in _SUPPORTED_FEATURES
+                if feature.min_version > 0 or accepts_level_zero
             ],
             finalized_features_epoch=max(services.metadata.offset, 0),
             finalized_features=[
@@ -101,7 +106,12 @@ def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
         )
 
     return HandlerSpec(
-        ApiKey.API_VERSIONS, MIN_VERSION, MAX_VERSION, handle, refuse=refuse, access=()
+        ApiKey.API_VERSIONS,
+        MIN_VERSION,
+        MAX_VERSION,
+        handle,
+        refuse=unsupported_version_response,
+        access=(),
     )
 
 
@@ -115,7 +125,7 @@ def _destination_code(services: BrokerServices, request: ApiVersionsRequest) -> 
     return ErrorCode.REBOOTSTRAP_REQUIRED
 
 
-def refuse(body: memoryview, version: int) -> bytes:
+def unsupported_version_response(body: memoryview, version: int) -> bytes:
     """Return the encoded response to a version that is not supported."""
     return ApiVersionsResponse(
         error_code=int(ErrorCode.UNSUPPORTED_VERSION),

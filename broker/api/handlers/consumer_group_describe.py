@@ -22,7 +22,7 @@ from broker.coordinators.groups.consumer.requests import (
 )
 from broker.coordinators.groups.modern.records import TopicPartitions as Partitions
 from broker.coordinators.runtime.partitions import by_topic
-from broker.coordinators.runtime.responses import outcomes_of
+from broker.coordinators.runtime.responses import submit_each
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.consumer_group_describe_request import ConsumerGroupDescribeRequest
@@ -43,7 +43,7 @@ CONSUMER_MEMBER: Final = 1
 _DESCRIBE_TOPIC: Final = Access(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
-    by_handler=True,
+    checked_by_handler=True,
     note="Topics that are assigned to members. Without this right, the group is not described.",
 )
 
@@ -53,7 +53,7 @@ def handle(
 ) -> Reply[ConsumerGroupDescribeResponse]:
     if not services.settings.groups.allows("consumer"):
         return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
-    outcomes = outcomes_of(request.group_ids, lambda i: services.groups.ask(DescribeConsumers(i)))
+    outcomes = submit_each(request.group_ids, lambda i: services.groups.ask(DescribeConsumers(i)))
     return _respond(services, context, request, outcomes)
 
 
@@ -67,12 +67,12 @@ async def _respond(
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
     async for group_id, result in outcomes:
         if isinstance(result, ProtocolError):
-            groups.append(_failed(group_id, result.code, result.message))
+            groups.append(_error_entry(group_id, result.code, result.message))
             continue
-        described = _described(services, result)
-        if not all(map(may_describe.covers, paced(_topics(described)))):
+        described = _describe_group(services, result)
+        if not all(map(may_describe.covers, paced(_assigned_topics(described)))):
             message = "the group has topics that the client may not describe"
-            groups.append(_failed(group_id, ErrorCode.TOPIC_AUTHORIZATION_FAILED, message))
+            groups.append(_error_entry(group_id, ErrorCode.TOPIC_AUTHORIZATION_FAILED, message))
             continue
         if request.include_authorized_operations:
             described.authorized_operations = authorized_operations(
@@ -82,7 +82,7 @@ async def _respond(
     return ConsumerGroupDescribeResponse(groups=groups)
 
 
-def _described(services: BrokerServices, group: ConsumerGroupDescription) -> DescribedGroup:
+def _describe_group(services: BrokerServices, group: ConsumerGroupDescription) -> DescribedGroup:
     return DescribedGroup(
         group_id=group.group_id,
         group_state=group.state,
@@ -110,7 +110,7 @@ def _member(services: BrokerServices, member: DescribedConsumer) -> Member:
     )
 
 
-def _topics(group: DescribedGroup) -> set[str]:
+def _assigned_topics(group: DescribedGroup) -> set[str]:
     """Return the topics that members have or are going to have."""
     return {
         topic.topic_name
@@ -132,7 +132,7 @@ def _assignment(services: BrokerServices, partitions: Partitions) -> Assignment:
     )
 
 
-def _failed(group_id: str, code: ErrorCode, message: str | None) -> DescribedGroup:
+def _error_entry(group_id: str, code: ErrorCode, message: str | None) -> DescribedGroup:
     return DescribedGroup(error_code=int(code), error_message=message, group_id=group_id)
 
 
@@ -141,7 +141,7 @@ def fail(
 ) -> ConsumerGroupDescribeResponse:
     """Return a response with the same error for every group."""
     return ConsumerGroupDescribeResponse(
-        groups=[_failed(group_id, code, message) for group_id in paced(request.group_ids)]
+        groups=[_error_entry(group_id, code, message) for group_id in paced(request.group_ids)]
     )
 
 

@@ -31,11 +31,11 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_OWN_IDS: Final = 1
+_CLIENT_MEMBER_ID_VERSION: Final = 1
 _DESCRIBE_TOPIC: Final = Access(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
-    by_handler=True,
+    checked_by_handler=True,
     note="A regular expression omits the others.",
 )
 
@@ -46,7 +46,9 @@ def handle(
     if not services.settings.groups.allows("consumer"):
         return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
     member_id = request.member_id
-    broker_creates_id = context.api_version < _OWN_IDS and request.member_epoch == JOIN_EPOCH
+    broker_creates_id = (
+        context.api_version < _CLIENT_MEMBER_ID_VERSION and request.member_epoch == JOIN_EPOCH
+    )
     if not member_id and broker_creates_id:
         member_id = services.groups.new_member_id(context.client_id or "")
     owned = request.topic_partitions
@@ -75,12 +77,12 @@ def handle(
     )
     return respond_when_done(
         services.groups.ask(heartbeat),
-        _succeed,
+        _success_response,
         partial(fail, request, context.api_version),
     )
 
 
-def _succeed(result: ConsumerHeartbeatResult) -> ConsumerGroupHeartbeatResponse:
+def _success_response(result: ConsumerHeartbeatResult) -> ConsumerGroupHeartbeatResponse:
     assignment = None
     if result.assignment is not None:
         assignment = Assignment(

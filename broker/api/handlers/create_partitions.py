@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.quotas.client_quotas import MutationQuota
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import ask, bounded_timeout, repeated
+from broker.control.commands import await_controller, bounded_timeout, duplicate_names
 from broker.control.requests import NewPartitions
 from controller.decisions.bounds import check_count
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -26,14 +26,14 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
 
-_STRICT_SINCE: Final = 3
+_STRICT_QUOTA_VERSION: Final = 3
 
 
 async def handle(
     services: BrokerServices, context: RequestContext, request: CreatePartitionsRequest
 ) -> CreatePartitionsResponse:
     check_count(request.topics, "topics")
-    duplicates = repeated(topic.name for topic in request.topics)
+    duplicates = duplicate_names(topic.name for topic in request.topics)
     results = [
         _result(name, ErrorCode.INVALID_REQUEST, "the request names the topic more than once")
         for name in sorted(duplicates)
@@ -41,7 +41,7 @@ async def handle(
     quota = MutationQuota(
         None if request.validate_only else services.quotas,
         context.quota_client(),
-        is_strict=context.api_version >= _STRICT_SINCE,
+        is_strict=context.api_version >= _STRICT_QUOTA_VERSION,
     )
     new_partitions = []
     for topic in paced(request.topics):
@@ -66,7 +66,7 @@ async def handle(
     if new_partitions:
         timeout_ms = bounded_timeout(request.timeout_ms)
         try:
-            outcomes = await ask(
+            outcomes = await await_controller(
                 services.controller.create_partitions(
                     new_partitions, validate_only=request.validate_only, timeout_ms=timeout_ms
                 ),
@@ -104,5 +104,5 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(Access(Operation.ALTER, ResourceType.TOPIC),),
-    charged_later=True,
+    throttles_in_response=True,
 )

@@ -15,14 +15,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from broker.api.configs.entries import FROM_TOPIC, ConfigView
+from broker.api.configs.entries import SOURCE_TOPIC, ConfigView
 from broker.api.configs.tiering import check_tiering
 from broker.api.handlers.deleted_topics import undeletion_of
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.quotas.client_quotas import MutationQuota
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
-from broker.control.commands import ask, bounded_timeout, repeated
+from broker.control.commands import await_controller, bounded_timeout, duplicate_names
 from broker.control.requests import NewTopic, TopicResult
 from controller.decisions.bounds import check_count
 from ottla.core.configs.topic_configs import TOPIC_CONFIGS
@@ -41,12 +41,12 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from controller.settings import ControllerSettings
 
-_STRICT_SINCE: Final = 6
-_RESERVED: Final = "__cluster_metadata"
+_STRICT_QUOTA_VERSION: Final = 6
+_RESERVED_TOPIC: Final = "__cluster_metadata"
 _DESCRIBE_CONFIGS: Final = Access(
     Operation.DESCRIBE_CONFIGS,
     ResourceType.TOPIC,
-    by_handler=True,
+    checked_by_handler=True,
     note="The settings of the new topic in the response. The topic is created without this right.",
 )
 
@@ -55,15 +55,17 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: CreateTopicsRequest
 ) -> CreateTopicsResponse:
     check_count(request.topics, "topics")
-    duplicates = repeated(topic.name for topic in request.topics)
+    duplicates = duplicate_names(topic.name for topic in request.topics)
     results = {
-        name: _error(name, ErrorCode.INVALID_REQUEST, "the request names the topic more than once")
+        name: _error_result(
+            name, ErrorCode.INVALID_REQUEST, "the request names the topic more than once"
+        )
         for name in duplicates
     }
     quota = MutationQuota(
         None if request.validate_only else services.quotas,
         context.quota_client(),
-        is_strict=context.api_version >= _STRICT_SINCE,
+        is_strict=context.api_version >= _STRICT_QUOTA_VERSION,
     )
     requested: dict[str, CreatableTopic] = {}
     topics = []
@@ -79,18 +81,18 @@ async def handle(
             topics.append(new_topic)
             requested[topic.name] = topic
         except ProtocolError as error:
-            results[topic.name] = _error(topic.name, error.code, error.message)
+            results[topic.name] = _error_result(topic.name, error.code, error.message)
     if topics:
         timeout_ms = bounded_timeout(request.timeout_ms)
         try:
-            outcomes = await ask(
+            outcomes = await await_controller(
                 services.controller.create_topics(
                     topics, validate_only=request.validate_only, timeout_ms=timeout_ms
                 ),
                 timeout_ms,
             )
         except ProtocolError as error:
-            results |= {name: _error(name, error.code, error.message) for name in requested}
+            results |= {name: _error_result(name, error.code, error.message) for name in requested}
         else:
             may_describe = Permission(services.authorizer, context.session, _DESCRIBE_CONFIGS)
             sources = _sources_of_defaults(services)
@@ -109,14 +111,15 @@ def fail(
 ) -> CreateTopicsResponse:
     """Return a response with the same error for every topic."""
     return CreateTopicsResponse(
-        topics=[_error(t.name, code, message) for t in paced(request.topics)]
+        topics=[_error_result(t.name, code, message) for t in paced(request.topics)]
     )
 
 
 def _new_topic(topic: CreatableTopic) -> NewTopic:
-    if topic.name == _RESERVED:
+    if topic.name == _RESERVED_TOPIC:
         raise ProtocolError(
-            ErrorCode.INVALID_REQUEST, f"{_RESERVED} is reserved for the log of Kafka's controllers"
+            ErrorCode.INVALID_REQUEST,
+            f"{_RESERVED_TOPIC} is reserved for the log of Kafka's controllers",
         )
     assignments = None
     if topic.assignments:
@@ -150,7 +153,7 @@ def _sources_of_defaults(services: BrokerServices) -> dict[str, int]:
     """Return the source that DescribeConfigs reports for each setting that a topic does not set."""
     view = ConfigView(services.node_id, services.settings, services.metadata.state)
     return {
-        name: view.resource_entry(config, {}, FROM_TOPIC).config_source
+        name: view.resource_entry(config, {}, SOURCE_TOPIC).config_source
         for name, config in TOPIC_CONFIGS.items()
     }
 
@@ -162,7 +165,7 @@ def _result(
     sources: Mapping[str, int],
 ) -> CreatableTopicResult:
     if result.code != ErrorCode.NONE:
-        return _error(result.name, result.code, result.message)
+        return _error_result(result.name, result.code, result.message)
     if not may_describe.covers(result.name):
         return CreatableTopicResult(
             name=result.name,
@@ -183,14 +186,14 @@ def _result(
         replication_factor=result.replication_factor,
         configs=[
             CreatableTopicConfigs(
-                name, value, config_source=FROM_TOPIC if name in explicit_names else sources[name]
+                name, value, config_source=SOURCE_TOPIC if name in explicit_names else sources[name]
             )
             for name, value in sorted(result.configs.items())
         ],
     )
 
 
-def _error(name: str, code: ErrorCode, message: str | None) -> CreatableTopicResult:
+def _error_result(name: str, code: ErrorCode, message: str | None) -> CreatableTopicResult:
     return CreatableTopicResult(name=name, error_code=int(code), error_message=message, configs=[])
 
 
@@ -204,6 +207,6 @@ HANDLER = HandlerSpec(
         Access(Operation.CREATE, ResourceType.TOPIC, or_cluster=Operation.CREATE),
         _DESCRIBE_CONFIGS,
     ),
-    charged_later=True,
+    throttles_in_response=True,
     sliced=True,
 )

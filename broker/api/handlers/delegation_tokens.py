@@ -19,7 +19,7 @@ from broker.api.security.access import CLUSTER_NAME, Access, Operation, Resource
 from broker.api.security.delegation_tokens import DelegationTokens
 from broker.api.security.permissions import Permission
 from broker.api.security.session import Session
-from broker.control.commands import ask
+from broker.control.commands import await_controller
 from controller.decisions.bounds import check_count
 from controller.metadata.state import DelegationToken
 from ottla.core.clock import Clock, client_timestamp_ms
@@ -45,24 +45,27 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-CHANGE_MS: Final = 30_000
+CONTROLLER_TIMEOUT_MS: Final = 30_000
 """How long a response waits for the controller. The requests have no time-out of their own."""
-_NO_TIME: Final = -1
+_NO_TIMESTAMP: Final = -1
 _CREATE_FOR_OTHERS: Final = Access(
-    Operation.CREATE_TOKENS, ResourceType.USER, by_handler=True, note="Tokens for other users."
+    Operation.CREATE_TOKENS,
+    ResourceType.USER,
+    checked_by_handler=True,
+    note="Tokens for other users.",
 )
 _DESCRIBE: Final = Access(
     Operation.DESCRIBE,
     ResourceType.DELEGATION_TOKEN,
-    by_handler=True,
-    hides=True,
+    checked_by_handler=True,
+    omits_unauthorized=True,
     note="Tokens of other users. One of the two rights is enough.",
 )
-_DESCRIBE_OF_USER: Final = Access(
+_DESCRIBE_USER_TOKENS: Final = Access(
     Operation.DESCRIBE_TOKENS,
     ResourceType.USER,
-    by_handler=True,
-    hides=True,
+    checked_by_handler=True,
+    omits_unauthorized=True,
     note="Tokens of other users.",
 )
 
@@ -75,7 +78,9 @@ async def create(
     if request.owner_principal_name:
         owner = f"{request.owner_principal_type}:{request.owner_principal_name}"
     response = CreateDelegationTokenResponse(
-        issue_timestamp_ms=_NO_TIME, expiry_timestamp_ms=_NO_TIME, max_timestamp_ms=_NO_TIME
+        issue_timestamp_ms=_NO_TIMESTAMP,
+        expiry_timestamp_ms=_NO_TIMESTAMP,
+        max_timestamp_ms=_NO_TIMESTAMP,
     )
     response.principal_type, _, response.principal_name = owner.partition(":")
     if context.api_version >= 3:
@@ -91,16 +96,16 @@ async def create(
             f"{renewer.principal_type}:{renewer.principal_name}" for renewer in request.renewers
         ]
         _check_users(owner, *renewers)
-        tokens = _tokens(services)
+        tokens = _require_tokens(services)
         creation = services.controller.tokens.create(
             owner,
             requester=requester,
             renewers=renewers,
             lifetime_ms=_lifetime_ms(context.session, request.max_lifetime_ms, services.clock),
             groups=sorted(context.session.groups) if owner == requester else (),
-            timeout_ms=CHANGE_MS,
+            timeout_ms=CONTROLLER_TIMEOUT_MS,
         )
-        token = await ask(creation, CHANGE_MS)
+        token = await await_controller(creation, CONTROLLER_TIMEOUT_MS)
     except ProtocolError as error:
         response.error_code = int(error.code)
         return response
@@ -115,35 +120,39 @@ async def create(
 async def renew(
     services: BrokerServices, context: RequestContext, request: RenewDelegationTokenRequest
 ) -> RenewDelegationTokenResponse:
-    token = _named(services, context, request.hmac)
+    token = _token_by_hmac(services, context, request.hmac)
     principal = await _acting_principal(services, context.session, token)
     renewal = services.controller.tokens.renew(
-        token.token_id, principal, request.renew_period_ms, CHANGE_MS
+        token.token_id, principal, request.renew_period_ms, CONTROLLER_TIMEOUT_MS
     )
-    return RenewDelegationTokenResponse(expiry_timestamp_ms=await ask(renewal, CHANGE_MS))
+    return RenewDelegationTokenResponse(
+        expiry_timestamp_ms=await await_controller(renewal, CONTROLLER_TIMEOUT_MS)
+    )
 
 
 def fail_renew(
     request: RenewDelegationTokenRequest, version: int, code: ErrorCode, message: str | None
 ) -> RenewDelegationTokenResponse:
-    return RenewDelegationTokenResponse(int(code), _NO_TIME)
+    return RenewDelegationTokenResponse(int(code), _NO_TIMESTAMP)
 
 
 async def expire(
     services: BrokerServices, context: RequestContext, request: ExpireDelegationTokenRequest
 ) -> ExpireDelegationTokenResponse:
-    token = _named(services, context, request.hmac)
+    token = _token_by_hmac(services, context, request.hmac)
     principal = await _acting_principal(services, context.session, token)
     change = services.controller.tokens.expire(
-        token.token_id, principal, request.expiry_time_period_ms, CHANGE_MS
+        token.token_id, principal, request.expiry_time_period_ms, CONTROLLER_TIMEOUT_MS
     )
-    return ExpireDelegationTokenResponse(expiry_timestamp_ms=await ask(change, CHANGE_MS))
+    return ExpireDelegationTokenResponse(
+        expiry_timestamp_ms=await await_controller(change, CONTROLLER_TIMEOUT_MS)
+    )
 
 
 def fail_expire(
     request: ExpireDelegationTokenRequest, version: int, code: ErrorCode, message: str | None
 ) -> ExpireDelegationTokenResponse:
-    return ExpireDelegationTokenResponse(int(code), _NO_TIME)
+    return ExpireDelegationTokenResponse(int(code), _NO_TIMESTAMP)
 
 
 def describe(
@@ -154,7 +163,7 @@ def describe(
     A client sees the tokens that concern itself, and those that it may describe.
     """
     _check_allowed(context)
-    tokens = _tokens(services)
+    tokens = _require_tokens(services)
     owners = None
     if request.owners is not None:
         owners = {
@@ -162,7 +171,7 @@ def describe(
         }
     session = context.session
     may_describe_token = Permission(services.authorizer, session, _DESCRIBE)
-    may_describe_owner = Permission(services.authorizer, session, _DESCRIBE_OF_USER)
+    may_describe_owner = Permission(services.authorizer, session, _DESCRIBE_USER_TOKENS)
     described = []
     for token in paced(list(services.metadata.state.delegation_tokens.values())):
         if owners is not None and owners.isdisjoint(token.principals):
@@ -205,7 +214,7 @@ async def _acting_principal(
 
     if session.principal not in (token.owner, *token.renewers) and is_super_user():
         # The client may have left a group of super users (forwarded.py).
-        await services.controller.catch_up.wait(CHANGE_MS)
+        await services.controller.catch_up.wait(CONTROLLER_TIMEOUT_MS)
         if is_super_user():
             return token.owner
     return session.principal
@@ -225,16 +234,18 @@ def _check_users(*principals: str) -> None:
             raise ProtocolError(ErrorCode.INVALID_PRINCIPAL_TYPE)
 
 
-def _tokens(services: BrokerServices) -> DelegationTokens:
+def _require_tokens(services: BrokerServices) -> DelegationTokens:
     if services.tokens is None:
         raise ProtocolError(ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED)
     return services.tokens
 
 
-def _named(services: BrokerServices, context: RequestContext, hmac: bytes) -> DelegationToken:
+def _token_by_hmac(
+    services: BrokerServices, context: RequestContext, hmac: bytes
+) -> DelegationToken:
     """Return the token that a renewal or expiry request names by its HMAC."""
     _check_allowed(context)
-    token = _tokens(services).with_hmac(hmac)
+    token = _require_tokens(services).find_by_hmac(hmac)
     if token is None:
         raise ProtocolError(ErrorCode.DELEGATION_TOKEN_NOT_FOUND)
     return token
@@ -268,7 +279,7 @@ HANDLERS = (
         1,
         3,
         describe,
-        access=(_DESCRIBE, _DESCRIBE_OF_USER),
+        access=(_DESCRIBE, _DESCRIBE_USER_TOKENS),
         sliced=True,
     ),
 )

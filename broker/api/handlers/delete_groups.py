@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.coordinators.runtime.responses import outcomes_of
+from broker.coordinators.runtime.responses import submit_each
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.delete_groups_request import DeleteGroupsRequest
@@ -29,7 +29,7 @@ def handle(
     services: BrokerServices, context: RequestContext, request: DeleteGroupsRequest
 ) -> Reply[DeleteGroupsResponse]:
     group_ids = list(dict.fromkeys(paced(request.groups_names)))
-    outcomes = outcomes_of(group_ids, services.groups.delete)
+    outcomes = submit_each(group_ids, services.groups.delete)
     return _respond(outcomes)
 
 

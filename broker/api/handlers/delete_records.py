@@ -21,8 +21,12 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import ask, bounded_timeout
-from broker.replication.leader.record_deletion import check_deletion, delete_before, needs_floor
+from broker.control.commands import await_controller, bounded_timeout
+from broker.replication.leader.record_deletion import (
+    check_deletion,
+    delete_before,
+    needs_start_offset_in_metadata,
+)
 from controller.decisions.deletion_commands import check_unprotected
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -40,11 +44,11 @@ if TYPE_CHECKING:
     from ottla.core.identifiers import Uuid
 
 _NO_LOW_WATERMARK: Final = -1
-_OWN_DISK_MS_MAX: Final = 5_000
+_LOCAL_DISK_WAIT_MS_MAX: Final = 5_000
 
 
 @dataclass(frozen=True, slots=True)
-class _Requested:
+class _RequestedDeletion:
     partition: Partition
     offset: int
     result: DeleteRecordsPartitionResult
@@ -73,7 +77,7 @@ def handle(
     services: BrokerServices, context: RequestContext, request: DeleteRecordsRequest
 ) -> Reply[DeleteRecordsResponse]:
     waiting: list[_Deletion] = []
-    tiered: list[_Requested] = []
+    tiered: list[_RequestedDeletion] = []
     topics = []
     for topic in request.topics:
         results = []
@@ -86,10 +90,10 @@ def handle(
                     raise ProtocolError(ErrorCode.INVALID_TOPIC_EXCEPTION)
                 services.metadata.state.check_writable(partition.topic_id)
                 check_unprotected(services.metadata.state, topic.name)
-                deletion = _Requested(
+                deletion = _RequestedDeletion(
                     partition, check_deletion(partition, requested.offset), result
                 )
-                if needs_floor(partition):
+                if needs_start_offset_in_metadata(partition):
                     tiered.append(deletion)
                 else:
                     waiting.append(_delete_locally(deletion))
@@ -100,10 +104,10 @@ def handle(
     timeout_ms = bounded_timeout(request.timeout_ms)
     if tiered:
         return _delete_tiered(services, response, waiting, tiered, timeout_ms)
-    return _wait(response, waiting, timeout_ms) if waiting else response
+    return _await_response(response, waiting, timeout_ms) if waiting else response
 
 
-def _delete_locally(deletion: _Requested) -> _Deletion:
+def _delete_locally(deletion: _RequestedDeletion) -> _Deletion:
     partition = deletion.partition
     done = delete_before(partition, deletion.offset)
     return _Deletion(done, partition, partition.log_start_offset, deletion.result)
@@ -113,16 +117,18 @@ async def _delete_tiered(
     services: BrokerServices,
     response: DeleteRecordsResponse,
     waiting: list[_Deletion],
-    tiered: list[_Requested],
+    tiered: list[_RequestedDeletion],
     timeout_ms: int,
 ) -> DeleteRecordsResponse:
     floors: dict[tuple[Uuid, int], int] = {}
     for deletion in paced(tiered):
         key = (deletion.partition.topic_id, deletion.partition.index)
         floors[key] = max(deletion.offset, floors.get(key, 0))
-    floor_ms = max(timeout_ms, _OWN_DISK_MS_MAX)
+    floor_ms = max(timeout_ms, _LOCAL_DISK_WAIT_MS_MAX)
     try:
-        await ask(services.controller.archive.delete_before(floors, floor_ms), floor_ms)
+        await await_controller(
+            services.controller.archive.delete_before(floors, floor_ms), floor_ms
+        )
     except ProtocolError as error:
         for deletion in tiered:
             deletion.result.error_code = int(error.code)
@@ -132,15 +138,15 @@ async def _delete_tiered(
                 waiting.append(_delete_locally(deletion))
             except ProtocolError as error:
                 deletion.result.error_code = int(error.code)
-    return await _wait(response, waiting, timeout_ms)
+    return await _await_response(response, waiting, timeout_ms)
 
 
-async def _wait(
+async def _await_response(
     response: DeleteRecordsResponse, waiting: list[_Deletion], timeout_ms: int
 ) -> DeleteRecordsResponse:
-    await _until_done(waiting, timeout_ms)
+    await _wait_for_deletions(waiting, timeout_ms)
     late = [deletion for deletion in paced(waiting) if deletion.waits_for_own_disk]
-    await _until_done(late, _OWN_DISK_MS_MAX)
+    await _wait_for_deletions(late, _LOCAL_DISK_WAIT_MS_MAX)
     for deletion in paced(waiting):
         result = deletion.result
         if not deletion.done.done():
@@ -164,7 +170,7 @@ def _low_watermark(partition: Partition) -> int:
     return partition.machine.low_watermark_offset
 
 
-async def _until_done(deletions: list[_Deletion], timeout_ms: int) -> None:
+async def _wait_for_deletions(deletions: list[_Deletion], timeout_ms: int) -> None:
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(timeout_ms / 1000):
             for deletion in deletions:

@@ -24,7 +24,7 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_READ_TOPIC: Final = Access(Operation.READ, ResourceType.TOPIC, by_handler=True)
+_READ_TOPIC: Final = Access(Operation.READ, ResourceType.TOPIC, checked_by_handler=True)
 
 
 async def handle(

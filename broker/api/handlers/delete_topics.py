@@ -14,7 +14,7 @@ from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.quotas.client_quotas import MutationQuota
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
-from broker.control.commands import ask, bounded_timeout, repeated
+from broker.control.commands import await_controller, bounded_timeout, duplicate_names
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
@@ -32,16 +32,16 @@ if TYPE_CHECKING:
     from controller.metadata.state import TopicMetadata
 
 
-_DELETION_DISABLED_SINCE: Final = 3
-_STRICT_SINCE: Final = 5
+_DELETION_DISABLED_VERSION: Final = 3
+_STRICT_QUOTA_VERSION: Final = 5
 _DELETE: Final = Access(
-    Operation.DELETE, ResourceType.TOPIC, or_cluster=Operation.DELETE, by_handler=True
+    Operation.DELETE, ResourceType.TOPIC, or_cluster=Operation.DELETE, checked_by_handler=True
 )
 _DESCRIBE: Final = Access(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
     or_cluster=Operation.DELETE,
-    by_handler=True,
+    checked_by_handler=True,
     note="Enough to learn that a topic does not exist.",
 )
 
@@ -49,37 +49,39 @@ _DESCRIBE: Final = Access(
 async def handle(
     services: BrokerServices, context: RequestContext, request: DeleteTopicsRequest
 ) -> DeleteTopicsResponse:
-    requested = _requested(request, context.api_version)
-    duplicates = repeated(name if isinstance(name, str) else name.hex() for name in requested)
+    requested = _requested_topics(request, context.api_version)
+    duplicates = duplicate_names(
+        name if isinstance(name, str) else name.hex() for name in requested
+    )
     results = []
     quota = MutationQuota(
         services.quotas,
         context.quota_client(),
-        is_strict=context.api_version >= _STRICT_SINCE,
+        is_strict=context.api_version >= _STRICT_QUOTA_VERSION,
     )
     to_delete: list[str | Uuid] = []
     for name in paced(dict.fromkeys(paced(requested))):
         if (name if isinstance(name, str) else name.hex()) in duplicates:
             message = "the request names the topic more than once"
-            results.append(_error(name, ErrorCode.INVALID_REQUEST, message))
+            results.append(_error_result(name, ErrorCode.INVALID_REQUEST, message))
             continue
         try:
             _check_access(services, context, name)
             quota.charge(name, _partition_count(services, name))
         except ProtocolError as error:
-            results.append(_error(name, error.code, error.message))
+            results.append(_error_result(name, error.code, error.message))
         else:
             to_delete.append(name)
     if to_delete:
         timeout_ms = bounded_timeout(request.timeout_ms)
         try:
-            outcomes = await ask(
+            outcomes = await await_controller(
                 services.controller.delete_topics(to_delete, timeout_ms), timeout_ms
             )
         except ProtocolError as error:
             for name in paced(to_delete):
                 quota.refund(name)
-                results.append(_error(name, error.code, error.message))
+                results.append(_error_result(name, error.code, error.message))
         else:
             for name, result in paced(zip(to_delete, outcomes, strict=True)):
                 if result.code:
@@ -89,14 +91,14 @@ async def handle(
                         result.name or None, result.topic_id, int(result.code), result.message
                     )
                 )
-    if context.api_version < _DELETION_DISABLED_SINCE:
+    if context.api_version < _DELETION_DISABLED_VERSION:
         for refused in paced(results):
             if refused.error_code == ErrorCode.TOPIC_DELETION_DISABLED:
                 refused.error_code = int(ErrorCode.INVALID_REQUEST)
     return DeleteTopicsResponse(quota.throttle_ms(), results)
 
 
-def _topic(services: BrokerServices, name: str | Uuid) -> TopicMetadata | None:
+def _find_topic(services: BrokerServices, name: str | Uuid) -> TopicMetadata | None:
     state = services.metadata.state
     return state.topic_named(name) if isinstance(name, str) else state.topics.get(name)
 
@@ -114,7 +116,7 @@ def _check_access(services: BrokerServices, context: RequestContext, name: str |
         return
     if isinstance(name, str):
         Permission(services.authorizer, context.session, _DESCRIBE).check(name)
-    if (topic := _topic(services, name)) is not None:
+    if (topic := _find_topic(services, name)) is not None:
         may_delete.check(topic.name)
     elif isinstance(name, str):
         if not may_delete.covers(name):
@@ -124,7 +126,7 @@ def _check_access(services: BrokerServices, context: RequestContext, name: str |
 
 
 def _partition_count(services: BrokerServices, name: str | Uuid) -> int:
-    topic = _topic(services, name)
+    topic = _find_topic(services, name)
     return 0 if topic is None else len(topic.partitions)
 
 
@@ -133,17 +135,20 @@ def fail(
 ) -> DeleteTopicsResponse:
     """Return a response with the same error for every topic."""
     return DeleteTopicsResponse(
-        responses=[_error(name, code, message) for name in paced(_requested(request, version))]
+        responses=[
+            _error_result(name, code, message)
+            for name in paced(_requested_topics(request, version))
+        ]
     )
 
 
-def _requested(request: DeleteTopicsRequest, version: int) -> list[str | Uuid]:
+def _requested_topics(request: DeleteTopicsRequest, version: int) -> list[str | Uuid]:
     if version < 6:
         return list(request.topic_names)
     return [t.name if t.name is not None else t.topic_id for t in request.topics]
 
 
-def _error(name: str | Uuid, code: ErrorCode, message: str | None) -> DeletableTopicResult:
+def _error_result(name: str | Uuid, code: ErrorCode, message: str | None) -> DeletableTopicResult:
     if isinstance(name, str):
         return DeletableTopicResult(name, NIL_UUID, int(code), message)
     return DeletableTopicResult(None, name, int(code), message)
@@ -156,5 +161,5 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(_DELETE, _DESCRIBE),
-    charged_later=True,
+    throttles_in_response=True,
 )

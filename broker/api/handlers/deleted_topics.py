@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
 from broker.control.requests import NewTopic, Undelete
-from controller.decisions.deletion_commands import not_undeletable
+from controller.decisions.deletion_commands import not_undeletable_error
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import uuid_from_text
 from ottla.protocol.extensions.deleted_topics import UNDELETE
@@ -47,7 +47,7 @@ def undeletion_of(services: BrokerServices, session: Session, topic: NewTopic) -
     if state.topic_ids.get(topic.name) == topic_id:
         raise ProtocolError(ErrorCode.TOPIC_ALREADY_EXISTS, f"topic '{topic.name}' is not deleted")
     if topic_id not in state.deleted_partitions:
-        raise not_undeletable(topic_id)
+        raise not_undeletable_error(topic_id)
     former_name = state.deleted_topics[topic_id].name
     Permission(services.authorizer, session, _DELETE).check(former_name)
     if former_name != topic.name:

@@ -30,15 +30,15 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_EXACT: Final = 0
-_DEFAULT: Final = 1
-_ANY: Final = 2
+_MATCH_EXACT: Final = 0
+_MATCH_DEFAULT: Final = 1
+_MATCH_ANY: Final = 2
 
 
 def handle(
     services: BrokerServices, context: RequestContext, request: DescribeClientQuotasRequest
 ) -> DescribeClientQuotasResponse:
-    _check(request.components)
+    _check_filter(request.components)
     return DescribeClientQuotasResponse(
         error_message=None,
         entries=[
@@ -58,7 +58,7 @@ def fail(
     return DescribeClientQuotasResponse(error_code=int(code), error_message=message, entries=None)
 
 
-def _check(components: Sequence[ComponentData]) -> None:
+def _check_filter(components: Sequence[ComponentData]) -> None:
     """Raise INVALID_REQUEST, or UNSUPPORTED_VERSION if the type of an entity is unknown."""
     seen: set[str] = set()
     for component in components:
@@ -74,11 +74,11 @@ def _check(components: Sequence[ComponentData]) -> None:
                 ErrorCode.INVALID_REQUEST, f"the filter contains {kind} more than once"
             )
         seen.add(kind)
-        if component.match_type not in (_EXACT, _DEFAULT, _ANY):
+        if component.match_type not in (_MATCH_EXACT, _MATCH_DEFAULT, _MATCH_ANY):
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST, f"match type {component.match_type} of {kind} is unknown"
             )
-        if (component.match is None) == (component.match_type == _EXACT):
+        if (component.match is None) == (component.match_type == _MATCH_EXACT):
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST,
                 "an exact match needs a name, and other matches must have none",
@@ -97,9 +97,9 @@ def _matches(entity: QuotaEntity, request: DescribeClientQuotasRequest) -> bool:
         if component.entity_type not in names:
             return False
         name = names[component.entity_type]
-        if component.match_type == _EXACT and name != component.match:
+        if component.match_type == _MATCH_EXACT and name != component.match:
             return False
-        if component.match_type == _DEFAULT and name is not None:
+        if component.match_type == _MATCH_DEFAULT and name is not None:
             return False
     return not request.strict or len(names) == len(request.components)
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.discovery.endpoints import controller_for_clients
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.security.access import CLUSTER_NAME, SEE_CLUSTER_OPERATIONS, ResourceType
+from broker.api.security.access import CLUSTER_NAME, DESCRIBE_CLUSTER_OPERATIONS, ResourceType
 from broker.api.security.authorizer import authorized_operations
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
@@ -23,19 +23,19 @@ from ottla.protocol.messages.describe_cluster_response import (
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_BROKERS: Final = 1
-_CONTROLLERS: Final = 2
+_BROKER_ENDPOINT_TYPE: Final = 1
+_CONTROLLER_ENDPOINT_TYPE: Final = 2
 
 
 def handle(
     services: BrokerServices, context: RequestContext, request: DescribeClusterRequest
 ) -> DescribeClusterResponse:
-    if request.endpoint_type == _CONTROLLERS:
+    if request.endpoint_type == _CONTROLLER_ENDPOINT_TYPE:
         return DescribeClusterResponse(
             error_code=int(ErrorCode.MISMATCHED_ENDPOINT_TYPE),
             error_message="this listener is a broker's, not a controller's",
         )
-    if request.endpoint_type != _BROKERS:
+    if request.endpoint_type != _BROKER_ENDPOINT_TYPE:
         return DescribeClusterResponse(
             error_code=int(ErrorCode.UNSUPPORTED_ENDPOINT_TYPE),
             error_message=f"unknown endpoint type {request.endpoint_type}",
@@ -70,4 +70,4 @@ def handle(
     return response
 
 
-HANDLER = HandlerSpec(ApiKey.DESCRIBE_CLUSTER, 0, 2, handle, access=(SEE_CLUSTER_OPERATIONS,))
+HANDLER = HandlerSpec(ApiKey.DESCRIBE_CLUSTER, 0, 2, handle, access=(DESCRIBE_CLUSTER_OPERATIONS,))

@@ -24,12 +24,12 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from broker.api.configs.entries import (
-    FROM_CLIENT_METRICS,
-    FROM_GROUP,
-    FROM_TOPIC,
+    SOURCE_CLIENT_METRICS,
+    SOURCE_GROUP,
+    SOURCE_TOPIC,
     ConfigView,
-    of_controller,
-    of_report,
+    controller_entries,
+    report_entry,
 )
 from broker.api.configs.loggers import describe_loggers
 from broker.api.configs.resources import (
@@ -44,7 +44,7 @@ from broker.api.handlers.silence import silence_entries
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Operation, ResourceType
 from broker.api.security.visible_topics import VisibleTopics
-from broker.control.commands import ask
+from broker.control.commands import await_controller
 from broker.shares.state.interfaces import ShareKey
 from controller.decisions.bounds import check_count
 from controller.metadata.state import ALL_BROKERS, CLIENT_METRICS, GROUP, TOPIC
@@ -113,7 +113,7 @@ class InFlightEntries:
                         name=name,
                         value=found.encode(),
                         read_only=True,
-                        config_source=FROM_GROUP,
+                        config_source=SOURCE_GROUP,
                         config_type=ConfigType.STRING.value,
                         documentation="The unfinished deliveries in this partition, as JSON.",
                     )
@@ -131,7 +131,7 @@ class InFlightEntries:
         leader = services.shares.opened
         loaded = {} if leader is None else leader.partitions.by_group.get(group_id, {})
         partition = loaded.get(ShareKey(group_id, replica.topic_id, index))
-        if partition is None or partition.machine is None or not partition.stays_open():
+        if partition is None or partition.machine is None or not partition.check_still_open():
             return InFlight(acquired=0, delivery_counts=None)
         machine = partition.machine
         return InFlight(machine.locked_records(), machine.unfinished_by_delivery_count())
@@ -142,20 +142,20 @@ ENTRIES_MAX: Final = 4_000_000
 
 It is enough for all settings of 100,000 topics.
 """
-WAIT_MS: Final = 10_000
-_TOPIC: Final = 2
-_BROKER: Final = 4
-_HIDDEN: Final = (_BROKER, HIDDEN)
-_CALLS: Final = ((_TOPIC, LISTING), (_BROKER, USERS), (_BROKER, REGISTRY))
-Voters: TypeAlias = "Mapping[str, tuple[control_pb2.Software, str | None]]"
+CONTROLLER_TIMEOUT_MS: Final = 10_000
+_TOPIC_TYPE: Final = 2
+_BROKER_TYPE: Final = 4
+_HIDDEN_CHECK_RESOURCE: Final = (_BROKER_TYPE, HIDDEN)
+_CALL_RESOURCES: Final = ((_TOPIC_TYPE, LISTING), (_BROKER_TYPE, USERS), (_BROKER_TYPE, REGISTRY))
+VoterReports: TypeAlias = "Mapping[str, tuple[control_pb2.Software, str | None]]"
 """Each voter's software by node id, with its problems if it is the active controller."""
 
-Defaults: TypeAlias = dict[tuple[str, str], DescribeConfigsResourceResult]
+DefaultEntries: TypeAlias = dict[tuple[str, str], DescribeConfigsResourceResult]
 """The entries that the resources of one response share, by kind of resource and setting."""
-_TABLES: Final = {
-    TOPIC: (TOPIC_CONFIGS, FROM_TOPIC),
-    GROUP: (GROUP_CONFIGS, FROM_GROUP),
-    CLIENT_METRICS: (CLIENT_METRICS_CONFIGS, FROM_CLIENT_METRICS),
+_CONFIGS_AND_SOURCE_BY_KIND: Final = {
+    TOPIC: (TOPIC_CONFIGS, SOURCE_TOPIC),
+    GROUP: (GROUP_CONFIGS, SOURCE_GROUP),
+    CLIENT_METRICS: (CLIENT_METRICS_CONFIGS, SOURCE_CLIENT_METRICS),
 }
 
 
@@ -163,22 +163,22 @@ def handle(
     services: BrokerServices, context: RequestContext, request: DescribeConfigsRequest
 ) -> Reply[DescribeConfigsResponse]:
     if [(resource.resource_type, resource.resource_name) for resource in request.resources[:2]] == [
-        _HIDDEN
+        _HIDDEN_CHECK_RESOURCE
     ]:
         from broker.api.handlers.calls.old_form import describe_hidden
 
         return describe_hidden(services, context.session, request.resources[0])
     if any(_may_be_controller(services, resource) for resource in paced(request.resources)):
-        return _with_controllers(services, context, request)
+        return _respond_with_controllers(services, context, request)
     response = _respond(services, context, request, {})
     if request.resources == [
-        DescribeConfigsResource(_BROKER, str(services.node_id), [HOST_SETTING])
+        DescribeConfigsResource(_BROKER_TYPE, str(services.node_id), [HOST_SETTING])
     ]:
-        return _with_host(services, response)
+        return _add_host_report(services, response)
     return response
 
 
-async def _with_host(
+async def _add_host_report(
     services: BrokerServices, response: DescribeConfigsResponse
 ) -> DescribeConfigsResponse:
     from broker.api.configs.host import host_report
@@ -186,23 +186,29 @@ async def _with_host(
     (result,), node = response.results, services.settings.identity
     folders = (*node.log_dirs, node.metadata_log_dir) if node.is_controller else node.log_dirs
     if not result.error_code and (host := await host_report(folders, services.settings.controller)):
-        result.configs = [of_report(HOST_SETTING, host.encode())]
+        result.configs = [report_entry(HOST_SETTING, host.encode())]
     return response
 
 
 def _may_be_controller(services: BrokerServices, resource: DescribeConfigsResource) -> bool:
     """Whether the resource names a node that is neither this node nor a running broker."""
     name = resource.resource_name
-    if resource.resource_type != _BROKER or not name.isdecimal() or name == str(services.node_id):
+    if (
+        resource.resource_type != _BROKER_TYPE
+        or not name.isdecimal()
+        or name == str(services.node_id)
+    ):
         return False
     brokers = services.metadata.state.brokers
     return all(broker.fenced or name != str(broker_id) for broker_id, broker in brokers.items())
 
 
-async def _with_controllers(
+async def _respond_with_controllers(
     services: BrokerServices, context: RequestContext, request: DescribeConfigsRequest
 ) -> DescribeConfigsResponse:
-    quorum = await ask(services.controller.voters.describe(WAIT_MS), WAIT_MS)
+    quorum = await await_controller(
+        services.controller.voters.describe(CONTROLLER_TIMEOUT_MS), CONTROLLER_TIMEOUT_MS
+    )
     problems = {quorum.leader_id: quorum.problems} if quorum.HasField("problems") else {}
     voters = {
         str(voter.node_id): (voter.software, problems.get(voter.node_id))
@@ -216,11 +222,11 @@ def _respond(
     services: BrokerServices,
     context: RequestContext,
     request: DescribeConfigsRequest,
-    voters: Voters,
+    voters: VoterReports,
 ) -> DescribeConfigsResponse:
     view = ConfigView(services.node_id, services.settings, services.metadata.state)
     in_flight = InFlightEntries(services, context.session)
-    defaults: Defaults = {}
+    defaults: DefaultEntries = {}
     entries_left = ENTRIES_MAX
     results = []
     for resource in request.resources:
@@ -233,7 +239,7 @@ def _respond(
                     ErrorCode.INVALID_REQUEST,
                     f"a response has at most {ENTRIES_MAX} settings: ask for fewer resources",
                 )
-            if (resource.resource_type, resource.resource_name) in _CALLS:
+            if (resource.resource_type, resource.resource_name) in _CALL_RESOURCES:
                 entries = _call_entries(services, context.session, resource)
             else:
                 check_access(
@@ -301,8 +307,8 @@ def _describe(
     services: BrokerServices,
     resource: DescribeConfigsResource,
     view: ConfigView,
-    voters: Voters,
-    defaults: Defaults,
+    voters: VoterReports,
+    defaults: DefaultEntries,
 ) -> list[DescribeConfigsResourceResult]:
     kind, name = kind_of(resource.resource_type), resource.resource_name
     check_name(resource.resource_type, name)
@@ -312,28 +318,28 @@ def _describe(
         return describe_loggers(services.node_id, name, names)
     if kind == "broker":
         if name == ALL_BROKERS:
-            return view.of_all_brokers(names)
+            return view.cluster_default_entries(names)
         if name in voters and _may_be_controller(services, resource):
             software, problems = voters[name]
-            entries = of_controller(software, names)
+            entries = controller_entries(software, names)
             if names is not None and PROBLEMS_SETTING in names and problems is not None:
-                entries.append(of_report(PROBLEMS_SETTING, problems))
+                entries.append(report_entry(PROBLEMS_SETTING, problems))
             return entries
         if name != str(services.node_id):
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST,
                 f"this is broker {services.node_id}; ask broker '{name}' for its settings",
             )
-        entries = view.of_broker(names)
+        entries = view.broker_entries(names)
         if names is not None and PROBLEMS_SETTING in names:
-            entries.append(of_report(PROBLEMS_SETTING, encode_problems(services.problems())))
+            entries.append(report_entry(PROBLEMS_SETTING, encode_problems(services.problems())))
         if names is not None and LOAD_SETTING in names and services.load is not None:
-            entries.append(of_report(LOAD_SETTING, services.load().encode()))
+            entries.append(report_entry(LOAD_SETTING, services.load().encode()))
         return entries
     state = services.metadata.state
     if kind == TOPIC and name not in state.topic_ids:
         raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{name}'")
-    configs, source = _TABLES[kind]
+    configs, source = _CONFIGS_AND_SOURCE_BY_KIND[kind]
     wanted = sorted(configs) if names is None else [key for key in names if key in configs]
     values = state.configs.get((kind, name), {})
     entries = []
@@ -350,10 +356,10 @@ def _describe(
         and state.is_mirrored(state.topic_ids[name])
     ):
         copy = state.mirrored_topics[state.topic_ids[name]]
-        entries.append(of_report(MIRROR_SETTING, f"{copy.state} {copy.link}"))
+        entries.append(report_entry(MIRROR_SETTING, f"{copy.state} {copy.link}"))
     is_restored = kind == TOPIC and state.topic_ids[name] in state.restores
     if is_restored and (names is None or RETENTION_SUSPENDED in names):
-        entries.append(of_report(RETENTION_SUSPENDED, "true"))
+        entries.append(report_entry(RETENTION_SUSPENDED, "true"))
     return entries
 
 

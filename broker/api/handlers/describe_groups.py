@@ -16,7 +16,7 @@ from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.authorizer import authorized_operations
 from broker.coordinators.groups.classic.states import GroupState
 from broker.coordinators.groups.requests import GroupDescription
-from broker.coordinators.runtime.responses import outcomes_of
+from broker.coordinators.runtime.responses import submit_each
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_groups_request import DescribeGroupsRequest
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 def handle(
     services: BrokerServices, context: RequestContext, request: DescribeGroupsRequest
 ) -> Reply[DescribeGroupsResponse]:
-    outcomes = outcomes_of(request.groups, services.groups.describe)
+    outcomes = submit_each(request.groups, services.groups.describe)
     return _respond(services, context, request, outcomes)
 
 
@@ -48,9 +48,9 @@ async def _respond(
     groups = []
     async for group_id, result in outcomes:
         if isinstance(result, ProtocolError):
-            groups.append(_failed(group_id, version, result.code, result.message))
+            groups.append(_error_entry(group_id, version, result.code, result.message))
         else:
-            groups.append(_described(result))
+            groups.append(_describe_group(result))
     if request.include_authorized_operations:
         for group in paced(groups):
             if not group.error_code:
@@ -60,7 +60,7 @@ async def _respond(
     return DescribeGroupsResponse(groups=groups)
 
 
-def _described(group: GroupDescription) -> DescribedGroup:
+def _describe_group(group: GroupDescription) -> DescribedGroup:
     return DescribedGroup(
         group_id=group.group_id,
         group_state=group.state,
@@ -80,7 +80,9 @@ def _described(group: GroupDescription) -> DescribedGroup:
     )
 
 
-def _failed(group_id: str, version: int, code: ErrorCode, message: str | None) -> DescribedGroup:
+def _error_entry(
+    group_id: str, version: int, code: ErrorCode, message: str | None
+) -> DescribedGroup:
     if code is ErrorCode.GROUP_ID_NOT_FOUND:
         state = GroupState.DEAD.value
         if version < 6:
@@ -100,7 +102,9 @@ def fail(
 ) -> DescribeGroupsResponse:
     """Return a response with the same error for every group."""
     return DescribeGroupsResponse(
-        groups=[_failed(group_id, version, code, message) for group_id in paced(request.groups)]
+        groups=[
+            _error_entry(group_id, version, code, message) for group_id in paced(request.groups)
+        ]
     )
 
 

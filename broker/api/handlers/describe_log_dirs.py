@@ -43,7 +43,7 @@ async def handle(
         DescribeLogDirsResult(
             int(ErrorCode.KAFKA_STORAGE_ERROR if directory.offline else ErrorCode.NONE),
             directory.path,
-            _topics(services, request, directory),
+            _topics_in_directory(services, request, directory),
             is_cordoned=directory.is_cordoned,
         )
         for directory in logs.directories
@@ -57,7 +57,7 @@ async def handle(
     return DescribeLogDirsResponse(results=results)
 
 
-def _topics(
+def _topics_in_directory(
     services: BrokerServices, request: DescribeLogDirsRequest, directory: LogDirectory
 ) -> list[DescribeLogDirsTopic]:
     if directory.offline:

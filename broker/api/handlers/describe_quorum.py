@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import ask
+from broker.control.commands import await_controller
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_quorum_request import DescribeQuorumRequest
@@ -32,19 +32,21 @@ if TYPE_CHECKING:
     from controller.generated import control_pb2
 
 METADATA_TOPIC: Final = "__cluster_metadata"
-WAIT_MS: Final = 10_000
+CONTROLLER_TIMEOUT_MS: Final = 10_000
 
 
 async def handle(
     services: BrokerServices, context: RequestContext, request: DescribeQuorumRequest
 ) -> DescribeQuorumResponse:
-    quorum = await ask(services.controller.voters.describe(WAIT_MS), WAIT_MS)
+    quorum = await await_controller(
+        services.controller.voters.describe(CONTROLLER_TIMEOUT_MS), CONTROLLER_TIMEOUT_MS
+    )
     now_ms = services.clock.timestamp_ms()
     topics = [
         TopicData(
             topic.topic_name,
             [
-                _metadata_log(quorum, now_ms, context.api_version)
+                _describe_metadata_log(quorum, now_ms, context.api_version)
                 if (topic.topic_name, partition.partition_index) == (METADATA_TOPIC, 0)
                 else PartitionData(
                     partition.partition_index,
@@ -70,7 +72,7 @@ async def handle(
     return DescribeQuorumResponse(topics=topics, nodes=nodes if context.api_version >= 2 else [])
 
 
-def _metadata_log(
+def _describe_metadata_log(
     quorum: control_pb2.DescribeQuorumResponse, now_ms: int, version: int
 ) -> PartitionData:
     end = max((voter.log_end_offset for voter in quorum.voters), default=-1)
@@ -79,15 +81,15 @@ def _metadata_log(
         leader_id=quorum.leader_id,
         leader_epoch=quorum.leader_epoch,
         high_watermark=quorum.high_watermark,
-        current_voters=[_replica(voter, end, now_ms, version) for voter in quorum.voters],
+        current_voters=[_replica_state(voter, end, now_ms, version) for voter in quorum.voters],
         observers=[
-            _replica(observer, quorum.high_watermark, now_ms, version)
+            _replica_state(observer, quorum.high_watermark, now_ms, version)
             for observer in quorum.observers
         ],
     )
 
 
-def _replica(
+def _replica_state(
     replica: control_pb2.QuorumReplica, end: int, now_ms: int, version: int
 ) -> ReplicaState:
     responded_ms = now_ms - replica.silent_ms if replica.HasField("silent_ms") else -1

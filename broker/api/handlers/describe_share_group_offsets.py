@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
-from broker.replication.remote_ends import Bounds, TopicPartition
+from broker.replication.remote_ends import OffsetBounds, TopicPartition
 from broker.shares.state.interfaces import ShareState
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID
@@ -34,12 +34,12 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_WITH_LAG: Final = 1
-_UNKNOWN: Final = -1
+_LAG_VERSION: Final = 1
+_UNKNOWN_OFFSET: Final = -1
 _DESCRIBE_TOPIC: Final = Access(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
-    by_handler=True,
+    checked_by_handler=True,
     note="A list of all topics omits the others.",
 )
 
@@ -52,14 +52,14 @@ async def handle(
         requested.group_id: requested for requested in paced(request.groups)
     }.items():
         try:
-            topics = await _topics(services, context, group)
+            topics = await _describe_topics(services, context, group)
             groups.append(DescribeShareGroupOffsetsResponseGroup(group_id, topics))
         except ProtocolError as error:
-            groups.append(_failed(group_id, error.code, error.message))
+            groups.append(_error_entry(group_id, error.code, error.message))
     return DescribeShareGroupOffsetsResponse(groups=groups)
 
 
-async def _topics(
+async def _describe_topics(
     services: BrokerServices, context: RequestContext, group: DescribeShareGroupOffsetsRequestGroup
 ) -> list[DescribeShareGroupOffsetsResponseTopic]:
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
@@ -79,27 +79,27 @@ async def _topics(
     }
     for name, index in states:
         listed.setdefault(name, set()).add(index)
-    bounds = await _bounds(services, states) if context.api_version >= _WITH_LAG else {}
+    bounds = await _log_bounds(services, states) if context.api_version >= _LAG_VERSION else {}
     topics = []
     for name, indexes in listed.items():
         topic = DescribeShareGroupOffsetsResponseTopic(name, NIL_UUID, [])
         if may_describe.covers(name):
             topic.topic_id = view.topics[name][0] if name in view.topics else NIL_UUID
             topic.partitions = [
-                _partition(i, states.get((name, i)), bounds.get((name, i)))
+                _describe_partition(i, states.get((name, i)), bounds.get((name, i)))
                 for i in paced(sorted(indexes))
             ]
         elif group.topics is not None:
-            topic.partitions = [_refused(index) for index in paced(sorted(indexes))]
+            topic.partitions = [_unauthorized_partition(index) for index in paced(sorted(indexes))]
         else:
             continue
         topics.append(topic)
     return topics
 
 
-async def _bounds(
+async def _log_bounds(
     services: BrokerServices, partitions: Iterable[TopicPartition]
-) -> Mapping[TopicPartition, Bounds]:
+) -> Mapping[TopicPartition, OffsetBounds]:
     """Return the bounds of the logs, as their leaders report them."""
     bounds, remote = {}, []
     for partition in paced(partitions):
@@ -113,10 +113,10 @@ async def _bounds(
     return bounds
 
 
-def _partition(
-    index: int, state: ShareState | None, bounds: Bounds | None
+def _describe_partition(
+    index: int, state: ShareState | None, bounds: OffsetBounds | None
 ) -> DescribeShareGroupOffsetsResponsePartition:
-    partition = DescribeShareGroupOffsetsResponsePartition(index, _UNKNOWN)
+    partition = DescribeShareGroupOffsetsResponsePartition(index, _UNKNOWN_OFFSET)
     if state is not None and state.start_offset is not None:
         partition.start_offset = state.start_offset
         partition.leader_epoch = state.leader_epoch or 0  # Kafka's value before the first read
@@ -125,12 +125,12 @@ def _partition(
     return partition
 
 
-def _refused(index: int) -> DescribeShareGroupOffsetsResponsePartition:
+def _unauthorized_partition(index: int) -> DescribeShareGroupOffsetsResponsePartition:
     code = int(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
-    return DescribeShareGroupOffsetsResponsePartition(index, _UNKNOWN, error_code=code)
+    return DescribeShareGroupOffsetsResponsePartition(index, _UNKNOWN_OFFSET, error_code=code)
 
 
-def _failed(
+def _error_entry(
     group_id: str, code: ErrorCode, message: str | None
 ) -> DescribeShareGroupOffsetsResponseGroup:
     return DescribeShareGroupOffsetsResponseGroup(group_id, [], int(code), message)
@@ -141,7 +141,7 @@ def fail(
 ) -> DescribeShareGroupOffsetsResponse:
     """Return a response with the same error for every group."""
     return DescribeShareGroupOffsetsResponse(
-        groups=[_failed(group.group_id, code, message) for group in paced(request.groups)]
+        groups=[_error_entry(group.group_id, code, message) for group in paced(request.groups)]
     )
 
 

@@ -11,7 +11,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
-from broker.api.handlers.metadata import partition_entry, reachable_brokers, report_operations
+from broker.api.handlers.metadata import (
+    add_authorized_operations,
+    partition_entry,
+    reachable_brokers,
+)
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
@@ -40,7 +44,7 @@ _METADATA_VERSION: Final = 13
 _DESCRIBE: Final = Access(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
-    by_handler=True,
+    checked_by_handler=True,
     note="A list of all topics omits the others.",
 )
 
@@ -53,7 +57,7 @@ def handle(
     response = DescribeTopicPartitionsResponse()
     state = services.metadata.state
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE)
-    for name, start in _wanted(services, request):
+    for name, start in _topics_from_cursor(services, request):
         if not may_describe.covers(name):
             if request.topics:  # a list of all topics omits it
                 code = int(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
@@ -62,7 +66,7 @@ def handle(
         topic = state.topic_named(name)
         if topic is None:
             if request.topics:  # else it was deleted during a pause
-                response.topics.append(_unknown(name))
+                response.topics.append(_unknown_topic_entry(name))
             continue
         if partitions_left == 0:
             response.next_cursor = Cursor(name, start)
@@ -70,12 +74,12 @@ def handle(
         page = topic.partitions[start : start + partitions_left]
         partitions_left -= len(page)
         response.topics.append(
-            _topic(topic, [_partition(p, live, dead) for p in paced(page)]),
+            _topic_entry(topic, [_describe_partition(p, live, dead) for p in paced(page)]),
         )
         if start + len(page) < len(topic.partitions):
             response.next_cursor = Cursor(name, start + len(page))
             break
-    report_operations(services, context, response.topics)
+    add_authorized_operations(services, context, response.topics)
     return response
 
 
@@ -91,7 +95,7 @@ def fail(
     )
 
 
-def _wanted(
+def _topics_from_cursor(
     services: BrokerServices, request: DescribeTopicPartitionsRequest
 ) -> Iterable[tuple[str, int]]:
     """Return each topic with its first partition. Raises INVALID_REQUEST for a bad cursor."""
@@ -115,14 +119,14 @@ def _wanted(
     )
 
 
-def _unknown(name: str) -> DescribeTopicPartitionsResponseTopic:
+def _unknown_topic_entry(name: str) -> DescribeTopicPartitionsResponseTopic:
     code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     if topic_name_fault(name) is not None:
         code = ErrorCode.INVALID_TOPIC_EXCEPTION
     return DescribeTopicPartitionsResponseTopic(error_code=int(code), name=name)
 
 
-def _topic(
+def _topic_entry(
     topic: TopicMetadata, partitions: list[DescribeTopicPartitionsResponsePartition]
 ) -> DescribeTopicPartitionsResponseTopic:
     return DescribeTopicPartitionsResponseTopic(
@@ -133,7 +137,7 @@ def _topic(
     )
 
 
-def _partition(
+def _describe_partition(
     partition: PartitionMetadata, live: set[int], dead: frozenset[int]
 ) -> DescribeTopicPartitionsResponsePartition:
     entry = partition_entry(partition, live, dead, _METADATA_VERSION)
@@ -145,12 +149,12 @@ def _partition(
         replica_nodes=entry.replica_nodes,
         isr_nodes=entry.isr_nodes,
         eligible_leader_replicas=list(partition.elr),
-        last_known_elr=_last_known(partition),
+        last_known_elr=_last_known_elr(partition),
         offline_replicas=entry.offline_replicas,
     )
 
 
-def _last_known(partition: PartitionMetadata) -> list[int]:
+def _last_known_elr(partition: PartitionMetadata) -> list[int]:
     """Return the value of the field LastKnownElr.
 
     As in Kafka, the field has only the last leader, and only while the partition has no leader. If

@@ -11,7 +11,7 @@ from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
 from broker.coordinators.runtime.partitions import by_topic
-from broker.coordinators.runtime.responses import outcomes_of
+from broker.coordinators.runtime.responses import submit_each
 from broker.coordinators.transactions.records import StoredTransaction
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -29,8 +29,8 @@ if TYPE_CHECKING:
 _DESCRIBE_TOPIC: Final = Access(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
-    by_handler=True,
-    hides=True,
+    checked_by_handler=True,
+    omits_unauthorized=True,
     note="Topics of a transaction.",
 )
 
@@ -41,15 +41,17 @@ async def handle(
     names = list(dict.fromkeys(paced(request.transactional_ids)))
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
     states = []
-    async for name, result in outcomes_of(names, services.transactions.describe):
+    async for name, result in submit_each(names, services.transactions.describe):
         if isinstance(result, ProtocolError):
-            states.append(_failed(name, result.code))
+            states.append(_error_entry(name, result.code))
         else:
-            states.append(_described(name, result, may_describe))
+            states.append(_describe_transaction(name, result, may_describe))
     return DescribeTransactionsResponse(transaction_states=states)
 
 
-def _described(name: str, stored: StoredTransaction, may_describe: Permission) -> TransactionState:
+def _describe_transaction(
+    name: str, stored: StoredTransaction, may_describe: Permission
+) -> TransactionState:
     topics = [
         topic for topic in paced(by_topic(stored.partitions)) if may_describe.covers(topic[0])
     ]
@@ -65,7 +67,7 @@ def _described(name: str, stored: StoredTransaction, may_describe: Permission) -
     )
 
 
-def _failed(name: str, code: ErrorCode) -> TransactionState:
+def _error_entry(name: str, code: ErrorCode) -> TransactionState:
     return TransactionState(error_code=int(code), transactional_id=name)
 
 
@@ -74,7 +76,7 @@ def fail(
 ) -> DescribeTransactionsResponse:
     """Return a response with the same error for every id."""
     return DescribeTransactionsResponse(
-        transaction_states=[_failed(name, code) for name in paced(request.transactional_ids)]
+        transaction_states=[_error_entry(name, code) for name in paced(request.transactional_ids)]
     )
 
 

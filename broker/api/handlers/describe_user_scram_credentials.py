@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import repeated
+from broker.control.commands import duplicate_names
 from ottla.core.errors import ErrorCode
 from ottla.core.security.scram import ScramMechanism
 from ottla.protocol.api import ApiKey
@@ -34,36 +34,38 @@ def handle(
 ) -> DescribeUserScramCredentialsResponse:
     state = services.metadata.state
     names = [user.name for user in request.users or ()]
-    duplicates = repeated(names)
+    duplicates = duplicate_names(names)
     results = {}
     for user in (
         paced(names) if names else paced_sorted(name for name, _ in state.scram_credentials)
     ):
         if user in duplicates:
-            result = _failure(
+            result = _error_result(
                 user, ErrorCode.DUPLICATE_RESOURCE, f"the request names '{user}' twice"
             )
         else:
-            result = _described(state, user)
+            result = _describe_user(state, user)
         if names or not result.error_code:  # else the user was deleted during a pause
             results[user] = result
     return DescribeUserScramCredentialsResponse(error_message=None, results=[*results.values()])
 
 
-def _described(state: ClusterState, user: str) -> DescribeUserScramCredentialsResult:
+def _describe_user(state: ClusterState, user: str) -> DescribeUserScramCredentialsResult:
     credentials = [
         CredentialInfo(int(mechanism), credential.iterations)
         for mechanism in ScramMechanism
         if (credential := state.scram_credentials.get((user, mechanism))) is not None
     ]
     if not credentials:
-        return _failure(user, ErrorCode.RESOURCE_NOT_FOUND, f"'{user}' has no SCRAM credentials")
+        return _error_result(
+            user, ErrorCode.RESOURCE_NOT_FOUND, f"'{user}' has no SCRAM credentials"
+        )
     return DescribeUserScramCredentialsResult(
         user, error_message=None, credential_infos=credentials
     )
 
 
-def _failure(user: str, code: ErrorCode, message: str) -> DescribeUserScramCredentialsResult:
+def _error_result(user: str, code: ErrorCode, message: str) -> DescribeUserScramCredentialsResult:
     return DescribeUserScramCredentialsResult(user, int(code), message)
 
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import ask, bounded_timeout
+from broker.control.commands import await_controller, bounded_timeout
 from broker.control.requests import PartitionResult
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -38,7 +38,7 @@ UNCLEAN: Final = 1
 async def handle(
     services: BrokerServices, context: RequestContext, request: ElectLeadersRequest
 ) -> ElectLeadersResponse:
-    names = _names(request)
+    names = _requested_partitions(request)
     timeout_ms = bounded_timeout(request.timeout_ms)
     try:
         if request.election_type not in (PREFERRED, UNCLEAN):
@@ -46,7 +46,7 @@ async def handle(
                 ErrorCode.INVALID_REQUEST,
                 f"election type {request.election_type} is neither 0 (preferred) nor 1 (unclean)",
             )
-        results = await ask(
+        results = await await_controller(
             services.controller.partitions.elect_leaders(
                 names, unclean=request.election_type == UNCLEAN, timeout_ms=timeout_ms
             ),
@@ -54,10 +54,10 @@ async def handle(
         )
     except ProtocolError as error:
         return fail(request, context.api_version, error.code, error.message)
-    return ElectLeadersResponse(replica_election_results=_by_topic(results))
+    return ElectLeadersResponse(replica_election_results=_results_by_topic(results))
 
 
-def _names(request: ElectLeadersRequest) -> list[tuple[str, int]] | None:
+def _requested_partitions(request: ElectLeadersRequest) -> list[tuple[str, int]] | None:
     if request.topic_partitions is None:
         return None
     return [(topic.topic, i) for topic in request.topic_partitions for i in paced(topic.partitions)]
@@ -67,14 +67,17 @@ def fail(
     request: ElectLeadersRequest, version: int, code: ErrorCode, message: str | None
 ) -> ElectLeadersResponse:
     """Return the error for each requested partition, since version 0 has no overall error."""
-    results = (PartitionResult(topic, i, code, message) for topic, i in _names(request) or ())
+    results = (
+        PartitionResult(topic, i, code, message)
+        for topic, i in _requested_partitions(request) or ()
+    )
     return ElectLeadersResponse(
         error_code=int(code) if version >= 1 else 0,
-        replica_election_results=_by_topic(results),
+        replica_election_results=_results_by_topic(results),
     )
 
 
-def _by_topic(results: Iterable[PartitionResult]) -> list[ReplicaElectionResult]:
+def _results_by_topic(results: Iterable[PartitionResult]) -> list[ReplicaElectionResult]:
     by_topic: dict[str, ReplicaElectionResult] = {}
     for result in paced(results):
         topic = by_topic.setdefault(result.topic, ReplicaElectionResult(result.topic))

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 from broker.api.handlers.late_requests import check_not_late
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.coordinators.transactions.records import VERSION_BUMPING, VERSION_CLASSIC
-from broker.coordinators.transactions.requests import ProducerIdentity, fenced_code
+from broker.coordinators.transactions.records import TRANSACTION_VERSION_0, TRANSACTION_VERSION_2
+from broker.coordinators.transactions.requests import ProducerIdentity, fenced_code_for_version
 from ottla.core.errors import ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.end_txn_request import EndTxnRequest
@@ -37,10 +37,10 @@ async def handle(
             request.transactional_id,
             identity,
             is_commit=request.committed,
-            client_version=VERSION_BUMPING if bumps else VERSION_CLASSIC,
+            client_version=TRANSACTION_VERSION_2 if bumps else TRANSACTION_VERSION_0,
         )
     except ProtocolError as error:
-        code = fenced_code(error.code, is_new=context.api_version >= 2)
+        code = fenced_code_for_version(error.code, is_new=context.api_version >= 2)
         return EndTxnResponse(error_code=int(code))
     if not bumps:
         return EndTxnResponse()

@@ -40,12 +40,12 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from broker.api.discovery.endpoints import leader_hint
 from broker.api.fetching.fetched_partitions import FetchedPartition
-from broker.api.fetching.message_sets import VERSION_MAX, MessageSet, message_set
-from broker.api.fetching.poll import Poll
-from broker.api.fetching.read import Read, diverging_epoch
+from broker.api.fetching.message_sets import MESSAGE_SET_VERSION_MAX, MessageSet, message_set
+from broker.api.fetching.poll import DelayedFetch
+from broker.api.fetching.read import PartitionRead, diverging_epoch
 from broker.api.fetching.sessions import FetchContext
 from broker.api.fetching.wire import TopicKey
-from broker.api.handlers.fetch_reader import READ, Reader
+from broker.api.handlers.fetch_reader import READ_TOPIC, Reader
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.coordinators.runtime.responses import respond_when_done
 from broker.ports.fair_share import owner_of
@@ -60,10 +60,10 @@ from ottla.protocol.messages.fetch_response import (
     NodeEndpoint,
     PartitionData,
 )
-from storage.lookups import NotDownloaded, briefly, patiently
+from storage.lookups import NotDownloaded, run_lookup_or_pause, run_lookup_without_waiting
 from storage.process.memory import budget
 from storage.process.slicing import TooLong, current_work, paced, pause, start, wait
-from storage.segments.checking import PIECE_BYTES, checked, needs_check
+from storage.segments.checking import PIECE_BYTES, check_slice, needs_check
 from storage.segments.slices import MemorySlice
 
 if TYPE_CHECKING:
@@ -72,7 +72,7 @@ if TYPE_CHECKING:
     from broker.replication.partition import Partition
     from storage.log.log import LogSlice
 
-_GROUP: Final = 32
+_PARTITIONS_PER_READ: Final = 32
 """The number of partitions that are read in one look-up."""
 _SMALL_SESSION_MAX: Final = 256
 _REMOTE_BYTES_MAX: Final = 8 << 20
@@ -84,7 +84,7 @@ _CHECKED_BYTES_MIN: Final = 8 << 20
 Once a check has reached both this size and `_CHECK_MS_MAX`, the old records of further partitions
 wait for the next fetch.
 """
-_IN_MEMORY: Final = (MessageSet, MemorySlice)
+_IN_MEMORY_RECORD_TYPES: Final = (MessageSet, MemorySlice)
 _NEW_LEADER_CODES = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH})
 
 
@@ -97,7 +97,7 @@ def handle(
             session_id=request.session_id,
             session_epoch=request.session_epoch,
             by_topic_id=by_id,
-            partitions=_requested(request, by_id),
+            partitions=_requested_partitions(request, by_id),
             forgotten=[
                 (topic.topic_id if by_id else topic.topic, index)
                 for topic in request.forgotten_topics_data
@@ -120,10 +120,10 @@ def serve(
     finish: Callable[[FetchResponse], FetchResponse] = lambda response: response,
 ) -> FetchResponse | asyncio.Future[FetchResponse]:
     """Serve a request that its session has applied. `finish` may pause if the response is large."""
-    poll = Poll(
+    poll = DelayedFetch(
         Fetch(services, context, request, fetched, finish), fetched.session, context.session
     )
-    if context.api_version > VERSION_MAX:  # the usual fetch needs no `Work` of its own
+    if context.api_version > MESSAGE_SET_VERSION_MAX:  # the usual fetch needs no `Work` of its own
         try:
             return poll.begin()
         except TooLong:
@@ -132,7 +132,7 @@ def serve(
     if not isinstance(reply, Coroutine):
         return reply
     # A lost connection cancels a future, but would let a coroutine wait for `max_wait_ms`.
-    task = asyncio.create_task(_continue(reply))
+    task = asyncio.create_task(_await_response(reply))
     task.add_done_callback(lambda _: fetched.session.leave(poll))  # also if it never began
     named = request if isinstance(request, FetchRequest) else FetchRequest()
     return respond_when_done(
@@ -140,7 +140,7 @@ def serve(
     )
 
 
-async def _continue(reading: Coroutine[Any, Any, Any]) -> FetchResponse:
+async def _await_response(reading: Coroutine[Any, Any, Any]) -> FetchResponse:
     reply: FetchResponse | asyncio.Future[FetchResponse] = await reading
     return await reply if isinstance(reply, asyncio.Future) else reply
 
@@ -199,12 +199,16 @@ class Fetch:
         self.max_wait_ms = self._reader.wait_ms(services.clock.now_ms())
         self.min_bytes = self._reader.min_bytes
 
-    def read(self, requested: FetchedPartition, bytes_max: int, at_least_one: bool) -> Read:
+    def read(
+        self, requested: FetchedPartition, bytes_max: int, at_least_one: bool
+    ) -> PartitionRead:
         """Read up to `bytes_max` bytes of one partition. Other tasks may run before the read."""
-        return patiently(partial(self._read, requested, bytes_max, at_least_one))
+        return run_lookup_or_pause(partial(self._read, requested, bytes_max, at_least_one))
 
-    def _read(self, requested: FetchedPartition, bytes_max: int, at_least_one: bool) -> Read:
-        read = Read(requested)
+    def _read(
+        self, requested: FetchedPartition, bytes_max: int, at_least_one: bool
+    ) -> PartitionRead:
+        read = PartitionRead(requested)
         may_follow = self._reader.may_follow
         try:
             partition = self._reader.replica_of(requested)
@@ -212,7 +216,7 @@ class Fetch:
             offset = requested.fetch_offset
             partition.serving.check_can_serve(offset)
             if offset > partition.log_end_offset:
-                read.out_of_range_in = partition, partition.leader_epoch
+                read.out_of_range_replica = partition, partition.leader_epoch
             read.preferred_replica = self._reader.preferred_replica(partition, offset)
             if read.preferred_replica is None:
                 read.diverging = diverging_epoch(partition, requested, may_follow=may_follow)
@@ -224,7 +228,7 @@ class Fetch:
             if read.preferred_replica is not None or read.diverging is not None:
                 read.partition = partition
                 return read
-            read.records = self._records(partition, requested, bytes_max, at_least_one)
+            read.records = self._read_records(partition, requested, bytes_max, at_least_one)
             if self.min_bytes > 1:
                 read.backlog_bytes = self._backlog_bytes(partition, read, bytes_max, at_least_one)
             if self._reader.committed_only and read.records is not None:
@@ -243,9 +247,9 @@ class Fetch:
         return read
 
     def _backlog_bytes(
-        self, partition: Partition, read: Read, bytes_max: int, at_least_one: bool
+        self, partition: Partition, read: PartitionRead, bytes_max: int, at_least_one: bool
     ) -> int | None:
-        """Return the value of `Read.backlog_bytes` for this read."""
+        """Return the value of `PartitionRead.backlog_bytes` for this read."""
         if read.records is None and at_least_one:
             return None
         offset = read.requested.fetch_offset
@@ -260,7 +264,7 @@ class Fetch:
             return self.min_bytes  # a read ends with its segment
         return max(read.size, min(read.requested.bytes_max, bytes_max))
 
-    def _records(
+    def _read_records(
         self, partition: Partition, requested: FetchedPartition, bytes_max: int, at_least_one: bool
     ) -> LogSlice | MessageSet | None:
         def read(offset: int) -> LogSlice | None:
@@ -273,14 +277,14 @@ class Fetch:
             )
 
         log_slice = read(requested.fetch_offset)
-        if log_slice is None or self._version > VERSION_MAX:
+        if log_slice is None or self._version > MESSAGE_SET_VERSION_MAX:
             return log_slice
         try:
             return message_set(log_slice, requested.fetch_offset, self._version, read)
         except OSError as error:
             partition.fail_reading(log_slice, error)
 
-    def read_changed(self) -> list[Read]:
+    def read_changed(self) -> list[PartitionRead]:
         """Read the changed partitions of the session. Omit those that become idle."""
         session, is_full = self.fetched
         self._key = self._reader.current_key()  # rights may have changed during the wait
@@ -293,17 +297,21 @@ class Fetch:
             0,
             self._reader.bytes_max,
         )
-        count = 1 if self._version <= VERSION_MAX else _GROUP  # a conversion takes longer
+        count = (
+            1 if self._version <= MESSAGE_SET_VERSION_MAX else _PARTITIONS_PER_READ
+        )  # a conversion takes longer
         while group := changed[read_count : read_count + count]:
-            pause(_GROUP)
+            pause(_PARTITIONS_PER_READ)
             try:
-                found = briefly(partial(self._read_each, group, bytes_left))
+                found = run_lookup_without_waiting(
+                    partial(self._read_partitions, group, bytes_left)
+                )
             except TooLong:
                 found = [self.read(group[0], bytes_left, bytes_left == self._reader.bytes_max)]
             read_count += len(found)
             for read in found:
                 if read.records is not None:
-                    bytes_left = _left_after(read.records, bytes_left)
+                    bytes_left = _bytes_left_after(read.records, bytes_left)
                 is_idle = self._is_idle(read)
                 if read.partition is not None:
                     session.note_read(
@@ -313,7 +321,7 @@ class Fetch:
                     reads.append(read)
         return reads
 
-    def _is_idle(self, read: Read) -> bool:
+    def _is_idle(self, read: PartitionRead) -> bool:
         """Whether the partition has nothing to report until it changes again.
 
         A partition is not idle if it has a backlog that did not fit or that waits for a download,
@@ -322,24 +330,26 @@ class Fetch:
         session, is_full = self.fetched
         return (
             read.error is None
-            and not read.is_news
+            and not read.needs_immediate_response
             and read.records is None
             and read.requested.fetch_offset >= read.offsets[self._reader.committed_only] >= 0
             and (is_full or read.offsets == read.requested.known)
             and session.reader == self._key
         )
 
-    def _read_each(self, group: list[FetchedPartition], bytes_left: int) -> list[Read]:
+    def _read_partitions(
+        self, group: list[FetchedPartition], bytes_left: int
+    ) -> list[PartitionRead]:
         reads = []
         for requested in group:
             reads.append(
                 read := self._read(requested, bytes_left, bytes_left == self._reader.bytes_max)
             )
             if read.records is not None:
-                bytes_left = _left_after(read.records, bytes_left)
+                bytes_left = _bytes_left_after(read.records, bytes_left)
         return reads
 
-    def is_satisfied(self, reads: list[Read]) -> bool:
+    def is_satisfied(self, reads: list[PartitionRead]) -> bool:
         """Whether the response can be sent without waiting for more records."""
         count = len(self.fetched.session.partitions)
         if self.max_wait_ms <= 0 or self.min_bytes <= 0 or not count:
@@ -348,12 +358,12 @@ class Fetch:
         are_full = len(reads) == count
         for read in paced(reads):
             total += read.counted_bytes
-            if total >= self.min_bytes or read.is_news:
+            if total >= self.min_bytes or read.needs_immediate_response:
                 return True
             are_full &= read.backlog_bytes is not None
         return are_full
 
-    def check(self, reads: list[Read]) -> bool:
+    def check(self, reads: list[PartitionRead]) -> bool:
         """Check the old records. Return False if an error has replaced some of them."""
         self._confirm_log_ends(reads)
         unchecked = [read for read in paced(reads) if read.records and needs_check(read.records)]
@@ -370,14 +380,14 @@ class Fetch:
                 continue
             size += log_slice.size
             try:
-                read.records = _checked(partition, log_slice)
+                read.records = _verify_slice(partition, log_slice)
             except ProtocolError as error:
                 read.records, read.aborted, read.error, are_intact = None, [], error, False
         return are_intact
 
-    def _confirm_log_ends(self, reads: list[Read]) -> None:
+    def _confirm_log_ends(self, reads: list[PartitionRead]) -> None:
         """Withdraw each OFFSET_OUT_OF_RANGE that a newer leader could contradict (rule 56)."""
-        claims = [(read, *read.out_of_range_in) for read in reads if read.out_of_range_in]
+        claims = [(read, *read.out_of_range_replica) for read in reads if read.out_of_range_replica]
         if not claims or (confirmation := self._services.confirmation) is None:
             return
         verdict = None
@@ -395,18 +405,18 @@ class Fetch:
             ):
                 read.partition, read.error = None, ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
-    def response(self, reads: list[Read]) -> FetchResponse:
+    def response(self, reads: list[PartitionRead]) -> FetchResponse:
         """Create the response, without the partitions that have nothing new for the session.
 
         This empties `reads`, so that the reads are freed one by one.
         """
         throttle_ms = self._reader.charge(sum(read.size for read in reads))
         if throttle_ms:
-            return self._throttled(throttle_ms)
+            return self._throttled_response(throttle_ms)
         response = FetchResponse()
         topics: dict[TopicKey, FetchableTopicResponse] = {}
         endpoints: dict[int, NodeEndpoint] = {}
-        for key, data in self._included(reads, endpoints):
+        for key, data in self._response_partitions(reads, endpoints):
             topic = topics.get(key)
             if topic is None:
                 if self.fetched.is_full:
@@ -424,14 +434,18 @@ class Fetch:
             response.node_endpoints = list(endpoints.values())
         return self._finish(response)
 
-    def _included(
-        self, reads: list[Read], endpoints: dict[int, NodeEndpoint]
+    def _response_partitions(
+        self, reads: list[PartitionRead], endpoints: dict[int, NodeEndpoint]
     ) -> Iterator[tuple[TopicKey, PartitionData]]:
         fetched, by_partition = self.fetched, {read.requested: read for read in paced(reads)}
         reads.clear()
         for partition in paced(fetched.session.listed() if fetched.is_full else [*by_partition]):
             if (read := by_partition.pop(partition, None)) is not None:
-                offsets = None if read.is_news or read.error is not None else read.offsets
+                offsets = (
+                    None
+                    if read.needs_immediate_response or read.error is not None
+                    else read.offsets
+                )
                 if fetched.note_response(partition, offsets, read.size):
                     yield partition.topic, self._partition_data(read, endpoints)
             elif partition.known is not None:
@@ -439,7 +453,7 @@ class Fetch:
                 data.aborted_transactions = [] if self._reader.committed_only else None
                 yield partition.topic, data
 
-    def _throttled(self, throttle_ms: int) -> FetchResponse:
+    def _throttled_response(self, throttle_ms: int) -> FetchResponse:
         """Return an empty response with the throttle time (KIP-219), and begin no session."""
         if self.fetched.is_full:
             self._services.fetch_sessions.close(self.fetched.session_id)
@@ -448,10 +462,14 @@ class Fetch:
             response.session_id = self.fetched.session_id
         return response
 
-    def _partition_data(self, read: Read, endpoints: dict[int, NodeEndpoint]) -> PartitionData:
+    def _partition_data(
+        self, read: PartitionRead, endpoints: dict[int, NodeEndpoint]
+    ) -> PartitionData:
         data = PartitionData(partition_index=read.requested.index, high_watermark=-1)
         # Never null: some clients of versions with nullable records still expect bytes.
-        records = read.records.data if isinstance(read.records, _IN_MEMORY) else read.records
+        records = (
+            read.records.data if isinstance(read.records, _IN_MEMORY_RECORD_TYPES) else read.records
+        )
         data.records = b"" if records is None else records
         data.aborted_transactions = read.aborted if self._reader.committed_only else None
         partition = read.partition
@@ -470,10 +488,10 @@ class Fetch:
             self._services.errors.note(ApiKey.FETCH, read.error.code, subject)
             # Earlier versions lack the leader's address. kafka-python then stops fetching from it.
             if read.error.code in _NEW_LEADER_CODES and self._version >= 16:
-                self._add_hint(read.requested, data, endpoints)
+                self._add_leader_hint(read.requested, data, endpoints)
         return data
 
-    def _add_hint(
+    def _add_leader_hint(
         self, requested: FetchedPartition, data: PartitionData, endpoints: dict[int, NodeEndpoint]
     ) -> None:
         hint = leader_hint(
@@ -492,21 +510,21 @@ class Fetch:
             )
 
 
-def _checked(partition: Partition, log_slice: LogSlice) -> LogSlice:
+def _verify_slice(partition: Partition, log_slice: LogSlice) -> LogSlice:
     try:
-        return checked(log_slice)
+        return check_slice(log_slice)
     except OSError as error:
         partition.fail_reading(log_slice, error)
 
 
-def _left_after(records: LogSlice | MessageSet, bytes_left: int) -> int:
+def _bytes_left_after(records: LogSlice | MessageSet, bytes_left: int) -> int:
     """Return the bytes that a response has left after these records."""
     if type(records) is MemorySlice:
         bytes_left = min(bytes_left, _REMOTE_BYTES_MAX, budget.response_bytes_max)
     return bytes_left - records.size
 
 
-def _requested(request: FetchRequest, by_id: bool) -> list[FetchedPartition]:
+def _requested_partitions(request: FetchRequest, by_id: bool) -> list[FetchedPartition]:
     return [
         FetchedPartition(
             topic.topic_id if by_id else topic.topic,
@@ -531,8 +549,8 @@ HANDLER = HandlerSpec(
     18,
     handle,
     fail,
-    access=(READ,),
+    access=(READ_TOPIC,),
     sends_parts=True,
-    charged_later=True,
+    throttles_in_response=True,
     sliced_if=_has_large_session,
 )

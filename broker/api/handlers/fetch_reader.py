@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api import resolved
 from broker.api.discovery.endpoints import live_endpoint
-from broker.api.fetching.message_sets import BYTES_MAX, VERSION_MAX
-from broker.api.fetching.wire import FROM_FOLLOWERS
+from broker.api.fetching.message_sets import MESSAGE_SET_BYTES_MAX, MESSAGE_SET_VERSION_MAX
+from broker.api.fetching.wire import FOLLOWER_FETCH_VERSION
 from broker.api.quotas.table import Client, QuotaKind
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from broker.replication.partition import Partition
     from ottla.protocol.messages.fetch_request import FetchRequest
 
-READ: Final = Access(Operation.READ, ResourceType.TOPIC, by_handler=True)
+READ_TOPIC: Final = Access(Operation.READ, ResourceType.TOPIC, checked_by_handler=True)
 
 
 class Reader:
@@ -44,13 +44,13 @@ class Reader:
         self.expires = context.session.expires_ms is not None
         self.key = self.current_key()
         self.committed_only = options.isolation_level == 1
-        self.may_follow = context.api_version >= FROM_FOLLOWERS
+        self.may_follow = context.api_version >= FOLLOWER_FETCH_VERSION
         settings = services.settings.fetching
         chooses_replicas = self.may_follow and settings.replica_selector_class is not None
         self.rack = options.rack_id if chooses_replicas else ""
         self.bytes_max = min(options.max_bytes, settings.bytes_max)
-        if context.api_version <= VERSION_MAX:
-            self.bytes_max = min(self.bytes_max, BYTES_MAX)
+        if context.api_version <= MESSAGE_SET_VERSION_MAX:
+            self.bytes_max = min(self.bytes_max, MESSAGE_SET_BYTES_MAX)
         self.quota_client: Client | None = None
         """The client whose fetch quota applies, or None if there is no such quota."""
         if services.quotas is not None and QuotaKind.FETCH in services.quotas.kinds:
@@ -62,11 +62,11 @@ class Reader:
         self._may_read = (
             None
             if services.authorizer.allows_all
-            else Permission(services.authorizer, context.session, READ)
+            else Permission(services.authorizer, context.session, READ_TOPIC)
         )
 
     def current_key(self) -> Hashable:
-        return key_of(self.services, self._session, self._version, self.options)
+        return reader_key(self.services, self._session, self._version, self.options)
 
     def wait_ms(self, now_ms: int) -> int:
         return self._session.limit_wait_ms(self.options.max_wait_ms, now_ms)
@@ -76,7 +76,9 @@ class Reader:
         return self.key, self.expires, self.rack, self.bytes_max, self.quota_client
 
     def may_read(self, topic: str) -> bool:
-        return self.services.authorizer.allows(self._session, READ.operation, READ.resource, topic)
+        return self.services.authorizer.allows(
+            self._session, READ_TOPIC.operation, READ_TOPIC.resource, topic
+        )
 
     def replica_of(self, requested: FetchedPartition) -> Partition:
         """Return the replica of a requested partition.
@@ -115,7 +117,7 @@ class Reader:
         return quotas.maybe_charge(QuotaKind.FETCH, self.quota_client, size)
 
 
-def key_of(
+def reader_key(
     services: BrokerServices, client: Session, version: int, options: FetchRequest | Options
 ) -> Hashable:
     """Return everything that the result of a read depends on, besides the partition."""

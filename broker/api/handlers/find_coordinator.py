@@ -33,28 +33,28 @@ if TYPE_CHECKING:
     from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
     from broker.shares.state.share_coordinator import ShareCoordinator
 
-_GROUP: Final = 0
-_TRANSACTION: Final = 1
-_SHARE: Final = 2
+_GROUP_KEY_TYPE: Final = 0
+_TRANSACTION_KEY_TYPE: Final = 1
+_SHARE_KEY_TYPE: Final = 2
 _DESCRIBE_GROUP: Final = Access(
-    Operation.DESCRIBE, ResourceType.GROUP, by_handler=True, note="Coordinators of groups."
+    Operation.DESCRIBE, ResourceType.GROUP, checked_by_handler=True, note="Coordinators of groups."
 )
 _DESCRIBE_TRANSACTION: Final = Access(
     Operation.DESCRIBE,
     ResourceType.TRANSACTIONAL_ID,
-    by_handler=True,
+    checked_by_handler=True,
     note="Coordinators of transactions.",
 )
 _CLUSTER_ACTION: Final = Access(
     Operation.CLUSTER_ACTION,
     ResourceType.CLUSTER,
-    by_handler=True,
+    checked_by_handler=True,
     note="Coordinators of share partitions.",
 )
-_ACCESS: Final = {
-    _GROUP: _DESCRIBE_GROUP,
-    _TRANSACTION: _DESCRIBE_TRANSACTION,
-    _SHARE: _CLUSTER_ACTION,
+_ACCESS_BY_KEY_TYPE: Final = {
+    _GROUP_KEY_TYPE: _DESCRIBE_GROUP,
+    _TRANSACTION_KEY_TYPE: _DESCRIBE_TRANSACTION,
+    _SHARE_KEY_TYPE: _CLUSTER_ACTION,
 }
 _CHARACTERS_PER_STEP: Final = 64
 """The characters of a key that count as one step, since a key is hashed character by character."""
@@ -68,22 +68,22 @@ def handle(
         coordinator is not None
         and coordinator.topic.metadata is None
         and any(
-            _permission(services, context, request).covers(_resource(request, key))
+            _permission(services, context, request).covers(_resource_name(request, key))
             for key in paced(_keys(request, context.api_version))
         )
     ):
         return _create_and_find(services, context, request, coordinator)
-    return _find(services, context, request)
+    return _find_coordinators(services, context, request)
 
 
 def _coordinator_of(
     services: BrokerServices, key_type: int, version: int
 ) -> GroupCoordinator | TransactionCoordinator | ShareCoordinator | None:
-    if key_type == _GROUP:
+    if key_type == _GROUP_KEY_TYPE:
         return services.groups
-    if key_type == _SHARE and version >= 6:
+    if key_type == _SHARE_KEY_TYPE and version >= 6:
         return services.share_coordinator
-    return services.transactions if key_type == _TRANSACTION else None
+    return services.transactions if key_type == _TRANSACTION_KEY_TYPE else None
 
 
 async def _create_and_find(
@@ -96,33 +96,33 @@ async def _create_and_find(
         await coordinator.topic.ensure()
     except ProtocolError as error:
         return fail(request, context.api_version, error.code, error.message)
-    return _find(services, context, request)
+    return _find_coordinators(services, context, request)
 
 
-def _find(
+def _find_coordinators(
     services: BrokerServices, context: RequestContext, request: FindCoordinatorRequest
 ) -> FindCoordinatorResponse:
     coordinators = []
     for key in _keys(request, context.api_version):
         pause(1 + len(key) // _CHARACTERS_PER_STEP)
         try:
-            coordinators.append(_coordinator(services, context, request, key))
+            coordinators.append(_coordinator_entry(services, context, request, key))
         except ProtocolError as error:
-            coordinators.append(_failed(key, error.code, error.message))
+            coordinators.append(_error_entry(key, error.code, error.message))
     return _response(context.api_version, coordinators)
 
 
 def _permission(
     services: BrokerServices, context: RequestContext, request: FindCoordinatorRequest
 ) -> Permission:
-    return Permission(services.authorizer, context.session, _ACCESS[request.key_type])
+    return Permission(services.authorizer, context.session, _ACCESS_BY_KEY_TYPE[request.key_type])
 
 
-def _resource(request: FindCoordinatorRequest, key: str) -> str:
-    return CLUSTER_NAME if request.key_type == _SHARE else key
+def _resource_name(request: FindCoordinatorRequest, key: str) -> str:
+    return CLUSTER_NAME if request.key_type == _SHARE_KEY_TYPE else key
 
 
-def _coordinator(
+def _coordinator_entry(
     services: BrokerServices, context: RequestContext, request: FindCoordinatorRequest, key: str
 ) -> Coordinator:
     coordinator = _coordinator_of(services, request.key_type, context.api_version)
@@ -130,7 +130,7 @@ def _coordinator(
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST, f"coordinator key type {request.key_type} is not supported"
         )
-    _permission(services, context, request).check(_resource(request, key))
+    _permission(services, context, request).check(_resource_name(request, key))
     if len(key) > NAME_BYTES_MAX:
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST, f"a key has at most {NAME_BYTES_MAX} characters"
@@ -155,7 +155,7 @@ def _keys(request: FindCoordinatorRequest, version: int) -> list[str]:
     return request.coordinator_keys if version >= 4 else [request.key]
 
 
-def _failed(key: str, code: ErrorCode, message: str | None) -> Coordinator:
+def _error_entry(key: str, code: ErrorCode, message: str | None) -> Coordinator:
     return Coordinator(key, -1, "", -1, int(code), message)
 
 
@@ -177,7 +177,7 @@ def fail(
 ) -> FindCoordinatorResponse:
     """Return a response with the same error for every key."""
     return _response(
-        version, [_failed(key, code, message) for key in paced(_keys(request, version))]
+        version, [_error_entry(key, code, message) for key in paced(_keys(request, version))]
     )
 
 
@@ -187,5 +187,5 @@ HANDLER = HandlerSpec(
     6,
     handle,
     fail,
-    access=tuple(_ACCESS.values()),
+    access=tuple(_ACCESS_BY_KEY_TYPE.values()),
 )

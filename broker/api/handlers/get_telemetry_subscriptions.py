@@ -11,7 +11,7 @@ import random
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
-from broker.api.telemetry.receiver import ACCEPTED, TelemetryClient, TelemetryReceiver
+from broker.api.telemetry.receiver import ACCEPTED_COMPRESSIONS, TelemetryClient, TelemetryReceiver
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, random_uuid
 from ottla.protocol.api import ApiKey
@@ -32,7 +32,7 @@ _RANDOM: Final = random.SystemRandom()
 def handle(
     services: BrokerServices, context: RequestContext, request: GetTelemetrySubscriptionsRequest
 ) -> GetTelemetrySubscriptionsResponse:
-    receiver = receiver_of(services)
+    receiver = require_receiver(services)
     instance_id = request.client_instance_id
     if instance_id == NIL_UUID:
         instance_id = random_uuid(_RANDOM)
@@ -40,7 +40,7 @@ def handle(
     return GetTelemetrySubscriptionsResponse(
         client_instance_id=instance_id,
         subscription_id=instance.subscription_id,
-        accepted_compression_types=[int(codec) for codec in ACCEPTED],
+        accepted_compression_types=[int(codec) for codec in ACCEPTED_COMPRESSIONS],
         push_interval_ms=instance.wanted.interval_ms,
         telemetry_max_bytes=receiver.bytes_max,
         delta_temporality=False,
@@ -48,7 +48,7 @@ def handle(
     )
 
 
-def receiver_of(services: BrokerServices) -> TelemetryReceiver:
+def require_receiver(services: BrokerServices) -> TelemetryReceiver:
     if services.telemetry is None:
         raise ProtocolError(
             ErrorCode.UNSUPPORTED_VERSION, "this node accepts no metrics from clients"

@@ -11,10 +11,10 @@ from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from broker.api.configs.changes import Outcome, alter, rows
+from broker.api.configs.changes import Outcome, alter_resources, response_entries
 from broker.api.configs.group_bounds import GroupBounds
 from broker.api.configs.resources import access_to_configs, check_access
-from broker.api.handlers.calls.old_form import call_in, serve_in_old_form
+from broker.api.handlers.calls.old_form import embedded_call, serve_in_old_form
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation
 from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
@@ -38,10 +38,10 @@ if TYPE_CHECKING:
 async def handle(
     services: BrokerServices, context: RequestContext, request: IncrementalAlterConfigsRequest
 ) -> IncrementalAlterConfigsResponse:
-    if (call := call_in(request)) is not None:
+    if (call := embedded_call(request)) is not None:
         name = request.resources[0].resource_name
         return await serve_in_old_form(services, context.session, call, name)
-    outcomes = await alter(
+    outcomes = await alter_resources(
         services.controller,
         GroupBounds(services.settings),
         [(resource, _changes(resource)) for resource in request.resources],
@@ -52,7 +52,9 @@ async def handle(
         replace_all=False,
         validate_only=request.validate_only,
     )
-    return IncrementalAlterConfigsResponse(responses=rows(outcomes, AlterConfigsResourceResponse))
+    return IncrementalAlterConfigsResponse(
+        responses=response_entries(outcomes, AlterConfigsResourceResponse)
+    )
 
 
 def fail(
@@ -60,7 +62,9 @@ def fail(
 ) -> IncrementalAlterConfigsResponse:
     """Return a response with the same error for every resource."""
     outcomes = (Outcome(resource, code, message) for resource in request.resources)
-    return IncrementalAlterConfigsResponse(responses=rows(outcomes, AlterConfigsResourceResponse))
+    return IncrementalAlterConfigsResponse(
+        responses=response_entries(outcomes, AlterConfigsResourceResponse)
+    )
 
 
 def _changes(resource: AlterConfigsResource) -> Sequence[ConfigChange] | ProtocolError:

@@ -17,7 +17,7 @@ from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
 from broker.coordinators.transactions.records import NO_EPOCH, NO_PRODUCER_ID
-from broker.coordinators.transactions.requests import ProducerIdentity, fenced_code
+from broker.coordinators.transactions.requests import ProducerIdentity, fenced_code_for_version
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.init_producer_id_request import InitProducerIdRequest
@@ -26,12 +26,12 @@ from ottla.protocol.messages.init_producer_id_response import InitProducerIdResp
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_WAIT_MS: Final = 5_000
+_ALLOCATION_TIMEOUT_MS: Final = 5_000
 _WRITE_IDEMPOTENTLY: Final = Access(
     Operation.IDEMPOTENT_WRITE,
     ResourceType.CLUSTER,
     or_any_topic=Operation.WRITE,  # KIP-679
-    by_handler=True,
+    checked_by_handler=True,
     note="Producers without a transactional id.",
 )
 
@@ -40,17 +40,17 @@ def handle(
     services: BrokerServices, context: RequestContext, request: InitProducerIdRequest
 ) -> Reply[InitProducerIdResponse]:
     if (request.producer_id == NO_PRODUCER_ID) is not (request.producer_epoch == NO_EPOCH):
-        return _error(ErrorCode.INVALID_REQUEST)
+        return _error_response(ErrorCode.INVALID_REQUEST)
     if request.transactional_id is not None:
-        return _transactional(services, context, request)
+        return _init_transactional(services, context, request)
     Permission(services.authorizer, context.session, _WRITE_IDEMPOTENTLY).check(CLUSTER_NAME)
     producer_id = services.producer_ids.maybe_take()
     if producer_id is not None:
         return InitProducerIdResponse(producer_id=producer_id, producer_epoch=0)
-    return _allocate(services)
+    return _allocate_producer_id(services)
 
 
-async def _transactional(
+async def _init_transactional(
     services: BrokerServices, context: RequestContext, request: InitProducerIdRequest
 ) -> InitProducerIdResponse:
     transactional_id, expected = request.transactional_id or "", None
@@ -63,25 +63,25 @@ async def _transactional(
             transactional_id, request.transaction_timeout_ms, expected
         )
     except ProtocolError as error:
-        return _error(fenced_code(error.code, is_new=context.api_version >= 4))
+        return _error_response(fenced_code_for_version(error.code, is_new=context.api_version >= 4))
     return InitProducerIdResponse(
         producer_id=identity.producer_id, producer_epoch=identity.producer_epoch
     )
 
 
-async def _allocate(services: BrokerServices) -> InitProducerIdResponse:
+async def _allocate_producer_id(services: BrokerServices) -> InitProducerIdResponse:
     try:
-        async with asyncio.timeout(_WAIT_MS / 1000):
+        async with asyncio.timeout(_ALLOCATION_TIMEOUT_MS / 1000):
             producer_id = await services.producer_ids.take(
                 services.controller.allocate_producer_ids
             )
     except (ProtocolError, TimeoutError):
         # The controller is only temporarily unavailable, and this code makes every client retry.
-        return _error(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+        return _error_response(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
     return InitProducerIdResponse(producer_id=producer_id, producer_epoch=0)
 
 
-def _error(code: ErrorCode) -> InitProducerIdResponse:
+def _error_response(code: ErrorCode) -> InitProducerIdResponse:
     return InitProducerIdResponse(error_code=int(code), producer_id=-1, producer_epoch=-1)
 
 

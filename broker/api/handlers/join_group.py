@@ -58,11 +58,13 @@ def handle(
         supports_skipping_assignment=version >= 9,
     )
     return respond_when_done(
-        services.groups.join(joining), partial(_joined, version), partial(fail, request, version)
+        services.groups.join(joining),
+        partial(_join_response, version),
+        partial(fail, request, version),
     )
 
 
-def _joined(version: int, result: JoinResult) -> JoinGroupResponse:
+def _join_response(version: int, result: JoinResult) -> JoinGroupResponse:
     return JoinGroupResponse(
         error_code=int(result.error),
         generation_id=result.generation,

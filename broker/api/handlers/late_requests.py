@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from broker.coordinators.transactions.connections import ProducerConnections
     from broker.coordinators.transactions.requests import ProducerIdentity
 
-_POOL_SEEN: Final = (
+_POOLING_PROXY_WARNING: Final = (
     "seems to be behind a proxy that pools connections. Its transactions are slow, because "
     "requests on older connections may be late and must be retried. Give each client its own "
     "connection, or set listener.name.{listener}.ottla.proxy.pools.connections=true "
@@ -40,7 +40,7 @@ def check_not_late(
     if session.is_pooled or connections.admit(transactional_id, identity, session.number):
         return
     if connections.is_pooled(transactional_id, identity):
-        session.warn(_POOL_SEEN.format(listener=session.listener_name.lower()))
+        session.warn(_POOLING_PROXY_WARNING.format(listener=session.listener_name.lower()))
         if not connections.is_stuck(transactional_id, identity):
             raise ProtocolError(_retriable_code(context.api_key), "the request may be late; retry")
     raise CloseConnection(

@@ -43,7 +43,7 @@ class LazyMirror:
     async def serve(self, request: bytes) -> bytes:
         return await (await self.load()).context.respond(request)
 
-    async def reserved_among(self, names: Collection[str]) -> Collection[str]:
+    async def reserved_topic_names(self, names: Collection[str]) -> Collection[str]:
         if not self._metadata.state.mirror_links:
             return ()
         return await (await self.load()).reservations.names_among(names)

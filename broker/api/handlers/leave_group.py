@@ -36,12 +36,14 @@ def handle(
         leaving = (LeavingMember(request.member_id),)
     return respond_when_done(
         services.groups.leave(LeaveRequest(request.group_id, leaving)),
-        partial(_left, request, version),
+        partial(_leave_response, request, version),
         partial(fail, request, version),
     )
 
 
-def _left(request: LeaveGroupRequest, version: int, codes: list[ErrorCode]) -> LeaveGroupResponse:
+def _leave_response(
+    request: LeaveGroupRequest, version: int, codes: list[ErrorCode]
+) -> LeaveGroupResponse:
     if version < 3:
         return LeaveGroupResponse(error_code=int(codes[0]))
     return LeaveGroupResponse(
@@ -57,7 +59,7 @@ def fail(
 ) -> LeaveGroupResponse:
     """Return the error. From version 3 on, an unknown group is reported for each member."""
     if version >= 3 and code is ErrorCode.UNKNOWN_MEMBER_ID:
-        return _left(request, version, [code] * len(request.members))
+        return _leave_response(request, version, [code] * len(request.members))
     return LeaveGroupResponse(error_code=int(code))
 
 

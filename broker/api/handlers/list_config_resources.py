@@ -16,7 +16,7 @@ from broker.api.configs.resources import (
     BROKER_LOGGER_TYPE,
     BROKER_TYPE,
     CLIENT_METRICS_TYPE,
-    KINDS,
+    KINDS_BY_TYPE,
     TOPIC_TYPE,
 )
 from broker.api.handlers.spec import HandlerSpec, RequestContext
@@ -40,24 +40,28 @@ def handle(
     if context.api_version == 0:
         wanted: Sequence[int] = (CLIENT_METRICS_TYPE,)
     else:
-        wanted = list(dict.fromkeys(request.resource_types)) or list(KINDS)
+        wanted = list(dict.fromkeys(request.resource_types)) or list(KINDS_BY_TYPE)
     for number in wanted:
-        if number not in KINDS:
+        if number not in KINDS_BY_TYPE:
             raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, f"resource type {number} is unknown")
     return ListConfigResourcesResponse(
         config_resources=[
-            ConfigResource(name, number) for number in wanted for name in _names(services, number)
+            ConfigResource(name, number)
+            for number in wanted
+            for name in _resource_names(services, number)
         ]
     )
 
 
-def _names(services: BrokerServices, resource_type: int) -> Iterable[str]:
+def _resource_names(services: BrokerServices, resource_type: int) -> Iterable[str]:
     state = services.metadata.state
     if resource_type == TOPIC_TYPE:
         return paced_sorted(state.topic_ids)
     if resource_type in (BROKER_TYPE, BROKER_LOGGER_TYPE):
         return [str(broker_id) for broker_id in sorted(state.brokers)]
-    return paced_sorted(name for kind, name in state.configs if kind == KINDS[resource_type])
+    return paced_sorted(
+        name for kind, name in state.configs if kind == KINDS_BY_TYPE[resource_type]
+    )
 
 
 HANDLER = HandlerSpec(

@@ -25,8 +25,8 @@ _DESCRIBE: Final = Access(
     Operation.DESCRIBE,
     ResourceType.GROUP,
     or_cluster=Operation.DESCRIBE,
-    by_handler=True,
-    hides=True,
+    checked_by_handler=True,
+    omits_unauthorized=True,
 )
 
 

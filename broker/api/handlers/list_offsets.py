@@ -40,7 +40,7 @@ from ottla.protocol.messages.list_offsets_response import (
     ListOffsetsResponse,
     ListOffsetsTopicResponse,
 )
-from storage.lookups import patiently
+from storage.lookups import run_lookup_or_pause
 from storage.process.slicing import paced, pause, start
 
 if TYPE_CHECKING:
@@ -67,7 +67,7 @@ _SINCE_VERSION: Final = {
 def handle(
     services: BrokerServices, context: RequestContext, request: ListOffsetsRequest
 ) -> Reply[ListOffsetsResponse]:
-    result = partial(_result, services, context.api_version, request)
+    result = partial(_partition_result, services, context.api_version, request)
     return start(partial(_response, request, result))
 
 
@@ -85,7 +85,7 @@ def _response(
     )
 
 
-def _result(
+def _partition_result(
     services: BrokerServices,
     version: int,
     request: ListOffsetsRequest,
@@ -101,12 +101,12 @@ def _result(
         partition.serving.check_leader(requested.current_leader_epoch, may_follow=is_debugging)
         if is_debugging and requested.timestamp == _LATEST:
             return -1, partition.log_end_offset, partition.leader_epoch
-        return _find(partition, requested, request.isolation_level == 1, version, ends)
+        return _find_offset(partition, requested, request.isolation_level == 1, version, ends)
 
     if requested.timestamp >= 0 or requested.timestamp == _MAX_TIMESTAMP:
         pause(_SEARCH_STEPS)
     try:
-        timestamp, offset, leader_epoch = patiently(look_up)
+        timestamp, offset, leader_epoch = run_lookup_or_pause(look_up)
     except ProtocolError as error:
         result.error_code = int(error.code)
         services.errors.on_error(ApiKey.LIST_OFFSETS, error.code, (topic, result.partition_index))
@@ -128,7 +128,7 @@ def fail(
     )
 
 
-def _find(
+def _find_offset(
     partition: Partition,
     requested: ListOffsetsPartition,
     committed_only: bool,
@@ -145,9 +145,11 @@ def _find(
     if timestamp == _EARLIEST:
         if tiered is not None:
             tiered.check_known()
-        return _at(log, partition.consumer_view.start_offset)
+        return _offset_result(log, partition.consumer_view.start_offset)
     if timestamp == _EARLIEST_LOCAL and version >= _SINCE_VERSION[timestamp]:
-        return _at(log, max(partition.consumer_view.start_offset, partition.log_start_offset))
+        return _offset_result(
+            log, max(partition.consumer_view.start_offset, partition.log_start_offset)
+        )
     if timestamp >= 0 or timestamp == _LATEST or version >= _SINCE_VERSION.get(timestamp, 128):
         _check_high_watermark_is_known(partition, version)
     end_offset = (
@@ -158,8 +160,8 @@ def _find(
     if timestamp in (_LATEST_TIERED, _EARLIEST_PENDING) and version >= _SINCE_VERSION[timestamp]:
         archived_end = None if tiered is None else tiered.archived_end_offset()
         if timestamp == _LATEST_TIERED or tiered is None:
-            return (-1, -1, -1) if archived_end is None else _at(log, archived_end - 1)
-        return _at(log, archived_end or log.log_start_offset)
+            return (-1, -1, -1) if archived_end is None else _offset_result(log, archived_end - 1)
+        return _offset_result(log, archived_end or log.log_start_offset)
     ends.append(end_offset)
     end_offset = min(ends)
     if timestamp == _MAX_TIMESTAMP and version >= _SINCE_VERSION[timestamp]:
@@ -182,7 +184,7 @@ def _check_high_watermark_is_known(partition: Partition, version: int) -> None:
         )
 
 
-def _at(log: ReadableLog, offset: int) -> tuple[int, int, int]:
+def _offset_result(log: ReadableLog, offset: int) -> tuple[int, int, int]:
     """Return the result for `offset`. Its leader epoch is -1 if there is no such record."""
     leader_epoch = log.epochs.epoch_at(offset)
     return -1, offset, -1 if leader_epoch is None else leader_epoch

@@ -32,7 +32,7 @@ def handle(
     services: BrokerServices, context: RequestContext, request: ListPartitionReassignmentsRequest
 ) -> ListPartitionReassignmentsResponse:
     topics = []
-    for topic, partitions in _requested(services, request):
+    for topic, partitions in _requested_partitions(services, request):
         ongoing = [
             OngoingPartitionReassignment(
                 partition.index,
@@ -48,7 +48,7 @@ def handle(
     return ListPartitionReassignmentsResponse(error_message=None, topics=topics)
 
 
-def _requested(
+def _requested_partitions(
     services: BrokerServices, request: ListPartitionReassignmentsRequest
 ) -> Iterator[tuple[TopicMetadata, list[PartitionMetadata]]]:
     state = services.metadata.state

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
-from broker.coordinators.transactions.requests import id_pattern
+from broker.coordinators.transactions.requests import compile_id_pattern
 from broker.coordinators.transactions.states import TransactionState as State
 from ottla.core.errors import ProtocolError
 from ottla.protocol.api import ApiKey
@@ -32,8 +32,8 @@ _STATES: Final = frozenset({state.shown for state in State} | {"PrepareEpochFenc
 _DESCRIBE: Final = Access(
     Operation.DESCRIBE,
     ResourceType.TRANSACTIONAL_ID,
-    by_handler=True,
-    hides=True,
+    checked_by_handler=True,
+    omits_unauthorized=True,
 )
 
 
@@ -43,7 +43,7 @@ async def handle(
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE)
     states, producers = set(request.state_filters), set(request.producer_id_filters)
     try:
-        pattern = id_pattern(request.transactional_id_pattern)
+        pattern = compile_id_pattern(request.transactional_id_pattern)
         listings = await services.transactions.list_transactions()
     except ProtocolError as error:
         return ListTransactionsResponse(error_code=int(error.code))

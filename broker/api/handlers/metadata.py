@@ -24,7 +24,11 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, cast
 
 from broker.api.discovery.endpoints import controller_for_clients, last_endpoint, live_endpoint
-from broker.api.discovery.referral import close_after_response, move_stuck_client, refer_to_others
+from broker.api.discovery.referral import (
+    close_after_response,
+    disconnect_stuck_client,
+    refer_to_others,
+)
 from broker.api.handlers.spec import (
     CloseConnection,
     EncodedResponse,
@@ -34,7 +38,7 @@ from broker.api.handlers.spec import (
 )
 from broker.api.security.access import (
     CLUSTER_NAME,
-    SEE_CLUSTER_OPERATIONS,
+    DESCRIBE_CLUSTER_OPERATIONS,
     Access,
     Operation,
     ResourceType,
@@ -42,7 +46,7 @@ from broker.api.security.access import (
 from broker.api.security.authorizer import authorized_operations
 from broker.api.security.forwarded import ON_DEMAND_CATCH_UP_MS
 from broker.api.security.permissions import Permission
-from broker.control.topic_creation import NAMES_MAX
+from broker.control.topic_creation import CONCURRENT_CREATIONS_MAX
 from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid, topic_name_fault
@@ -59,7 +63,7 @@ from storage.process.slicing import paced, paced_sorted, pause
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
-    from broker.confirmation.verdict import Survey, Verdict
+    from broker.confirmation.verdict import Verdict, VerdictSummary
     from controller.metadata.state import ClusterState, PartitionMetadata, TopicMetadata
     from ottla.protocol.messages.describe_topic_partitions_response import (
         DescribeTopicPartitionsResponseTopic,
@@ -68,20 +72,20 @@ if TYPE_CHECKING:
 _DESCRIBE: Final = Access(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
-    by_handler=True,
+    checked_by_handler=True,
     note="A list of all topics omits the others.",
 )
 _CREATE: Final = Access(
     Operation.CREATE,
     ResourceType.TOPIC,
     or_cluster=Operation.CREATE,
-    by_handler=True,
+    checked_by_handler=True,
     note="Requests that create the topic.",
 )
 
 
 @dataclass(frozen=True, slots=True)
-class _Requested:
+class _RequestKey:
     """The fields of a request on which its response depends."""
 
     topics: tuple[str | Uuid, ...] | None
@@ -97,8 +101,8 @@ class _Requested:
 def handle(
     services: BrokerServices, context: RequestContext, request: MetadataRequest
 ) -> Reply[MetadataResponse | EncodedResponse]:
-    requested = _Requested(
-        _topics_requested(request, context.api_version),
+    requested = _RequestKey(
+        _requested_topics(request, context.api_version),
         request.include_topic_authorized_operations,
         request.include_cluster_authorized_operations,
         needs_names=context.session.client_software.startswith("apache-kafka-java/"),
@@ -106,29 +110,31 @@ def handle(
     verdict, confirmation = context.verdict, services.confirmation
     if requested.topics and confirmation and (isolation_verdict := confirmation.standing):
         state = services.metadata.state
-        topics = filter(None, (_find(state, name_or_id) for name_or_id in paced(requested.topics)))
-        move_stuck_client(
+        topics = filter(
+            None, (_find_topic(state, name_or_id) for name_or_id in paced(requested.topics))
+        )
+        disconnect_stuck_client(
             context.session, topics, state, isolation_verdict, services.clock.now_ms()
         )
     if verdict and confirmation and (confirmation.is_refusing or not verdict.is_metadata_current):
-        return _referral(services, context, requested, verdict, confirmation.survey)
+        return _referral_response(services, context, requested, verdict, confirmation.survey)
     if requested.topics is not None:
-        missing = _to_create(services, request, context.api_version, requested.topics)
+        missing = _topics_to_create(services, request, context.api_version, requested.topics)
         if missing:
             return _create_and_respond(services, context, requested, missing)
     if services.peers is not None:
         check = services.peers.check(_leaders(services.metadata.state, requested.topics))
         if check is not None:
             return _check_and_respond(services, context, requested, check)
-    return _shared_response(services, context, requested)
+    return _cached_response(services, context, requested)
 
 
-def _referral(
+def _referral_response(
     services: BrokerServices,
     context: RequestContext,
-    requested: _Requested,
+    requested: _RequestKey,
     verdict: Verdict,
-    survey: Survey,
+    survey: VerdictSummary,
 ) -> MetadataResponse:
     reason = "this broker's metadata may be old, so the client has to ask another broker"
     if requested.topics is None and not verdict.is_metadata_current:
@@ -144,8 +150,8 @@ def _referral(
     return response
 
 
-def _shared_response(
-    services: BrokerServices, context: RequestContext, requested: _Requested
+def _cached_response(
+    services: BrokerServices, context: RequestContext, requested: _RequestKey
 ) -> Reply[MetadataResponse | EncodedResponse]:
     if not services.authorizer.allows_all:
         return _response(services, context, requested, {})
@@ -156,12 +162,17 @@ def _shared_response(
         codec.release()
         return bytes(cast(bytearray, body))
 
-    key = (context.api_version, context.session.listener_name, requested, _gone(services))
+    key = (
+        context.api_version,
+        context.session.listener_name,
+        requested,
+        _lingering_and_dead_brokers(services),
+    )
     encoded = services.metadata_responses.shared(services.metadata.offset, key, make)
-    return EncodedResponse(encoded) if isinstance(encoded, bytes) else _when_made(encoded)
+    return EncodedResponse(encoded) if isinstance(encoded, bytes) else _await_encoded(encoded)
 
 
-async def _when_made(encoded: Awaitable[bytes]) -> EncodedResponse:
+async def _await_encoded(encoded: Awaitable[bytes]) -> EncodedResponse:
     return EncodedResponse(await encoded)
 
 
@@ -182,12 +193,12 @@ def fail(
 async def _check_and_respond(
     services: BrokerServices,
     context: RequestContext,
-    requested: _Requested,
+    requested: _RequestKey,
     check: Coroutine[object, object, None],
 ) -> MetadataResponse | EncodedResponse:
     await check
     await services.metadata_turns.wait(services.clock)  # many requests wait for the same check
-    reply = _shared_response(services, context, requested)
+    reply = _cached_response(services, context, requested)
     return await reply if isinstance(reply, Awaitable) else reply
 
 
@@ -196,7 +207,9 @@ def _leaders(state: ClusterState, requested: tuple[str | Uuid, ...] | None) -> I
     if requested is None:
         return tuple(state.brokers)
     found = [
-        topic for name_or_id in paced(requested) if (topic := _find(state, name_or_id)) is not None
+        topic
+        for name_or_id in paced(requested)
+        if (topic := _find_topic(state, name_or_id)) is not None
     ]
     partitions = (partition for topic in found for partition in topic.partitions)
     return {p.leader_id for p in partitions if p.leader_id is not None}
@@ -205,33 +218,37 @@ def _leaders(state: ClusterState, requested: tuple[str | Uuid, ...] | None) -> I
 async def _create_and_respond(
     services: BrokerServices,
     context: RequestContext,
-    requested: _Requested,
+    requested: _RequestKey,
     missing: list[str],
 ) -> MetadataResponse:
-    creatable = _creatable(services, context, missing)
+    creatable = _creatable_topics(services, context, missing)
     is_current = True
     if creatable and not services.authorizer.allows_all:
         try:
             await services.controller.catch_up.wait(ON_DEMAND_CATCH_UP_MS)
         except ProtocolError:
             is_current = False
-        creatable = _creatable(services, context, creatable)
+        creatable = _creatable_topics(services, context, creatable)
     codes = dict.fromkeys(paced(missing), ErrorCode.TOPIC_AUTHORIZATION_FAILED)
     # This code is for topics that are created but not yet known here. The client retries.
     codes.update((name, ErrorCode.LEADER_NOT_AVAILABLE) for name in paced(creatable))
     if is_current:
-        first = creatable[:NAMES_MAX]  # the others are created when the client retries
+        first = creatable[
+            :CONCURRENT_CREATIONS_MAX
+        ]  # the others are created when the client retries
         codes |= await services.topic_creation.create(services.controller, first, context.client())
     return _response(services, context, requested, codes)
 
 
-def _creatable(services: BrokerServices, context: RequestContext, names: list[str]) -> list[str]:
+def _creatable_topics(
+    services: BrokerServices, context: RequestContext, names: list[str]
+) -> list[str]:
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE)
     may_create = Permission(services.authorizer, context.session, _CREATE)
     return [name for name in paced(names) if may_describe.covers(name) and may_create.covers(name)]
 
 
-def _topics_requested(request: MetadataRequest, version: int) -> tuple[str | Uuid, ...] | None:
+def _requested_topics(request: MetadataRequest, version: int) -> tuple[str | Uuid, ...] | None:
     topics = request.topics
     if topics is None or (version == 0 and not topics):
         return None
@@ -245,7 +262,7 @@ def _name_or_id(topic: MetadataRequestTopic, version: int) -> str | Uuid:
     return topic.name
 
 
-def _to_create(
+def _topics_to_create(
     services: BrokerServices,
     request: MetadataRequest,
     version: int,
@@ -266,7 +283,7 @@ def _to_create(
     ]
 
 
-def _gone(services: BrokerServices) -> tuple[frozenset[int], frozenset[int]]:
+def _lingering_and_dead_brokers(services: BrokerServices) -> tuple[frozenset[int], frozenset[int]]:
     """Return the fenced brokers that are still reported, and the dead ones not fenced yet."""
     now_ms = services.clock.now_ms()
     departures = services.departures
@@ -276,13 +293,13 @@ def _gone(services: BrokerServices) -> tuple[frozenset[int], frozenset[int]]:
 def _response(
     services: BrokerServices,
     context: RequestContext,
-    requested: _Requested,
+    requested: _RequestKey,
     codes: dict[str, ErrorCode],
 ) -> MetadataResponse:
     """Create the response. `codes` has the errors of topics that do not exist."""
     state = services.metadata.state
     listener = context.session.listener_name
-    lingering, dead = _gone(services)
+    lingering, dead = _lingering_and_dead_brokers(services)
     brokers = []
     live = set()
     for broker_id in sorted(state.brokers):
@@ -300,28 +317,28 @@ def _response(
     if requested.topics is None:
         for name in filter(may_describe.covers, paced_sorted(state.topic_ids)):
             if (topic := state.topic_named(name)) is not None:  # else deleted during a pause
-                topics.append(_topic(topic, live, dead, context.api_version))
+                topics.append(_topic_entry(topic, live, dead, context.api_version))
     else:
         for name_or_id in paced(requested.topics):
-            found = _find(state, name_or_id)
+            found = _find_topic(state, name_or_id)
             known_name = found.name if found is not None else name_or_id
             if isinstance(known_name, str) and not may_describe.covers(known_name):
                 services.errors.note(ApiKey.METADATA, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
-                topics.append(_refused(name_or_id))
+                topics.append(_unauthorized_topic_entry(name_or_id))
             elif found is not None:
-                topics.append(_topic(found, live, dead, context.api_version))
+                topics.append(_topic_entry(found, live, dead, context.api_version))
             else:
-                topics.append(_unknown(name_or_id, codes))
+                topics.append(_unknown_topic_entry(name_or_id, codes))
     if requested.needs_names:
         topics = [topic for topic in paced(topics) if topic.name is not None]
     response = MetadataResponse(
         brokers=brokers,
         cluster_id=services.cluster_id,
-        controller_id=_administrator(services, listener, lingering),
+        controller_id=_reported_controller_id(services, listener, lingering),
         topics=topics,
     )
     if requested.topic_operations:
-        report_operations(services, context, topics)
+        add_authorized_operations(services, context, topics)
     if requested.cluster_operations:
         response.cluster_authorized_operations = authorized_operations(
             services.authorizer, context.session, ResourceType.CLUSTER, CLUSTER_NAME
@@ -329,7 +346,7 @@ def _response(
     return response
 
 
-def report_operations(
+def add_authorized_operations(
     services: BrokerServices,
     context: RequestContext,
     topics: Iterable[MetadataResponseTopic | DescribeTopicPartitionsResponseTopic],
@@ -343,7 +360,9 @@ def report_operations(
             )
 
 
-def _administrator(services: BrokerServices, listener: str, lingering: frozenset[int]) -> int:
+def _reported_controller_id(
+    services: BrokerServices, listener: str, lingering: frozenset[int]
+) -> int:
     """Return the broker to which clients should send admin requests, normally this broker.
 
     Every broker forwards such requests. This broker is certainly alive, while the active controller
@@ -358,7 +377,7 @@ def _administrator(services: BrokerServices, listener: str, lingering: frozenset
     return services.node_id if other < 0 and services.node_id in lingering else other
 
 
-def _find(state: ClusterState, name_or_id: str | Uuid) -> TopicMetadata | None:
+def _find_topic(state: ClusterState, name_or_id: str | Uuid) -> TopicMetadata | None:
     return (
         state.topic_named(name_or_id)
         if isinstance(name_or_id, str)
@@ -366,7 +385,7 @@ def _find(state: ClusterState, name_or_id: str | Uuid) -> TopicMetadata | None:
     )
 
 
-def _refused(name_or_id: str | Uuid) -> MetadataResponseTopic:
+def _unauthorized_topic_entry(name_or_id: str | Uuid) -> MetadataResponseTopic:
     """Return the entry for a topic that the client may not describe.
 
     The entry contains only what the client sent. It does not reveal whether the topic exists, nor
@@ -378,7 +397,9 @@ def _refused(name_or_id: str | Uuid) -> MetadataResponseTopic:
     return MetadataResponseTopic(error_code=code, name=None, topic_id=name_or_id)
 
 
-def _unknown(name_or_id: str | Uuid, codes: dict[str, ErrorCode]) -> MetadataResponseTopic:
+def _unknown_topic_entry(
+    name_or_id: str | Uuid, codes: dict[str, ErrorCode]
+) -> MetadataResponseTopic:
     if not isinstance(name_or_id, str):
         return MetadataResponseTopic(
             error_code=int(ErrorCode.UNKNOWN_TOPIC_ID), name=None, topic_id=name_or_id
@@ -390,7 +411,7 @@ def _unknown(name_or_id: str | Uuid, codes: dict[str, ErrorCode]) -> MetadataRes
     return MetadataResponseTopic(error_code=int(code), name=name_or_id, topic_id=NIL_UUID)
 
 
-def _topic(
+def _topic_entry(
     topic: TopicMetadata, live: Set[int], dead: Set[int], version: int
 ) -> MetadataResponseTopic:
     return MetadataResponseTopic(
@@ -406,7 +427,7 @@ def reachable_brokers(
 ) -> tuple[set[int], frozenset[int]]:
     """Return the brokers that a listener's clients can reach, and dead ones not fenced yet."""
     state = services.metadata.state
-    _, dead = _gone(services)
+    _, dead = _lingering_and_dead_brokers(services)
     live = {
         broker_id
         for broker_id in state.brokers
@@ -449,6 +470,6 @@ HANDLER = HandlerSpec(
     13,
     handle,
     fail,
-    access=(_DESCRIBE, _CREATE, SEE_CLUSTER_OPERATIONS),
+    access=(_DESCRIBE, _CREATE, DESCRIBE_CLUSTER_OPERATIONS),
     sliced=True,
 )

@@ -35,24 +35,26 @@ WAIT_MS_MAX: Final = 60_000
 
 `WAIT_MS_MIN` is the lower bound, because some clients send 0 unless they use acks=all.
 """
-_TOO_SLOW: Final = "the log of a new partition did not open within the time-out of the request"
+_TIMEOUT_MESSAGE: Final = (
+    "the log of a new partition did not open within the time-out of the request"
+)
 
 
 def may_be_new(services: BrokerServices, topic: str | bytes, index: int) -> bool:
     """Whether waiting could make this broker serve a partition that it lacks."""
-    info = _metadata(services, topic, index)
+    info = _partition_metadata(services, topic, index)
     if info is None:
         return index >= 0
     return services.replicas.is_opening_to_lead(info.topic_id, index)
 
 
-class NewPartitions:
+class NewPartitionWait:
     """Lets one request wait for new partitions. All its waits share the request's time-out."""
 
     def __init__(self, services: BrokerServices, session: Session, timeout_ms: int) -> None:
         self._services = services
         self._session = session
-        self._ends_ms = services.clock.now_ms() + min(max(timeout_ms, WAIT_MS_MIN), WAIT_MS_MAX)
+        self._deadline_ms = services.clock.now_ms() + min(max(timeout_ms, WAIT_MS_MIN), WAIT_MS_MAX)
         self._is_current = False
 
     def wait_for(self, topic: str | bytes, index: int) -> None:
@@ -61,24 +63,26 @@ class NewPartitions:
         Raises REQUEST_TIMED_OUT if the log does not open in time.
         """
         services = self._services
-        if not self._is_current and _metadata(services, topic, index) is None:
+        if not self._is_current and _partition_metadata(services, topic, index) is None:
             self._is_current = True
             with contextlib.suppress(ProtocolError):
                 wait(services.controller.catch_up.wait(CATCH_UP_MS_MAX))
-        info = _metadata(services, topic, index)
+        info = _partition_metadata(services, topic, index)
         if info is not None and services.replicas.is_opening_to_lead(info.topic_id, index):
-            wait(self._until_open(info))
+            wait(self._wait_until_open(info))
 
-    async def _until_open(self, info: PartitionMetadata) -> None:
+    async def _wait_until_open(self, info: PartitionMetadata) -> None:
         try:
-            async with asyncio.timeout((self._ends_ms - self._services.clock.now_ms()) / 1000):
-                await self._services.replicas.while_opening_to_lead(info.topic_id, info.index)
+            async with asyncio.timeout((self._deadline_ms - self._services.clock.now_ms()) / 1000):
+                await self._services.replicas.wait_while_opening_to_lead(info.topic_id, info.index)
         except TimeoutError:
-            self._session.end(_TOO_SLOW)
-            raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, _TOO_SLOW) from None
+            self._session.end(_TIMEOUT_MESSAGE)
+            raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, _TIMEOUT_MESSAGE) from None
 
 
-def _metadata(services: BrokerServices, topic: str | bytes, index: int) -> PartitionMetadata | None:
+def _partition_metadata(
+    services: BrokerServices, topic: str | bytes, index: int
+) -> PartitionMetadata | None:
     state = services.metadata.state
     topic_id = state.topic_ids.get(topic) if isinstance(topic, str) else topic
     return None if topic_id is None else state.partition(topic_id, index)

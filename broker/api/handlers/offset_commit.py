@@ -36,8 +36,8 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from controller.metadata.state import TopicMetadata
 
-_MEMBER_EPOCHS: Final = 9
-_BY_ID: Final = 10
+_MEMBER_EPOCH_VERSION: Final = 9
+_TOPIC_ID_VERSION: Final = 10
 
 
 def handle(
@@ -47,12 +47,12 @@ def handle(
     offsets: list[OffsetToCommit] = []
     codes: list[ErrorCode | None] = []  # one per partition; None if it is to be committed
     for requested in request.topics:
-        topic = _topic(services, version, requested)
+        topic = _find_topic(services, version, requested)
         # Java's consumer retries UNKNOWN_TOPIC_ID for minutes before it gives up its partitions.
         is_deleted = requested.topic_id in services.metadata.state.deleted_topics
-        may_be_new_id = version >= _BY_ID and not is_deleted
+        may_be_new_id = version >= _TOPIC_ID_VERSION and not is_deleted
         for partition in paced(requested.partitions):
-            code = _fault(topic, partition.partition_index, may_be_new_id=may_be_new_id)
+            code = _partition_error(topic, partition.partition_index, may_be_new_id=may_be_new_id)
             codes.append(code)
             if topic is None or code is not None:
                 continue
@@ -73,16 +73,16 @@ def handle(
         generation=request.generation_id_or_member_epoch,
         offsets=tuple(offsets),
         retention_ms=request.retention_time_ms if request.retention_time_ms >= 0 else None,
-        is_old=version < _MEMBER_EPOCHS,
+        is_old=version < _MEMBER_EPOCH_VERSION,
     )
     return respond_when_done(
         services.groups.commit(commit),
-        partial(_committed, request, codes),
-        partial(_refuse, services, request, version),
+        partial(_commit_response, request, codes),
+        partial(_count_and_fail, services, request, version),
     )
 
 
-def _refuse(
+def _count_and_fail(
     services: BrokerServices,
     request: OffsetCommitRequest,
     version: int,
@@ -93,16 +93,18 @@ def _refuse(
     return fail(request, version, code, message)
 
 
-def _topic(
+def _find_topic(
     services: BrokerServices, version: int, requested: OffsetCommitRequestTopic
 ) -> TopicMetadata | None:
     state = services.metadata.state
-    if version >= _BY_ID:
+    if version >= _TOPIC_ID_VERSION:
         return state.topics.get(requested.topic_id)
     return state.topic_named(requested.name)
 
 
-def _fault(topic: TopicMetadata | None, index: int, *, may_be_new_id: bool) -> ErrorCode | None:
+def _partition_error(
+    topic: TopicMetadata | None, index: int, *, may_be_new_id: bool
+) -> ErrorCode | None:
     if topic is None and may_be_new_id:
         return ErrorCode.UNKNOWN_TOPIC_ID
     if topic is None or not 0 <= index < len(topic.partitions):
@@ -110,7 +112,7 @@ def _fault(topic: TopicMetadata | None, index: int, *, may_be_new_id: bool) -> E
     return None
 
 
-def _committed(
+def _commit_response(
     request: OffsetCommitRequest, codes: list[ErrorCode | None], committed: list[ErrorCode]
 ) -> OffsetCommitResponse:
     results = iter(committed)

@@ -27,7 +27,7 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_READ_TOPIC: Final = Access(Operation.READ, ResourceType.TOPIC, by_handler=True)
+_READ_TOPIC: Final = Access(Operation.READ, ResourceType.TOPIC, checked_by_handler=True)
 
 
 def handle(
@@ -50,12 +50,12 @@ def handle(
                 wanted.append((requested.name, index))
     return respond_when_done(
         services.groups.delete_offsets(request.group_id, wanted),
-        partial(_deleted, request, codes),
+        partial(_deletion_response, request, codes),
         lambda code, _: OffsetDeleteResponse(error_code=int(code)),
     )
 
 
-def _deleted(
+def _deletion_response(
     request: OffsetDeleteRequest, codes: list[ErrorCode | None], deleted: list[ErrorCode]
 ) -> OffsetDeleteResponse:
     results = iter(deleted)

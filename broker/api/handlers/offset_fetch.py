@@ -25,7 +25,7 @@ from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
 from broker.coordinators.groups.requests import FetchedOffset, FetchRequest
-from broker.coordinators.runtime.responses import outcomes_of, respond_when_done
+from broker.coordinators.runtime.responses import respond_when_done, submit_each
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.protocol.api import ApiKey
@@ -47,14 +47,14 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_MANY_GROUPS: Final = 8
-_BY_ID: Final = 10
+_MULTI_GROUP_VERSION: Final = 8
+_TOPIC_ID_VERSION: Final = 10
 _NO_OFFSET: Final = -1
-_PASSING: Final = (ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+_TRANSIENT_CODES: Final = (ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
 _DESCRIBE_TOPIC: Final = Access(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
-    by_handler=True,
+    checked_by_handler=True,
     note="A list of all topics omits the others.",
 )
 
@@ -67,7 +67,7 @@ def handle(
     require_stable = request.require_stable
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
     for group in groups:
-        _name_topics(services, version, group)
+        _resolve_topic_names(services, version, group)
     if len(groups) == 1:
         group = groups[0]
 
@@ -81,11 +81,11 @@ def handle(
         return respond_when_done(
             _fetch(services, group),
             lambda fetched: respond(
-                _fetched(services, version, group, fetched, require_stable, may_describe)
+                _group_entry(services, version, group, fetched, require_stable, may_describe)
             ),
-            lambda code, _: respond(_failed(group, version, code)),
+            lambda code, _: respond(_error_entry(group, version, code)),
         )
-    outcomes = outcomes_of(groups, partial(_fetch, services))
+    outcomes = submit_each(groups, partial(_fetch, services))
     return _respond_to_many(services, version, outcomes, require_stable, may_describe)
 
 
@@ -100,15 +100,17 @@ async def _respond_to_many(
     async for group, result in outcomes:
         if isinstance(result, ProtocolError):
             services.errors.on_error(ApiKey.OFFSET_FETCH, result.code, group.group_id)
-            entries.append(_failed(group, version, result.code))
+            entries.append(_error_entry(group, version, result.code))
         else:
-            entries.append(_fetched(services, version, group, result, require_stable, may_describe))
+            entries.append(
+                _group_entry(services, version, group, result, require_stable, may_describe)
+            )
     return _response(version, entries)
 
 
 def _groups(request: OffsetFetchRequest, version: int) -> list[OffsetFetchRequestGroup]:
     """Return the groups of the request, in the form of version 8 and later."""
-    if version >= _MANY_GROUPS:
+    if version >= _MULTI_GROUP_VERSION:
         return request.groups
     topics = None
     if request.topics is not None:
@@ -132,19 +134,21 @@ def _fetch(
     )
 
 
-def _name_topics(services: BrokerServices, version: int, group: OffsetFetchRequestGroup) -> None:
+def _resolve_topic_names(
+    services: BrokerServices, version: int, group: OffsetFetchRequestGroup
+) -> None:
     """Write the names of topic ids into the request. An unknown id keeps its empty name.
 
     The metadata may change while the coordinator responds. A second look-up could then skip the
     check of a right, or report "no offset" for a topic that was never asked for.
     """
-    if version >= _BY_ID:
+    if version >= _TOPIC_ID_VERSION:
         for requested in group.topics or ():
             if (topic := services.metadata.state.topics.get(requested.topic_id)) is not None:
                 requested.name = topic.name
 
 
-def _fetched(
+def _group_entry(
     services: BrokerServices,
     version: int,
     group: OffsetFetchRequestGroup,
@@ -152,14 +156,14 @@ def _fetched(
     require_stable: bool,
     may_describe: Permission,
 ) -> OffsetFetchResponseGroup:
-    partitions = [_partition(services, offset, require_stable) for offset in paced(fetched)]
+    partitions = [_partition_entry(services, offset, require_stable) for offset in paced(fetched)]
     if group.topics is None:
-        return _everything(services, version, group, fetched, partitions, may_describe)
+        return _all_topics_entry(services, version, group, fetched, partitions, may_describe)
     topics: list[OffsetFetchResponseTopics] = []
     refused: list[OffsetFetchResponseTopics] = []  # they come last, as in Kafka
     remaining = iter(partitions)
     for requested in paced(group.topics):
-        name = None if version >= _BY_ID and not requested.name else requested.name
+        name = None if version >= _TOPIC_ID_VERSION and not requested.name else requested.name
         entries = [next(remaining) for _ in requested.partition_indexes]
         is_refused = name is None or not may_describe.covers(name)
         if is_refused:
@@ -175,7 +179,7 @@ def _fetched(
     return OffsetFetchResponseGroup(group.group_id, topics + refused)
 
 
-def _everything(
+def _all_topics_entry(
     services: BrokerServices,
     version: int,
     group: OffsetFetchRequestGroup,
@@ -193,7 +197,7 @@ def _everything(
         if not may_describe.covers(offset.topic):
             continue
         topic_id: Uuid = NIL_UUID
-        if version >= _BY_ID:
+        if version >= _TOPIC_ID_VERSION:
             if offset.topic not in topic_ids:
                 continue
             topic_id = topic_ids[offset.topic]
@@ -206,7 +210,7 @@ def _everything(
     return OffsetFetchResponseGroup(group.group_id, list(topics.values()))
 
 
-def _partition(
+def _partition_entry(
     services: BrokerServices, fetched: FetchedOffset, require_stable: bool
 ) -> OffsetFetchResponsePartitions:
     committed = fetched.committed
@@ -220,7 +224,7 @@ def _partition(
     )
 
 
-def _failed(
+def _error_entry(
     group: OffsetFetchRequestGroup, version: int, code: ErrorCode
 ) -> OffsetFetchResponseGroup:
     """Return the error entry of a group.
@@ -234,10 +238,12 @@ def _failed(
         code = ErrorCode.NOT_COORDINATOR
     if version >= 2 or group.topics is None:
         return OffsetFetchResponseGroup(group.group_id, [], int(code))
-    return OffsetFetchResponseGroup(group.group_id, _each_failed(group, int(code)), int(code))
+    return OffsetFetchResponseGroup(group.group_id, _topics_with_error(group, int(code)), int(code))
 
 
-def _each_failed(group: OffsetFetchRequestGroup, code: int) -> list[OffsetFetchResponseTopics]:
+def _topics_with_error(
+    group: OffsetFetchRequestGroup, code: int
+) -> list[OffsetFetchResponseTopics]:
     return [
         OffsetFetchResponseTopics(
             requested.name,
@@ -262,8 +268,8 @@ def _make_librdkafka_retry(group: OffsetFetchRequestGroup, entry: OffsetFetchRes
     despite the error. With -1, it would apply auto.offset.reset, and skip or repeat records.
     """
     unstable = int(ErrorCode.UNSTABLE_OFFSET_COMMIT)
-    if entry.error_code in _PASSING:
-        entry.topics = _each_failed(group, unstable)
+    if entry.error_code in _TRANSIENT_CODES:
+        entry.topics = _topics_with_error(group, unstable)
     for topic in entry.topics:
         for partition in paced(topic.partitions):
             if partition.error_code == unstable:
@@ -271,7 +277,7 @@ def _make_librdkafka_retry(group: OffsetFetchRequestGroup, entry: OffsetFetchRes
 
 
 def _response(version: int, groups: list[OffsetFetchResponseGroup]) -> OffsetFetchResponse:
-    if version >= _MANY_GROUPS:
+    if version >= _MULTI_GROUP_VERSION:
         return OffsetFetchResponse(groups=groups)
     group = groups[0]
     return OffsetFetchResponse(
@@ -300,7 +306,7 @@ def fail(
 ) -> OffsetFetchResponse:
     """Return a response with the same error for every group."""
     return _response(
-        version, [_failed(group, version, code) for group in paced(_groups(request, version))]
+        version, [_error_entry(group, version, code) for group in paced(_groups(request, version))]
     )
 
 

@@ -33,7 +33,7 @@ HANDLER = HandlerSpec(
         Access(
             Operation.ALTER,
             ResourceType.CLUSTER,
-            by_handler=True,
+            checked_by_handler=True,
             note="Or DESCRIBE: see [Ottla's own calls](#ottlas-own-calls).",
         ),
     ),

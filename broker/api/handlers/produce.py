@@ -43,7 +43,7 @@ def handle(
     services: BrokerServices, context: RequestContext, request: ProduceRequest
 ) -> Reply[ProduceResponse | None]:
     version, topics = context.api_version, request.topic_data
-    if (refusal := _refusal(version, request)) is not None:
+    if (refusal := _request_error(version, request)) is not None:
         return fail(request, version, refusal.code, refusal.message)
     known = services.metadata.state.topics
     unknown_ids = {topic.topic_id for topic in paced(topics) if topic.topic_id not in known}
@@ -84,7 +84,7 @@ def fail(
     return ProduceResponse(topics)
 
 
-def _refusal(version: int, request: ProduceRequest) -> ProtocolError | None:
+def _request_error(version: int, request: ProduceRequest) -> ProtocolError | None:
     """Return the error if the request as a whole cannot be served, or None."""
     if version < _FIRST_SERVED_VERSION:
         return ProtocolError(
@@ -111,6 +111,6 @@ HANDLER = HandlerSpec(
         ),
         WRITE_TOPIC,
     ),
-    borrows=True,
+    borrows_records=True,
     quota=QuotaKind.PRODUCE,
 )

@@ -26,7 +26,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from broker.api.discovery.endpoints import leader_hint
-from broker.api.handlers.new_partitions import NewPartitions, may_be_new
+from broker.api.handlers.new_partitions import NewPartitionWait, may_be_new
 from broker.api.handlers.spec import CloseConnection, Reply
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
@@ -44,10 +44,19 @@ from ottla.protocol.messages.produce_response import (
     TopicProduceResponse,
 )
 from ottla.record.batch import ATTRIBUTES_POSITION, HEADER_SIZE, TRANSACTIONAL_BIT, read_header
-from storage.log.message_rules import Prepared, prepare
+from storage.log.message_rules import PreparedBatch, prepare
 from storage.log.validation import needs_preparing
 from storage.process.direct_future import DirectFuture
-from storage.process.slicing import AT_ONCE, FREE_STEPS, SLICED, Pace, TooLong, detach, start, wait
+from storage.process.slicing import (
+    AT_ONCE,
+    SLICED,
+    STEPS_BEFORE_FIRST_PAUSE,
+    Pace,
+    TooLong,
+    detach,
+    start,
+    wait,
+)
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
@@ -56,9 +65,9 @@ if TYPE_CHECKING:
     from storage.log.log import Log
 
 WRITE_TOPIC: Final = Access(Operation.WRITE, ResourceType.TOPIC)
-BATCHES_AT_ONCE_MAX: Final = FREE_STEPS
-_ATTRIBUTES_LOW_AT: Final = ATTRIBUTES_POSITION + 1
-_TIMED_OUT: Final = "the in-sync replicas did not confirm the batch in time"
+BATCHES_AT_ONCE_MAX: Final = STEPS_BEFORE_FIRST_PAUSE
+_ATTRIBUTES_LOW_BYTE_POSITION: Final = ATTRIBUTES_POSITION + 1
+_TIMEOUT_MESSAGE: Final = "the in-sync replicas did not confirm the batch in time"
 
 
 class Batch:
@@ -66,7 +75,7 @@ class Batch:
 
     appended: Appended
     error: PartitionProduceResponse | None = None
-    _number: int | None = None
+    _waiter_id: int | None = None
     """The id of the batch's wait in the partition."""
     request: Produce | None = None
     """The batch's request, from the append until the outcome is known."""
@@ -79,7 +88,7 @@ class Batch:
 
     def wait(self, partition: Partition, appended: Appended, acks: int) -> None:
         self.appended, self._partition = appended, partition
-        self._number = partition.requests.notify(
+        self._waiter_id = partition.requests.notify(
             self, acks, appended.last_offset + 1, appended.leader_epoch
         )
 
@@ -106,8 +115,8 @@ class Batch:
 
     def leave_partition(self) -> None:
         """Stop waiting, so that a partition that cannot commit does not collect waiters."""
-        if self.request is not None and self._number is not None:
-            self._partition.requests.forget(self._number)
+        if self.request is not None and self._waiter_id is not None:
+            self._partition.requests.forget(self._waiter_id)
 
 
 class Produce:
@@ -116,12 +125,12 @@ class Produce:
     has_errors = False
     unknown_ids: Container[bytes] = ()
     """The topics that were unknown when the rights were checked."""
-    _next = 0
+    _next_batch = 0
     """The index of the first batch that is neither appended nor refused."""
-    _open = 1
+    _pending_count = 1
     """The number of waiting batches, plus one until `when_done` is called."""
     _may_wait_for_disk = True
-    _new_partitions: NewPartitions | None = None
+    _new_partitions: NewPartitionWait | None = None
 
     def __init__(
         self,
@@ -162,14 +171,14 @@ class Produce:
         if not isinstance(reply, Coroutine):
             return reply
         self._session.busy = asyncio.get_running_loop().create_future()
-        return _continue(reply, self._session.busy)
+        return _await_appends(reply, self._session.busy)
 
     def _append_all(self, pace: Pace | None) -> None:
         """Append the remaining batches in order.
 
         Without `pace`, raises TooLong at a batch that has to wait, and leaves that batch unchanged.
         """
-        for batch in self.batches[self._next :]:
+        for batch in self.batches[self._next_batch :]:
             if pace is not None:
                 pace.step(1)
             try:
@@ -177,9 +186,9 @@ class Produce:
             except ProtocolError as error:
                 self._refuse(batch, error)
             batch.records = None
-            self._next += 1
+            self._next_batch += 1
         if not self.acks and self.has_errors:  # the client learns of errors in no other way
-            raise CloseConnection(_first_error(self.batches))
+            raise CloseConnection(_first_error_message(self.batches))
 
     def _append(self, batch: Batch, pace: Pace | None) -> None:
         try:
@@ -193,8 +202,11 @@ class Produce:
             raise ProtocolError(ErrorCode.INVALID_RECORD, "the request contains no record batch")
         if (log := partition.log) is not None and log.directory.writer.is_behind:
             self._wait_for_disk(log, pace)
-        prepared = self._admit(partition, batch.topic, records, pace)
-        if len(records) > HEADER_SIZE and records[_ATTRIBUTES_LOW_AT] & TRANSACTIONAL_BIT:
+        prepared = self._validate(partition, batch.topic, records, pace)
+        if (
+            len(records) > HEADER_SIZE
+            and records[_ATTRIBUTES_LOW_BYTE_POSITION] & TRANSACTIONAL_BIT
+        ):
             appended = self._append_to_transaction(partition, records, prepared)
         else:
             appended = partition.append(records, acks=self.acks, prepared=prepared)
@@ -202,7 +214,7 @@ class Produce:
             log.directory.writer.write_if_alone()
         if self.acks:
             batch.request = self
-            self._open += 1
+            self._pending_count += 1
             if isinstance(appended, asyncio.Future):
                 appended.add_done_callback(partial(batch.wait_after_admission, partition))
             else:
@@ -222,7 +234,7 @@ class Produce:
         if pace is None:
             raise TooLong from None
         if self._new_partitions is None:
-            self._new_partitions = NewPartitions(self._services, self._session, self._timeout_ms)
+            self._new_partitions = NewPartitionWait(self._services, self._session, self._timeout_ms)
         self._new_partitions.wait_for(batch.topic, batch.index)
         return self._partition(batch)
 
@@ -233,9 +245,9 @@ class Produce:
             self._may_wait_for_disk = False
             wait(log.directory.writer.catch_up())
 
-    def _admit(
+    def _validate(
         self, partition: Partition, topic: str | bytes, records: memoryview, pace: Pace | None
-    ) -> Prepared | None:
+    ) -> PreparedBatch | None:
         """Apply all rules for a client's batch that the append itself does not."""
         services, log = self._services, partition.log
         if partition.internal:
@@ -254,7 +266,7 @@ class Produce:
 
     def _prepare(
         self, partition: Partition, log: Log, records: memoryview, pace: Pace | None
-    ) -> Prepared | None:
+    ) -> PreparedBatch | None:
         """Read the records, if a rule of the topic needs that."""
         prepared, timestamp_ms = None, self._services.clock.timestamp_ms()
         if needs_preparing(records, log.config, timestamp_ms) and partition.is_leader:
@@ -276,7 +288,7 @@ class Produce:
         return prepared
 
     def _append_to_transaction(
-        self, partition: Partition, records: memoryview, prepared: Prepared | None
+        self, partition: Partition, records: memoryview, prepared: PreparedBatch | None
     ) -> Appended | asyncio.Future[Appended]:
         if self._transactional_id is None:
             message = "a transactional batch needs a transactional id"
@@ -315,13 +327,13 @@ class Produce:
     def when_done(self, on_done: Callable[[Produce], None]) -> None:
         """Call `on_done` when no batch waits: at once, or in the middle of a replica's effects."""
         self._on_done = on_done
-        if self._open > 1:
+        if self._pending_count > 1:
             self._services.deadlines.add(self, self._timeout_ms)
         self.count_down()
 
     def count_down(self) -> None:
-        self._open -= 1
-        if not self._open:
+        self._pending_count -= 1
+        if not self._pending_count:
             self._services.deadlines.discard(self, self._timeout_ms)
             self._on_done(self)
 
@@ -333,7 +345,7 @@ class Produce:
             SLICED.step(1)
             if batch.request is not None:
                 batch.leave_partition()
-                batch.fail(ProtocolError(ErrorCode.REQUEST_TIMED_OUT, _TIMED_OUT))
+                batch.fail(ProtocolError(ErrorCode.REQUEST_TIMED_OUT, _TIMEOUT_MESSAGE))
 
     def cancel(self) -> None:
         """Stop waiting, since nobody reads the response. `on_done` is not called."""
@@ -348,7 +360,7 @@ class Produce:
         """Return the response or its future. Call this after the appends."""
         if not self.acks:
             return None
-        if self._open == 1:
+        if self._pending_count == 1:
             return self.response(pace)
         future: DirectFuture[ProduceResponse] = DirectFuture(loop=asyncio.get_running_loop())
         future.on_done = None
@@ -365,12 +377,12 @@ class Produce:
                 response.responses.append(_topic_response(topic))
             result = batch.error or _result(batch.index, batch.appended)
             if result.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER and self._version >= 10:
-                self._add_hint(batch.topic, result, endpoints)
+                self._add_leader_hint(batch.topic, result, endpoints)
             response.responses[-1].partition_responses.append(result)
         response.node_endpoints = [*endpoints.values()]
         return response
 
-    def _add_hint(
+    def _add_leader_hint(
         self,
         topic: str | bytes,
         result: PartitionProduceResponse,
@@ -387,7 +399,7 @@ class Produce:
             )
 
 
-async def _continue(
+async def _await_appends(
     appending: Coroutine[Any, Any, Reply[ProduceResponse | None]], busy: asyncio.Future[None]
 ) -> ProduceResponse | None:
     try:
@@ -433,7 +445,7 @@ def error_result(
     )
 
 
-def _first_error(batches: Sequence[Batch]) -> str:
+def _first_error_message(batches: Sequence[Batch]) -> str:
     topic, error = next((batch.topic, batch.error) for batch in batches if batch.error is not None)
     name = topic if isinstance(topic, str) else topic.hex()
     return f"Produce with acks=0 to {name}-{error.index}: {ErrorCode(error.error_code).name}"

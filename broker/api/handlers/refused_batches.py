@@ -23,12 +23,12 @@ if TYPE_CHECKING:
     from broker.replication.partition import Partition
     from storage.producers.state import Producer
 
-KEPT_MS: Final = 30_000
+REFUSAL_TTL_MS: Final = 30_000
 """How long a refusal is kept.
 
 This is the default request time-out of clients, so requests in flight have arrived by then.
 """
-KEPT_MAX: Final = 50_000
+REFUSALS_MAX: Final = 50_000
 
 
 class _Refusal(NamedTuple):
@@ -56,9 +56,9 @@ class RefusedBatches:
         key = _key(topic, index, header)
         known = self.refusals.get(key)
         if known is None or header.base_sequence <= known.sequence:
-            self.refusals[key] = _Refusal(header.base_sequence, code, now_ms + KEPT_MS)
+            self.refusals[key] = _Refusal(header.base_sequence, code, now_ms + REFUSAL_TTL_MS)
             self.refusals.move_to_end(key)
-        if len(self.refusals) > KEPT_MAX:
+        if len(self.refusals) > REFUSALS_MAX:
             self.refusals.popitem(last=False)
 
     def check(self, topic: str | bytes, partition: Partition, batch: Buffer, now_ms: int) -> None:
@@ -70,7 +70,9 @@ class RefusedBatches:
         if (refusal := self.refusals.get(key)) is None:
             return
         is_later = header.base_sequence > refusal.sequence
-        if is_later and _may_skip(partition.usable_log.producers.get(header.producer_id), header):
+        if is_later and _may_leave_gap(
+            partition.usable_log.producers.get(header.producer_id), header
+        ):
             raise ProtocolError(
                 refusal.code,
                 f"the batch with sequence {refusal.sequence} was refused and must be sent first",
@@ -82,7 +84,7 @@ class RefusedBatches:
             self.refusals.popitem(last=False)
 
 
-def _may_skip(producer: Producer | None, header: BatchHeader) -> bool:
+def _may_leave_gap(producer: Producer | None, header: BatchHeader) -> bool:
     """Whether the log may lack a batch before this one."""
     if producer is None or producer.producer_epoch < header.producer_epoch:
         return True

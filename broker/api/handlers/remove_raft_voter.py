@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from broker.api.handlers.add_raft_voter import check_cluster
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import ask
+from broker.control.commands import await_controller
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import NIL_UUID
 from ottla.protocol.api import ApiKey
@@ -20,7 +20,7 @@ from ottla.protocol.messages.remove_raft_voter_response import RemoveRaftVoterRe
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-WAIT_MS: Final = 20_000
+CONTROLLER_TIMEOUT_MS: Final = 20_000
 """How long a response waits for the controller. The request has no time-out of its own."""
 
 
@@ -30,11 +30,13 @@ async def handle(
     directory_id = request.voter_directory_id
     try:
         check_cluster(services, request.cluster_id)
-        await ask(
+        await await_controller(
             services.controller.voters.remove(
-                request.voter_id, None if directory_id == NIL_UUID else directory_id, WAIT_MS
+                request.voter_id,
+                None if directory_id == NIL_UUID else directory_id,
+                CONTROLLER_TIMEOUT_MS,
             ),
-            WAIT_MS,
+            CONTROLLER_TIMEOUT_MS,
         )
     except ProtocolError as error:
         return RemoveRaftVoterResponse(error_code=int(error.code), error_message=error.message)

@@ -24,7 +24,7 @@ from broker.api.handlers.spec import (
 from broker.api.security.sasl.authentication import Authentication, State
 from broker.api.security.sasl.exchange import (
     AuthenticationFailed,
-    CannotCheck,
+    AuthenticationUnavailable,
     Challenge,
     Exchange,
     Proof,
@@ -57,7 +57,7 @@ def handshake(
         return SaslHandshakeResponse(int(ErrorCode.ILLEGAL_SASL_STATE))
     error = sasl.on_handshake(request.mechanism, context.api_version, services.clock.now_ms())
     response = SaslHandshakeResponse(int(error), list(sasl.listener.mechanisms))
-    return _held_back(sasl, response) if sasl.state is State.FAILED else response
+    return _delay_failure(sasl, response) if sasl.state is State.FAILED else response
 
 
 def authenticate(
@@ -71,12 +71,12 @@ def authenticate(
         )
     exchange = sasl.exchange()
     if exchange is not None:
-        step = _bare_step if sasl.has_bare_tokens else _step
+        step = _process_bare_token if sasl.has_bare_tokens else _process_token
         return step(sasl, exchange, request.auth_bytes, services, context.session.host)
     response = SaslAuthenticateResponse(
         int(ErrorCode.ILLEGAL_SASL_STATE), "SaslAuthenticate has to follow SaslHandshake"
     )
-    return _held_back(sasl, response) if sasl.state is State.FAILED else response
+    return _delay_failure(sasl, response) if sasl.state is State.FAILED else response
 
 
 class _BareToken(EncodedResponse):
@@ -87,14 +87,14 @@ class _BareToken(EncodedResponse):
         out += self.body
 
 
-async def _bare_step(
+async def _process_bare_token(
     sasl: Authentication, exchange: Exchange, token: bytes, services: BrokerServices, host: str
 ) -> _BareToken | None:
-    response = await _step(sasl, exchange, token, services, host)
+    response = await _process_token(sasl, exchange, token, services, host)
     return None if response.error_code else _BareToken(response.auth_bytes)
 
 
-async def _step(
+async def _process_token(
     sasl: Authentication, exchange: Exchange, token: bytes, services: BrokerServices, host: str
 ) -> SaslAuthenticateResponse:
     async def slow_down(*, is_right: bool) -> None:
@@ -114,23 +114,23 @@ async def _step(
         if isinstance(outcome, Challenge):
             return SaslAuthenticateResponse(error_message=None, auth_bytes=outcome.token)
         await slow_down(is_right=True)
-        _check_admitted(services, outcome)
+        _check_not_cut_off(services, outcome)
         timestamp_ms = clock.timestamp_ms() if outcome.by_token else client_timestamp_ms(clock)
         lifetime_ms = sasl.on_proof(outcome, clock.now_ms(), timestamp_ms)
-    except CannotCheck as error:
+    except AuthenticationUnavailable as error:
         # Clients take every error code for a wrong password, but reconnect after a close.
         raise CloseConnection(f"cannot authenticate clients at the moment: {error}") from None
     except AuthenticationFailed as error:
         await slow_down(is_right=False)
         sasl.on_failure(error)
         response = SaslAuthenticateResponse(int(ErrorCode.SASL_AUTHENTICATION_FAILED), str(error))
-        return await _held_back(sasl, response)
+        return await _delay_failure(sasl, response)
     return SaslAuthenticateResponse(
         error_message=None, auth_bytes=outcome.token, session_lifetime_ms=lifetime_ms
     )
 
 
-def _check_admitted(services: BrokerServices, proof: Proof) -> None:
+def _check_not_cut_off(services: BrokerServices, proof: Proof) -> None:
     """Raise AuthenticationFailed if the user is cut off, or the token predates a cut-off.
 
     Do not await between this check and the login. A cut-off in between would neither refuse the
@@ -152,7 +152,7 @@ def _check_admitted(services: BrokerServices, proof: Proof) -> None:
         )
 
 
-async def _held_back(sasl: Authentication, response: ResponseT) -> ResponseT:
+async def _delay_failure(sasl: Authentication, response: ResponseT) -> ResponseT:
     """Return the response to a failure after a delay, which slows clients that guess or repeat."""
     await asyncio.sleep(sasl.listener.failure_delay_ms / 1000)
     return response

@@ -8,14 +8,14 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
 from broker.api.discovery.departures import Departures
-from broker.api.discovery.metadata_responses import MetadataResponses
+from broker.api.discovery.metadata_responses import MetadataResponseCache
 from broker.api.fetching.sessions import FetchSessionCache
 from broker.api.handlers.deadlines import Deadlines
 from broker.api.handlers.librdkafka import AwaitedOffsets
 from broker.api.handlers.refused_batches import RefusedBatches
 from broker.api.security.authorizer import AllowAll, Authorizer
 from broker.api.security.cut_off_effects import CutOffEffects
-from broker.api.security.guesses import Guesses
+from broker.api.security.guesses import PasswordGuessLimiter
 from broker.control.topic_creation import TopicCreation
 from broker.coordinators.transactions.transaction_coordinator import ProducerIds
 from ottla.core.health.load import BrokerLoad
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
     from broker.repair.service import RepairService
     from broker.replication.manager import ReplicaManager
-    from broker.replication.remote_ends import RemoteEnds
+    from broker.replication.remote_ends import RemoteOffsetCache
     from broker.schemas.follower import SchemaFollower
     from broker.settings.node import IdentitySettings
     from broker.shares.lazy import LazyShareGroups, Shares
@@ -102,7 +102,7 @@ class BrokerServices:
     awaited_offsets: AwaitedOffsets = field(default_factory=AwaitedOffsets)
     authorizer: Authorizer = field(default_factory=AllowAll)
     cut_off_effects: CutOffEffects = field(default_factory=CutOffEffects)
-    guesses: Guesses = field(default_factory=Guesses)
+    guesses: PasswordGuessLimiter = field(default_factory=PasswordGuessLimiter)
     departures: Departures = field(default_factory=Departures)
     confirmation: Confirmation | None = None
     """Tracks whether the cluster confirms this broker. None if it always counts as confirmed."""
@@ -112,7 +112,7 @@ class BrokerServices:
     """The limit on the producer state, or None if there is no limit."""
     peers: PeerCheck | None = None
     """Checks that leaders accept connections before a response names them. None skips the check."""
-    remote_ends: RemoteEnds | None = None
+    remote_ends: RemoteOffsetCache | None = None
     """Asks other brokers where their logs end. None if no other broker can be asked."""
     tokens: DelegationTokens | None = None
     """The cluster's delegation tokens, or None without delegation.token.secret.key."""
@@ -131,7 +131,7 @@ class BrokerServices:
     scrubber: Scrubber | None = None
     schemas: Callable[[], SchemaFollower] | None = None
     """Loads the schema registry's state at the first call. The gateway sets it."""
-    metadata_responses: MetadataResponses = field(default_factory=MetadataResponses)
+    metadata_responses: MetadataResponseCache = field(default_factory=MetadataResponseCache)
     metadata_turns: SharedTurns = field(default_factory=SharedTurns)
     producer_ids: ProducerIds = field(default_factory=ProducerIds)
     topic_creation: TopicCreation = field(default_factory=TopicCreation)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from broker.api.handlers.share_requests import ACCESS, note_error, share_leader, share_request
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.coordinators.runtime.responses import respond_when_done
-from broker.shares.delivery.sessions import Results
+from broker.shares.delivery.sessions import PartitionResults
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.protocol.api import ApiKey
@@ -39,19 +39,22 @@ def handle(
         converted = share_request(services, context, request)
         results = leader.serve(converted)
     except ProtocolError as error:
-        return _failure(error.code, error.message)
+        return _error_response(error.code, error.message)
     lock_duration_ms = leader.partitions.rules(converted.member.group_id).lock_duration_ms
     return respond_when_done(
-        results, partial(_response, services, context, lock_duration_ms), _failure
+        results, partial(_response, services, context, lock_duration_ms), _error_response
     )
 
 
-def _failure(code: ErrorCode, message: str | None) -> ShareAcknowledgeResponse:
+def _error_response(code: ErrorCode, message: str | None) -> ShareAcknowledgeResponse:
     return ShareAcknowledgeResponse(error_code=int(code), error_message=message)
 
 
 def _response(
-    services: BrokerServices, context: RequestContext, lock_duration_ms: int, results: Results
+    services: BrokerServices,
+    context: RequestContext,
+    lock_duration_ms: int,
+    results: PartitionResults,
 ) -> ShareAcknowledgeResponse:
     topics: dict[Uuid, list[PartitionData]] = {}
     endpoints: dict[int, NodeEndpoint] = {}

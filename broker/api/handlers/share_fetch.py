@@ -23,8 +23,8 @@ from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.quotas.table import QuotaKind
 from broker.coordinators.runtime.responses import respond_when_done
 from broker.shares.delivery.leader import ShareLeader
-from broker.shares.delivery.reading import Budget
-from broker.shares.delivery.sessions import Results
+from broker.shares.delivery.reading import ResponseBudget
+from broker.shares.delivery.sessions import PartitionResults
 from broker.shares.state.interfaces import ShareKey
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
@@ -57,7 +57,7 @@ def handle(
         leader = share_leader(services, context)
         fetch = share_request(services, context, request)
         group_id = fetch.member.group_id
-        fetch.budget = _budget(services, context, request)
+        fetch.budget = _fetch_budget(services, context, request)
         fetch.min_bytes, now_ms = request.min_bytes, services.clock.now_ms()
         fetch.max_wait_ms = context.session.limit_wait_ms(request.max_wait_ms, now_ms)
         if forgotten := request.forgotten_topics_data:
@@ -69,18 +69,20 @@ def handle(
             ]
         results = leader.serve(fetch)
     except ProtocolError as error:
-        response = _failure(error.code, error.message)
+        response = _error_response(error.code, error.message)
         if error.code is ErrorCode.SHARE_SESSION_LIMIT_REACHED:  # clients retry without a pause
             return asyncio.sleep(min(request.max_wait_ms, _REFUSAL_DELAY_MS_MAX) / 1000, response)
         return response
     if context.verdict is not None:
         results = asyncio.ensure_future(_delay_refusals(results, request.max_wait_ms))
     return respond_when_done(
-        results, partial(_response, services, context, leader, group_id), _failure
+        results, partial(_response, services, context, leader, group_id), _error_response
     )
 
 
-async def _delay_refusals(pending: asyncio.Future[Results], wait_ms_max: int) -> Results:
+async def _delay_refusals(
+    pending: asyncio.Future[PartitionResults], wait_ms_max: int
+) -> PartitionResults:
     """Delay a response that has errors and no records, since clients retry without a pause."""
     results = await pending
     if any(result.fetch_error for result in results.values()) and not any(
@@ -90,9 +92,9 @@ async def _delay_refusals(pending: asyncio.Future[Results], wait_ms_max: int) ->
     return results
 
 
-def _budget(
+def _fetch_budget(
     services: BrokerServices, context: RequestContext, request: ShareFetchRequest
-) -> Budget:
+) -> ResponseBudget:
     mode = request.share_acquire_mode
     if mode not in (_BATCH_OPTIMIZED, _RECORD_LIMIT):
         raise ProtocolError(ErrorCode.INVALID_REQUEST, f"acquire mode {mode} does not exist")
@@ -108,7 +110,7 @@ def _budget(
         burst = services.quotas.burst(QuotaKind.FETCH, context.quota_client())
         if burst is not None:
             bytes_max = min(bytes_max, max(int(burst), 1))
-    return Budget(
+    return ResponseBudget(
         request.max_records,
         bytes_max,
         is_strict=mode == _RECORD_LIMIT,
@@ -116,7 +118,7 @@ def _budget(
     )
 
 
-def _failure(code: ErrorCode, message: str | None) -> ShareFetchResponse:
+def _error_response(code: ErrorCode, message: str | None) -> ShareFetchResponse:
     return ShareFetchResponse(error_code=int(code), error_message=message)
 
 
@@ -125,7 +127,7 @@ def _response(
     context: RequestContext,
     leader: ShareLeader,
     group_id: str,
-    results: Results,
+    results: PartitionResults,
 ) -> ShareFetchResponse:
     topics: dict[Uuid, list[PartitionData]] = {}
     endpoints: dict[int, NodeEndpoint] = {}
@@ -165,5 +167,5 @@ def _response(
 
 
 HANDLER = HandlerSpec(
-    ApiKey.SHARE_FETCH, 1, 2, handle, access=ACCESS, sends_parts=True, charged_later=True
+    ApiKey.SHARE_FETCH, 1, 2, handle, access=ACCESS, sends_parts=True, throttles_in_response=True
 )

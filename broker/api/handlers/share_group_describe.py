@@ -13,7 +13,7 @@ from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.authorizer import authorized_operations
 from broker.api.security.permissions import Permission
 from broker.coordinators.runtime.partitions import by_topic
-from broker.shares.groups.records import StoredCurrent, StoredMember
+from broker.shares.groups.records import CurrentAssignment, StoredMember
 from broker.shares.groups.requests import DescribeShareGroup, ShareGroupDescription
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 _DESCRIBE_TOPIC: Final = Access(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
-    by_handler=True,
+    checked_by_handler=True,
     note="Topics that are assigned to members. Without this right, the group is not described.",
 )
 
@@ -47,11 +47,11 @@ async def handle(
     for group_id in paced(dict.fromkeys(paced(request.group_ids))):
         try:
             group = await services.groups.ask(DescribeShareGroup(group_id))
-            described = _described(group_id, group, services.groups.topics_view().names)
-            for name in paced(_topics(described)):
+            described = _describe_group(group_id, group, services.groups.topics_view().names)
+            for name in paced(_assigned_topics(described)):
                 may_describe.check(name)
         except ProtocolError as error:
-            described = _failed(group_id, error.code, error.message)
+            described = _error_entry(group_id, error.code, error.message)
         else:
             if request.include_authorized_operations:
                 described.authorized_operations = authorized_operations(
@@ -61,7 +61,7 @@ async def handle(
     return ShareGroupDescribeResponse(groups=groups)
 
 
-def _described(
+def _describe_group(
     group_id: str, group: ShareGroupDescription, names: Mapping[Uuid, str]
 ) -> DescribedGroup:
     return DescribedGroup(
@@ -75,7 +75,7 @@ def _described(
 
 
 def _member(
-    member_id: str, member: StoredMember, current: StoredCurrent, names: Mapping[Uuid, str]
+    member_id: str, member: StoredMember, current: CurrentAssignment, names: Mapping[Uuid, str]
 ) -> Member:
     """Describe a member. A deleted topic has no name, and is omitted from the assignment."""
     topics = [
@@ -94,11 +94,11 @@ def _member(
     )
 
 
-def _topics(group: DescribedGroup) -> set[str]:
+def _assigned_topics(group: DescribedGroup) -> set[str]:
     return {t.topic_name for member in group.members for t in member.assignment.topic_partitions}
 
 
-def _failed(group_id: str, code: ErrorCode, message: str | None) -> DescribedGroup:
+def _error_entry(group_id: str, code: ErrorCode, message: str | None) -> DescribedGroup:
     return DescribedGroup(error_code=int(code), error_message=message, group_id=group_id)
 
 
@@ -107,7 +107,7 @@ def fail(
 ) -> ShareGroupDescribeResponse:
     """Return a response with the same error for every group."""
     return ShareGroupDescribeResponse(
-        groups=[_failed(group_id, code, message) for group_id in paced(request.group_ids)]
+        groups=[_error_entry(group_id, code, message) for group_id in paced(request.group_ids)]
     )
 
 

@@ -10,7 +10,7 @@ from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
 from broker.coordinators.runtime.partitions import by_topic
 from broker.coordinators.runtime.responses import respond_when_done
-from broker.shares.groups import share_groups  # noqa: F401  (for `load_later`)
+from broker.shares.groups import share_groups  # noqa: F401  (for `preload_handlers`)
 from broker.shares.groups.requests import ShareHeartbeat, ShareHeartbeatResult
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
@@ -25,7 +25,7 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_DESCRIBE_TOPIC: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC, by_handler=True)
+_DESCRIBE_TOPIC: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC, checked_by_handler=True)
 
 
 def handle(
@@ -45,10 +45,10 @@ def handle(
         topics=None if topics is None else tuple(topics),
     )
     future = services.share_groups.open().heartbeat(heartbeat)
-    return respond_when_done(future, _succeed, partial(fail, request, context.api_version))
+    return respond_when_done(future, _success_response, partial(fail, request, context.api_version))
 
 
-def _succeed(result: ShareHeartbeatResult) -> ShareGroupHeartbeatResponse:
+def _success_response(result: ShareHeartbeatResult) -> ShareGroupHeartbeatResponse:
     assignment = None
     if result.assignment is not None:
         assignment = Assignment(

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 MEMBER_ID_CHARACTERS_MAX: Final = 36
 """The maximum length of a member id, which is that of a UUID, as in Kafka."""
 
-_READ_TOPIC: Final = Access(Operation.READ, ResourceType.TOPIC, by_handler=True)
+_READ_TOPIC: Final = Access(Operation.READ, ResourceType.TOPIC, checked_by_handler=True)
 ACCESS: Final = (Access(Operation.READ, ResourceType.GROUP), _READ_TOPIC)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from broker.api.configs.entries import of_report
+from broker.api.configs.entries import report_entry
 from broker.api.security.access import Operation, ResourceType
 from ottla.core.health.silence import Reading, Silence
 from storage.process.slicing import paced
@@ -42,10 +42,12 @@ def silence_entries(
         fetch_ms = sessions.silent_ms(
             fetcher, by_fetcher.get(fetcher, ()), keys, services.clock.now_ms()
         )
-        yield of_report(name, _silence(services, group_id, reading, fetch_ms).encode())
+        yield report_entry(name, _measure_silence(services, group_id, reading, fetch_ms).encode())
 
 
-def _silence(services: BrokerServices, group_id: str, reading: Reading, fetch_ms: int) -> Silence:
+def _measure_silence(
+    services: BrokerServices, group_id: str, reading: Reading, fetch_ms: int
+) -> Silence:
     """Combine the time since the last fetch with what only the group's coordinator knows."""
     owner = services.groups.partition_of(group_id)
     machine = None if owner is None else services.groups.runtime.machine_at(owner.index)

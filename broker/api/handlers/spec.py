@@ -108,10 +108,10 @@ class HandlerSpec:
     it, the connection is closed, as in Kafka. The response header has no tagged fields."""
     sends_parts: bool = False
     """Whether the response may hold slices of log files."""
-    charged_later: bool = False
+    throttles_in_response: bool = False
     """Whether the quota is charged only when the response is created. The response then contains
     the time for which the client has to pause."""
-    borrows: bool = False
+    borrows_records: bool = False
     """Whether the request borrows its records from the receive buffer until the handler returns."""
     quota: QuotaKind | None = None
     """The quota against which the size of the request counts."""
@@ -127,7 +127,7 @@ class HandlerSpec:
         return self
 
 
-class RareHandler:
+class LazyHandler:
     """The table entry of an API whose module is loaded by the first request that needs it.
 
     This saves a third of the CPU time until a node first responds. To measure it, call `load_all`
@@ -156,5 +156,5 @@ class RareHandler:
         return found
 
 
-Handler: TypeAlias = HandlerSpec | RareHandler
+Handler: TypeAlias = HandlerSpec | LazyHandler
 """An entry of the table of supported APIs."""

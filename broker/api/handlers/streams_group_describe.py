@@ -28,7 +28,7 @@ from broker.coordinators.groups.streams.topology import (
     Tasks,
     by_subtopology,
 )
-from broker.coordinators.runtime.responses import outcomes_of
+from broker.coordinators.runtime.responses import submit_each
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import streams_group_describe_response as wire
@@ -39,12 +39,12 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-NOT_STORED: Final = 1
-AVAILABLE: Final = 3
+DESCRIPTION_NOT_STORED: Final = 1
+DESCRIPTION_AVAILABLE: Final = 3
 _DESCRIBE_TOPIC: Final = Access(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
-    by_handler=True,
+    checked_by_handler=True,
     note="All topics of the topology. Without this right, the group is not described.",
 )
 
@@ -56,7 +56,7 @@ def handle(
         return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
     check_level(services.metadata.state)
     group_ids = list(dict.fromkeys(paced(request.group_ids)))
-    outcomes = outcomes_of(group_ids, lambda i: services.groups.ask(DescribeStreams(i)))
+    outcomes = submit_each(group_ids, lambda i: services.groups.ask(DescribeStreams(i)))
     return _respond(services, context, request, outcomes)
 
 
@@ -76,14 +76,14 @@ async def _respond(
             for name in paced(group.topology.topics):
                 may_describe.check(name)
         except ProtocolError as error:
-            groups.append(_failed(group_id, error.code, error.message))
+            groups.append(_error_entry(group_id, error.code, error.message))
             continue
-        described = _described(group, configuration)
+        described = _describe_group(group, configuration)
         if request.include_topology_description:
-            described.topology_description_status = NOT_STORED
+            described.topology_description_status = DESCRIPTION_NOT_STORED
             if group.description is not None:
-                described.topology_description_status = AVAILABLE
-                described.topology_description = _description(unpack(group.description))
+                described.topology_description_status = DESCRIPTION_AVAILABLE
+                described.topology_description = _topology_description(unpack(group.description))
         if request.include_authorized_operations:
             described.authorized_operations = authorized_operations(
                 services.authorizer, context.session, ResourceType.GROUP, group_id
@@ -92,14 +92,14 @@ async def _respond(
     return wire.StreamsGroupDescribeResponse(groups=groups)
 
 
-def _described(group: StreamsGroup, configuration: Configuration) -> wire.DescribedGroup:
+def _describe_group(group: StreamsGroup, configuration: Configuration) -> wire.DescribedGroup:
     parts = [
         wire.Subtopology(
             part.subtopology_id,
             list(part.sources),
             list(part.repartition_sinks),
-            [_topic(topic, configuration) for topic in part.changelogs],
-            [_topic(topic, configuration) for topic in part.repartition_sources],
+            [_topic_info(topic, configuration) for topic in part.changelogs],
+            [_topic_info(topic, configuration) for topic in part.repartition_sources],
         )
         for part in group.topology.subtopologies
     ]
@@ -114,7 +114,7 @@ def _described(group: StreamsGroup, configuration: Configuration) -> wire.Descri
     )
 
 
-def _topic(topic: ManagedTopic, configuration: Configuration) -> wire.TopicInfo:
+def _topic_info(topic: ManagedTopic, configuration: Configuration) -> wire.TopicInfo:
     count = configuration.partition_counts.get(topic.name, topic.partition_count)
     configs = [wire.KeyValue(*config) for config in topic.configs]
     return wire.TopicInfo(topic.name, count, topic.replication_factor, configs)
@@ -133,14 +133,14 @@ def _member(group: StreamsGroup, member_id: str) -> wire.Member:
         process_id=member.process_id,
         user_endpoint=None if member.endpoint is None else wire.Endpoint(*member.endpoint),
         client_tags=[wire.KeyValue(*tag) for tag in member.tags],
-        task_offsets=_offsets(group.unstored.task_offsets.get(member_id, {})),
-        task_end_offsets=_offsets(group.unstored.task_end_offsets.get(member_id, {})),
+        task_offsets=_task_offsets(group.transient.task_offsets.get(member_id, {})),
+        task_end_offsets=_task_offsets(group.transient.task_end_offsets.get(member_id, {})),
         assignment=_assignment(current.assigned),
         target_assignment=_assignment(group.targets.get(member_id, NO_TASKS)),
     )
 
 
-def _offsets(offsets: TaskOffsets) -> list[wire.TaskOffset]:
+def _task_offsets(offsets: TaskOffsets) -> list[wire.TaskOffset]:
     return [wire.TaskOffset(*task, offset) for task, offset in offsets.items()]
 
 
@@ -151,26 +151,30 @@ def _assignment(tasks: Tasks) -> wire.Assignment:
     )
 
 
-def _description(description: stored.TopologyDescription) -> wire.TopologyDescription:
+def _topology_description(description: stored.TopologyDescription) -> wire.TopologyDescription:
     return wire.TopologyDescription(
         [
-            wire.TopologyDescriptionSubtopology(part.subtopology_id, list(map(_node, part.nodes)))
+            wire.TopologyDescriptionSubtopology(
+                part.subtopology_id, list(map(_topology_node, part.nodes))
+            )
             for part in description.subtopologies
         ],
         [
-            wire.TopologyDescriptionGlobalStore(_node(store.source), _node(store.processor))
+            wire.TopologyDescriptionGlobalStore(
+                _topology_node(store.source), _topology_node(store.processor)
+            )
             for store in description.global_stores
         ],
     )
 
 
-def _node(node: stored.TopologyDescriptionNode) -> wire.TopologyDescriptionNode:
+def _topology_node(node: stored.TopologyDescriptionNode) -> wire.TopologyDescriptionNode:
     return wire.TopologyDescriptionNode(
         node.name, node.node_type, node.source_topics, node.sink_topic, node.stores, node.successors
     )
 
 
-def _failed(group_id: str, code: ErrorCode, message: str | None) -> wire.DescribedGroup:
+def _error_entry(group_id: str, code: ErrorCode, message: str | None) -> wire.DescribedGroup:
     return wire.DescribedGroup(error_code=int(code), error_message=message, group_id=group_id)
 
 
@@ -179,7 +183,7 @@ def fail(
 ) -> wire.StreamsGroupDescribeResponse:
     """Return a response with the same error for every group."""
     return wire.StreamsGroupDescribeResponse(
-        groups=[_failed(group_id, code, message) for group_id in paced(request.group_ids)]
+        groups=[_error_entry(group_id, code, message) for group_id in paced(request.group_ids)]
     )
 
 

@@ -20,7 +20,7 @@ from broker.api.security.forwarded import ON_DEMAND_CATCH_UP_MS
 from broker.api.security.permissions import Permission
 from broker.control.requests import NewTopic
 from broker.coordinators.groups.modern.reconciliation import WAITING_INTERVAL_MS
-from broker.coordinators.groups.streams.configuration import Status, some_of
+from broker.coordinators.groups.streams.configuration import Status, abbreviated_list
 from broker.coordinators.groups.streams.endpoints import EndpointRow
 from broker.coordinators.groups.streams.requests import (
     StreamsHeartbeat,
@@ -61,14 +61,17 @@ Clients of version 0 use neither. Later clients use the lag only for warm-up tas
 assignment has.
 """
 _DESCRIBE_TOPIC: Final = Access(
-    Operation.DESCRIBE, ResourceType.TOPIC, by_handler=True, note="All topics of the topology."
+    Operation.DESCRIBE,
+    ResourceType.TOPIC,
+    checked_by_handler=True,
+    note="All topics of the topology.",
 )
 _CREATE_TOPIC: Final = Access(
     Operation.CREATE,
     ResourceType.TOPIC,
     or_cluster=Operation.CREATE,
-    by_handler=True,
-    hides=True,
+    checked_by_handler=True,
+    omits_unauthorized=True,
     note="Missing repartition and changelog topics. Without this right, the group waits for them.",
 )
 
@@ -79,7 +82,7 @@ def handle(
     if not services.settings.groups.allows("streams"):
         return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
     check_level(services.metadata.state)
-    heartbeat = _heartbeat(context, request)
+    heartbeat = _parse_heartbeat(context, request)
     if heartbeat.topology is not None:
         may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
         for name in paced(heartbeat.topology.topics):
@@ -87,7 +90,9 @@ def handle(
     return _respond(services, context, request, services.groups.ask(heartbeat))
 
 
-def _heartbeat(context: RequestContext, request: StreamsGroupHeartbeatRequest) -> StreamsHeartbeat:
+def _parse_heartbeat(
+    context: RequestContext, request: StreamsGroupHeartbeatRequest
+) -> StreamsHeartbeat:
     endpoint, tags = request.user_endpoint, request.client_tags
     timeout_ms = request.rebalance_timeout_ms
     _check_count(len(tags or ()), TAGS_MAX, "client tags")
@@ -101,19 +106,19 @@ def _heartbeat(context: RequestContext, request: StreamsGroupHeartbeatRequest) -
         rack_id=request.rack_id,
         rebalance_timeout_ms=None if timeout_ms < 0 else timeout_ms,
         topology=None if request.topology is None else checked_topology(request.topology),
-        owned=_owned(request),
+        owned=_owned_tasks(request),
         process_id=request.process_id,
         endpoint=None if endpoint is None else (endpoint.host, endpoint.port),
         endpoint_epoch=request.endpoint_information_epoch,
         tags=None if tags is None else tuple(sorted({t.key: t.value for t in tags}.items())),
-        task_offsets=_offsets(request.task_offsets),
-        task_end_offsets=_offsets(request.task_end_offsets),
+        task_offsets=_task_offsets(request.task_offsets),
+        task_end_offsets=_task_offsets(request.task_end_offsets),
         wants_shutdown=request.shutdown_application,
         can_describe=context.api_version >= 1,
     )
 
 
-def _owned(request: StreamsGroupHeartbeatRequest) -> Tasks | None:
+def _owned_tasks(request: StreamsGroupHeartbeatRequest) -> Tasks | None:
     active, standby, warmup = request.active_tasks, request.standby_tasks, request.warmup_tasks
     if active is None and standby is None and warmup is None:
         return None
@@ -126,7 +131,7 @@ def _owned(request: StreamsGroupHeartbeatRequest) -> Tasks | None:
     return tasks_of(active, standby + warmup)
 
 
-def _offsets(offsets: list[TaskOffset] | None) -> TaskOffsets | None:
+def _task_offsets(offsets: list[TaskOffset] | None) -> TaskOffsets | None:
     if offsets is None:
         return None
     _check_count(len(offsets), TASKS_MAX, "task offsets")
@@ -151,7 +156,7 @@ async def _respond(
     except ProtocolError as error:
         return fail(request, context.api_version, error.code, error.message)
     if result.missing_topics:
-        if failure := await _create(services, context, result.missing_topics):
+        if failure := await _create_missing_topics(services, context, result.missing_topics):
             statuses = dict(result.statuses)
             statuses[Status.MISSING_INTERNAL_TOPICS] += f"; {failure}"
             result = replace(result, statuses=statuses)
@@ -161,26 +166,26 @@ async def _respond(
     return _response(request.member_id, context.api_version, result)
 
 
-def _refused(
+def _unauthorized_topics(
     services: BrokerServices, context: RequestContext, missing: Sequence[ManagedTopic]
 ) -> list[str]:
     may_create = Permission(services.authorizer, context.session, _CREATE_TOPIC)
     return [topic.name for topic in missing if not may_create.covers(topic.name)]
 
 
-async def _create(
+async def _create_missing_topics(
     services: BrokerServices, context: RequestContext, missing: Sequence[ManagedTopic]
 ) -> str | None:
     """Create some of the topics. Returns the reason of a failure, or None."""
-    refused = _refused(services, context, missing)
+    refused = _unauthorized_topics(services, context, missing)
     if not refused and not services.authorizer.allows_all:
         try:
             await services.controller.catch_up.wait(ON_DEMAND_CATCH_UP_MS)
         except ProtocolError as error:
             return error.message
-        refused = _refused(services, context, missing)
+        refused = _unauthorized_topics(services, context, missing)
     if refused:
-        return f"Unauthorized to CREATE on topics {some_of(refused)}."
+        return f"Unauthorized to CREATE on topics {abbreviated_list(refused)}."
     quota = MutationQuota(services.quotas, context.quota_client(), is_strict=True)
     failure = None
     topics: list[NewTopic] = []
@@ -229,11 +234,13 @@ def _response(
         response.standby_tasks = [wire.TaskIds(*ids) for ids in by_subtopology(tasks, STANDBY)]
         response.warmup_tasks = []
     if result.endpoints is not None:
-        response.partitions_by_user_endpoint = [_endpoint(row) for row in paced(result.endpoints)]
+        response.partitions_by_user_endpoint = [
+            _endpoint_partitions(row) for row in paced(result.endpoints)
+        ]
     return response
 
 
-def _endpoint(row: EndpointRow) -> wire.EndpointToPartitions:
+def _endpoint_partitions(row: EndpointRow) -> wire.EndpointToPartitions:
     return wire.EndpointToPartitions(
         wire.Endpoint(*row.endpoint),
         [wire.TopicPartition(*topic) for topic in row.active],

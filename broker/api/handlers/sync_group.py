@@ -38,10 +38,12 @@ def handle(
         protocol=request.protocol_name,
         assignments={entry.member_id: entry.assignment for entry in paced(request.assignments)},
     )
-    return respond_when_done(services.groups.sync(sync), _synced, partial(fail, request, version))
+    return respond_when_done(
+        services.groups.sync(sync), _sync_response, partial(fail, request, version)
+    )
 
 
-def _synced(result: SyncResult) -> SyncGroupResponse:
+def _sync_response(result: SyncResult) -> SyncGroupResponse:
     return SyncGroupResponse(
         protocol_type=result.protocol_type,
         protocol_name=result.protocol,

@@ -21,8 +21,8 @@ from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.coordinators.groups.requests import CommitRequest, OffsetToCommit
 from broker.coordinators.runtime.internal_topic import TOPIC
-from broker.coordinators.runtime.replicated_partition import translate
-from broker.coordinators.transactions.admission import ATTEMPTS_MAX, client_code
+from broker.coordinators.runtime.replicated_partition import to_coordinator_error
+from broker.coordinators.transactions.admission import ATTEMPTS_MAX, producer_error_code
 from broker.coordinators.transactions.interfaces import TopicPartition
 from broker.coordinators.transactions.requests import ProducerIdentity
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -38,9 +38,9 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_BY_ID = 6
-_IMPLICIT = 5
-_ABORTABLE = 4
+_TOPIC_ID_VERSION = 6
+_IMPLICIT_ADD_VERSION = 5
+_ABORTABLE_VERSION = 4
 
 
 def handle(
@@ -54,7 +54,7 @@ def handle(
     offsets: list[OffsetToCommit] = []
     codes: list[ErrorCode | None] = []  # one per partition; None if it is to be committed
     state = services.metadata.state
-    by_id = version >= _BY_ID
+    by_id = version >= _TOPIC_ID_VERSION
     for requested in paced(request.topics):
         topic = state.topics.get(requested.topic_id) if by_id else state.topic_named(requested.name)
         if topic is None and by_id:
@@ -115,13 +115,15 @@ async def _commit(
     connections = services.transactions.offset_connections
     identity = ProducerIdentity(request.producer_id, request.producer_epoch)
     check_not_late(connections, context, request.transactional_id, identity)
-    await _wait_admitted(services, context, request, (TOPIC, coordinator_partition.index))
+    await _wait_until_in_transaction(
+        services, context, request, (TOPIC, coordinator_partition.index)
+    )
     # The producer may have repeated the request meanwhile, and begun its next transaction.
     check_not_late(connections, context, request.transactional_id, identity)
     return await groups.commit_in_transaction(commit, request.producer_id, request.producer_epoch)
 
 
-async def _wait_admitted(
+async def _wait_until_in_transaction(
     services: BrokerServices,
     context: RequestContext,
     request: TxnOffsetCommitRequest,
@@ -136,14 +138,14 @@ async def _wait_admitted(
     for _ in range(ATTEMPTS_MAX):
         try:
             partition = services.replicas.partition(*key)
-            if not services.admissions.verifies and version < _IMPLICIT:
+            if not services.admissions.verifies and version < _IMPLICIT_ADD_VERSION:
                 return
             admission = partition.begin_admission(
                 request.producer_id, request.producer_epoch, even_if_open=even_if_open
             )
         except ProtocolError as error:
             # After an error about a leader, clients do not look for the group's coordinator again.
-            raise translate(error) from error
+            raise to_coordinator_error(error) from error
         if admission is None:
             return
         try:
@@ -152,25 +154,29 @@ async def _wait_admitted(
                 request.producer_id,
                 request.producer_epoch,
                 [key],
-                verify_only=version < _IMPLICIT,
+                verify_only=version < _IMPLICIT_ADD_VERSION,
             )
             is_admitted = partition.admissions.is_admitted(admission)
         finally:
             partition.admissions.end(admission)
         code = codes[key]
         if code is not ErrorCode.NONE:
-            raise ProtocolError(_offset_code(code, version))
+            raise ProtocolError(_group_error_code(code, version))
         if is_admitted:
             return
-    raise ProtocolError(_offset_code(ErrorCode.CONCURRENT_TRANSACTIONS, version))
+    raise ProtocolError(_group_error_code(ErrorCode.CONCURRENT_TRANSACTIONS, version))
 
 
-def _offset_code(code: ErrorCode, version: int) -> ErrorCode:
+def _group_error_code(code: ErrorCode, version: int) -> ErrorCode:
     """Translate an error of the transaction coordinator into one of a group coordinator."""
-    code = client_code(code, is_implicit=version >= _IMPLICIT, is_abortable=version >= _ABORTABLE)
+    code = producer_error_code(
+        code,
+        is_implicit=version >= _IMPLICIT_ADD_VERSION,
+        is_abortable=version >= _ABORTABLE_VERSION,
+    )
     if code is ErrorCode.NOT_ENOUGH_REPLICAS:
         return ErrorCode.COORDINATOR_NOT_AVAILABLE
-    if code is ErrorCode.CONCURRENT_TRANSACTIONS and version < _IMPLICIT:
+    if code is ErrorCode.CONCURRENT_TRANSACTIONS and version < _IMPLICIT_ADD_VERSION:
         return ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
     return code
 

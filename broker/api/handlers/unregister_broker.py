@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.visible_topics import DESCRIBABLE, VisibleTopics
-from broker.control.commands import ask
+from broker.api.security.visible_topics import DESCRIBE_TOPIC, VisibleTopics
+from broker.control.commands import await_controller
 from ottla.core.errors import ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.unregister_broker_request import UnregisterBrokerRequest
@@ -21,18 +21,20 @@ from ottla.protocol.messages.unregister_broker_response import UnregisterBrokerR
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-WAIT_MS: Final = 30_000
+CONTROLLER_TIMEOUT_MS: Final = 30_000
 
 
 async def handle(
     services: BrokerServices, context: RequestContext, request: UnregisterBrokerRequest
 ) -> UnregisterBrokerResponse:
-    call = services.controller.partitions.unregister_broker(request.broker_id, WAIT_MS)
+    call = services.controller.partitions.unregister_broker(
+        request.broker_id, CONTROLLER_TIMEOUT_MS
+    )
     try:
-        await ask(call, WAIT_MS)
+        await await_controller(call, CONTROLLER_TIMEOUT_MS)
     except ProtocolError as error:
         topics = services.metadata.state.topic_ids
-        visible = VisibleTopics(services.authorizer, context.session, topics, DESCRIBABLE)
+        visible = VisibleTopics(services.authorizer, context.session, topics, DESCRIBE_TOPIC)
         message = error.message and visible.text(error.message)
         return UnregisterBrokerResponse(error_code=int(error.code), error_message=message)
     return UnregisterBrokerResponse(error_message=None)

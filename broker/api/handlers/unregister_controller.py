@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import ask
+from broker.control.commands import await_controller
 from controller.metadata.rules import level_fault
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
@@ -21,7 +21,7 @@ from ottla.protocol.messages.unregister_controller_response import UnregisterCon
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-WAIT_MS: Final = 20_000
+CONTROLLER_TIMEOUT_MS: Final = 20_000
 """How long a response waits for the controller. The request has no time-out of its own."""
 
 
@@ -33,9 +33,9 @@ async def handle(
         return UnregisterControllerResponse(
             error_code=int(ErrorCode.UNSUPPORTED_VERSION), error_message=fault
         )
-    call = services.controller.voters.unregister(request.controller_id, WAIT_MS)
+    call = services.controller.voters.unregister(request.controller_id, CONTROLLER_TIMEOUT_MS)
     try:
-        await ask(call, WAIT_MS)
+        await await_controller(call, CONTROLLER_TIMEOUT_MS)
     except ProtocolError as error:
         return UnregisterControllerResponse(error_code=int(error.code), error_message=error.message)
     return UnregisterControllerResponse(error_message=None)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.control.commands import ask, bounded_timeout
+from broker.control.commands import await_controller, bounded_timeout
 from controller.decisions.bounds import check_count
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -48,7 +48,7 @@ async def handle(
             validate_only=request.validate_only,
             timeout_ms=timeout_ms,
         )
-        await ask(call, timeout_ms)
+        await await_controller(call, timeout_ms)
     except ProtocolError as error:
         return fail(request, version, error.code, error.message)
     return fail(request, version, ErrorCode.NONE, None)

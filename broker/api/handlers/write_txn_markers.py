@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.coordinators.runtime.responses import outcomes_of
+from broker.coordinators.runtime.responses import submit_each
 from broker.coordinators.transactions.interfaces import TopicPartition
-from broker.coordinators.transactions.records import VERSION_BUMPING
+from broker.coordinators.transactions.records import TRANSACTION_VERSION_2
 from broker.replication.interfaces import TransactionMarker
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -44,13 +44,13 @@ async def handle(
             requested.producer_epoch,
             requested.coordinator_epoch,
             is_commit=requested.transaction_result,
-            is_bumped=requested.transaction_version >= VERSION_BUMPING,
+            is_bumped=requested.transaction_version >= TRANSACTION_VERSION_2,
         )
         written = services.markers.write(marker, _partitions(requested), ErrorCode.POLICY_VIOLATION)
         return asyncio.ensure_future(written)
 
     results = []
-    async for requested, codes in outcomes_of(request.markers, write):
+    async for requested, codes in submit_each(request.markers, write):
         if isinstance(codes, ProtocolError):
             raise codes
         results.append(_result(requested, codes))

@@ -18,17 +18,22 @@ from functools import partial
 from typing import Any, Final, Protocol
 
 from broker.api.network.client_log import ClientLog
-from broker.api.network.proxy_protocol import Network, is_trusted, read_client, refuse_header
+from broker.api.network.proxy_protocol import (
+    Network,
+    is_trusted,
+    read_client_address,
+    refuse_header,
+)
 from broker.ports.addresses import Address
-from broker.ports.fair_share import Holders
-from broker.ports.listening import Backlog
+from broker.ports.fair_share import ItemsByOwner
+from broker.ports.listening import BacklogAcceptor
 from broker.tls.transport import accept as accept_tls
 from ottla.core.errors import DecodeError
 
 logger = logging.getLogger(__name__)
 
 HANDSHAKE_SECONDS_MAX: Final = 10.0
-_PAUSE_SECONDS: Final = 1.0
+_ACCEPT_RETRY_SECONDS: Final = 1.0
 """The pause after a failed accept. Most often, the process has no file descriptors left."""
 _CLOSING_TURNS: Final = 3
 """How many turns of the loop an ended connection needs to release its descriptor."""
@@ -105,8 +110,8 @@ class Acceptor:
         self._handshakes_max = handshakes_max
         self._descriptors = descriptors
         self._proxies = proxies
-        self._can_hang = context is not None or bool(proxies)
-        self._handshakes: Holders[Handshake] = Holders()
+        self._has_handshakes = context is not None or bool(proxies)
+        self._handshakes: ItemsByOwner[Handshake] = ItemsByOwner()
         self._start_task = start_task
         self._client_log = client_log
         self._accepting: list[asyncio.Future[Any]] = []
@@ -128,7 +133,7 @@ class Acceptor:
                 listening.close()
 
     async def _accept(self, listening: socket.socket) -> None:
-        backlog = Backlog(listening)
+        backlog = BacklogAcceptor(listening)
         has_failed = False
         while True:
             try:
@@ -139,7 +144,7 @@ class Acceptor:
                         "listener %s cannot accept connections: %s", self._listener_name, error
                     )
                 has_failed = True
-                await asyncio.sleep(_PAUSE_SECONDS)
+                await asyncio.sleep(_ACCEPT_RETRY_SECONDS)
                 continue
             has_failed = False
             peer = Address(str(host), int(port))
@@ -148,21 +153,21 @@ class Acceptor:
                 client.close()
                 self._warn(peer, f"refused: {refusal}")
                 continue
-            if self._can_hang and len(self._handshakes) >= self._handshakes_max:
-                oldest = next(iter(self._handshakes.of_largest_owner()))
-                self._count(oldest, None)
+            if self._has_handshakes and len(self._handshakes) >= self._handshakes_max:
+                oldest = next(iter(self._handshakes.items_of_largest_owner()))
+                self._track_handshake(oldest, None)
                 oldest.displace()
             handshake = Handshake()
-            if (task := self._start_task(self._shake_hands(handshake, client, peer))) is None:
+            if (task := self._start_task(self._run_handshake(handshake, client, peer))) is None:
                 client.close()
                 return
             handshake.task = task
-            self._count(handshake, peer.host)
+            self._track_handshake(handshake, peer.host)
             for _ in range(0 if refusal is None else _CLOSING_TURNS):
                 await asyncio.sleep(0)  # or else a burst would use the descriptors of the logs
 
-    def _count(self, handshake: Handshake, address: str | None) -> None:
-        if self._can_hang:
+    def _track_handshake(self, handshake: Handshake, address: str | None) -> None:
+        if self._has_handshakes:
             self._descriptors.note_handshake(handshake, address)
         if address is None:
             self._handshakes.discard(handshake)
@@ -173,7 +178,7 @@ class Acceptor:
         client = f"client at {peer} on listener {self._listener_name}:"
         self._client_log.warning(peer.host, client, what)
 
-    async def _shake_hands(
+    async def _run_handshake(
         self, handshake: Handshake, client: socket.socket, peer: Address
     ) -> None:
         loop = asyncio.get_running_loop()
@@ -184,8 +189,8 @@ class Acceptor:
                 client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 if is_trusted(peer.host, self._proxies):
                     async with asyncio.timeout(HANDSHAKE_SECONDS_MAX):
-                        peer = await read_client(client) or peer
-                    self._count(handshake, peer.host)
+                        peer = await read_client_address(client) or peer
+                    self._track_handshake(handshake, peer.host)
                 elif self._context is not None:
                     deadline = loop.time() + HANDSHAKE_SECONDS_MAX
                     async with asyncio.timeout_at(deadline):
@@ -205,14 +210,14 @@ class Acceptor:
         except Exception:
             logger.exception("client at %s: accepting the connection failed unexpectedly", peer)
         finally:
-            self._count(handshake, None)
+            self._track_handshake(handshake, None)
 
 
 def _close(listening: socket.socket, _: asyncio.Future[Any]) -> None:
     listening.close()
 
 
-_FAULTS: Final = {
+_HANDSHAKE_FAULTS: Final = {
     "HTTP_REQUEST": "the client speaks HTTP without TLS",
     "WRONG_VERSION_NUMBER": "the client does not speak TLS; set its security.protocol to SSL or "
     "SASL_SSL",
@@ -230,4 +235,4 @@ def handshake_fault(error: Exception) -> str:
     """Return why the handshake failed, in words for the client's owner, or else in
     OpenSSL's words.
     """
-    return _FAULTS.get(getattr(error, "reason", None) or "", str(error))
+    return _HANDSHAKE_FAULTS.get(getattr(error, "reason", None) or "", str(error))

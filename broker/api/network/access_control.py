@@ -11,7 +11,7 @@ from broker.api.network.needs import is_call_without_controller
 from broker.api.network.refusals import error_response, with_refusals
 from broker.api.security.authorizer import Authorizer
 from broker.api.security.forwarded import catch_up_ms
-from broker.api.security.permissions import may_do_all, permitted
+from broker.api.security.permissions import is_fully_authorized, split_by_permission
 from ottla.core.identifiers import Uuid
 from ottla.protocol.message import Message
 from storage.process.slicing import check_after_pauses
@@ -34,8 +34,8 @@ class AccessControl:
 
     def is_permitted(self, route: Route, request: Message) -> bool:
         """Return whether the client has all rights that the handler declares for this request."""
-        authorizer, checks = self._services.authorizer, route.row.access_checks[route.version]
-        return may_do_all(authorizer, route.session, checks, request, self._topic_name)
+        authorizer, checks = self._services.authorizer, route.api_entry.access_checks[route.version]
+        return is_fully_authorized(authorizer, route.session, checks, request, self._topic_name)
 
     def handle_forwarded(
         self, authorizer: Authorizer, exchange: Exchange, context: RequestContext
@@ -44,8 +44,8 @@ class AccessControl:
 
         A request that is refused as a whole needs no controller, and does not wait.
         """
-        access, version = exchange.route.row.spec.access, exchange.route.version
-        permitted_part, _ = permitted(
+        access, version = exchange.route.api_entry.spec.access, exchange.route.version
+        permitted_part, _ = split_by_permission(
             authorizer, context.session, access, exchange.request, version, self._topic_name
         )
         if permitted_part is None or is_call_without_controller(context.api_key, exchange.request):
@@ -62,9 +62,9 @@ class AccessControl:
         self, services: BrokerServices, exchange: Exchange, context: RequestContext
     ) -> Reply[Response]:
         """Pass the permitted part of a request to the handler, and add refusals for the rest."""
-        spec, version = exchange.route.row.spec, exchange.route.version
+        spec, version = exchange.route.api_entry.spec, exchange.route.version
         authorizer = services.authorizer
-        request, refused = permitted(
+        request, refused = split_by_permission(
             authorizer, context.session, spec.access, exchange.request, version, self._topic_name
         )
         # The handler runs first. If the client expects no response, a refusal closes the

@@ -53,7 +53,7 @@ class NodeAccount:
         """Return whether a connection that already has waiting requests may serve one more."""
         return self.requests < self.requests_max and self.bytes < self.bytes_max
 
-    def maybe_take_bytes(self, count: int) -> bool:
+    def try_reserve_bytes(self, count: int) -> bool:
         """Reserve `count` bytes for a large frame if they fit, or if no bytes are in use."""
         if self.bytes and self.bytes + count > self.bytes_max:
             return False
@@ -75,7 +75,7 @@ class NodeAccount:
                 callback()
 
 
-ASSURED_PART: Final = 128
+GUARANTEED_SHARE_DIVISOR: Final = 128
 """Each owner can use the node's limits divided by this number, whatever the others use. By default,
 that is 512 requests and 2 MiB.
 """
@@ -100,23 +100,23 @@ class OwnerAccount:
         self._is_queued = False
 
     def has_capacity(self) -> bool:
-        return self._node.has_capacity() or self._is_assured(0)
+        return self._node.has_capacity() or self._fits_guaranteed_share(0)
 
-    def maybe_take_bytes(self, count: int) -> bool:
+    def try_reserve_bytes(self, count: int) -> bool:
         node = self._node
-        if self._is_assured(count):
+        if self._fits_guaranteed_share(count):
             node.bytes += count
-        elif self._exceeds_share(count) or not node.maybe_take_bytes(count):
+        elif self._exceeds_share(count) or not node.try_reserve_bytes(count):
             return False
         self._bytes += count
         return True
 
-    def give_bytes(self, count: int) -> None:
+    def release_bytes(self, count: int) -> None:
         self._bytes -= count
         self._node.bytes -= count
         if self._node.waiting or self._waiting:
             self._node.wake()
-            if self._is_assured(0):
+            if self._fits_guaranteed_share(0):
                 self._wake()
 
     def enter(self, request_bytes: int) -> None:
@@ -130,7 +130,7 @@ class OwnerAccount:
         """Remove a request that has its response, or whose response nobody needs."""
         self._requests -= 1
         self._node.requests -= 1
-        self.give_bytes(request_bytes)
+        self.release_bytes(request_bytes)
 
     def call_when_capacity(self, callback: Callable[[], None]) -> None:
         self._waiting.append(callback)
@@ -140,10 +140,10 @@ class OwnerAccount:
             self._is_queued = True
             self._node.call_when_capacity(self._on_node_capacity)
 
-    def _is_assured(self, count: int) -> bool:
+    def _fits_guaranteed_share(self, count: int) -> bool:
         return (
-            self._requests < self._node.requests_max // ASSURED_PART
-            and self._bytes + count < self._node.bytes_max // ASSURED_PART
+            self._requests < self._node.requests_max // GUARANTEED_SHARE_DIVISOR
+            and self._bytes + count < self._node.bytes_max // GUARANTEED_SHARE_DIVISOR
             and self._node.bytes < OVERDRAFT_FACTOR * self._node.bytes_max
         )
 
@@ -154,7 +154,7 @@ class OwnerAccount:
         """
         node = self._node
         free = node.bytes_max - node.bytes - count
-        exceeds_assured_part = self._bytes > node.bytes_max // ASSURED_PART
+        exceeds_assured_part = self._bytes > node.bytes_max // GUARANTEED_SHARE_DIVISOR
         return exceeds_assured_part and self._bytes + count > 2 * free
 
     def _on_node_capacity(self) -> None:

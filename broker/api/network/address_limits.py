@@ -40,7 +40,7 @@ class AddressLimits:
         """Apply a valid value of the setting. `run` looks its new names up."""
         self._by_address, self._by_name = {}, {}
         for host, limit in limits_by_host(text).items():
-            if (address := _canonical(host)) is not None:
+            if (address := _canonical_address(host)) is not None:
                 self._by_address[address] = limit
             else:
                 self._by_name[host] = limit
@@ -51,7 +51,7 @@ class AddressLimits:
         """Return the most connections from this address, or None if it has no limit of its own."""
         if not self._by_address and not self._by_name:
             return None
-        address = _canonical(peer) or peer
+        address = _canonical_address(peer) or peer
         if address in self._by_address:
             return self._by_address[address]
         named = (name for name, found in self._addresses.items() if address in found)
@@ -87,10 +87,10 @@ class AddressLimits:
         else:
             if name in self._by_name:
                 hosts = [str(host) for *_, (host, *_) in found]
-                self._addresses[name] = [_canonical(host) or "" for host in hosts]
+                self._addresses[name] = [_canonical_address(host) or "" for host in hosts]
 
 
-def _canonical(host: str) -> str | None:
+def _canonical_address(host: str) -> str | None:
     """Return the canonical spelling of an address, or None if `host` is a name.
 
     An IPv4 client of an IPv6 socket gets its IPv4 address.

@@ -20,19 +20,19 @@ class BufferPool:
     Only if the next read comes before that, the pool needs another buffer.
     """
 
-    __slots__ = ("_free", "_free_max", "_taken", "_used_max", "spare")
+    __slots__ = ("_free", "_free_max", "_lent_count", "_used_max", "spare")
 
     def __init__(self, free_max: int) -> None:
         self.spare: memoryview | None = None
         self._free: list[memoryview] = []
         self._free_max = free_max
-        self._taken = 0
+        self._lent_count = 0
         """The number of buffers that readers have, including `spare`."""
         self._used_max = UNLIMITED
 
     @property
     def used(self) -> int:
-        return self._taken - (self.spare is not None)
+        return self._lent_count - (self.spare is not None)
 
     @property
     def free_count(self) -> int:
@@ -43,25 +43,25 @@ class BufferPool:
         SMALL_BUFFER_BYTES.
         """
         self._used_max = used_max
-        self._put_spare_away()
+        self._release_spare()
 
     def new_spare(self) -> memoryview:
-        if self._taken >= self._used_max:
+        if self._lent_count >= self._used_max:
             self.spare = memoryview(bytearray(SMALL_BUFFER_BYTES))
         else:
             self.spare = self._free.pop() if self._free else _new_buffer()
-        self._taken += 1
+        self._lent_count += 1
         return self.spare
 
     def release(self, buffer: memoryview, *, is_borrowed: bool = False) -> None:
         """Return a buffer to the pool. `is_borrowed` means that a slice of it is still in use."""
-        self._put_spare_away()
-        self._taken -= 1
+        self._release_spare()
+        self._lent_count -= 1
         is_wanted = len(self._free) < self._free_max and len(buffer) == POOLED_BUFFER_BYTES
         if is_wanted and not is_borrowed:
             self._free.append(buffer)
 
-    def _put_spare_away(self) -> None:
+    def _release_spare(self) -> None:
         """Return the spare buffer to the pool, so that the next read chooses the size of its buffer
         again.
         """

@@ -9,7 +9,7 @@ from ottla.core.clock import Clock
 
 logger = logging.getLogger(__name__)
 
-PAUSE_MS: Final = 60_000
+LOG_INTERVAL_MS: Final = 60_000
 CAUSES_MAX: Final = 1_000
 """How many pairs of address and cause are remembered. Above this limit, the pair whose line was
 logged longest ago is forgotten."""
@@ -48,7 +48,7 @@ class ClientLog:
         now_ms = self._clock.now_ms()
         key = _Failure(host, what)
         logged_ms, suppressed = self._logged.get(key, (None, 0))
-        if logged_ms is not None and now_ms - logged_ms < PAUSE_MS:
+        if logged_ms is not None and now_ms - logged_ms < LOG_INTERVAL_MS:
             self._logged[key] = _LastLine(logged_ms, suppressed + 1)
             return
         more = f" (and {suppressed} times more since the last such line)" if suppressed else ""

@@ -62,7 +62,7 @@ from storage.process.slicing import TURN_MS, current_work
 
 logger = logging.getLogger(__name__)
 
-_LAST_WAIT_MS: Final = 300_000
+_EXPIRED_SESSION_GRACE_MS: Final = 300_000
 """How long a request may wait after the session has expired. A member that waits for its group
 cannot authenticate during that time, which is 5 minutes at most by default."""
 
@@ -117,7 +117,7 @@ class Connection(asyncio.BufferedProtocol):
                 sasl,
                 self._session,
                 self._frames,
-                on_login=self._assign,
+                on_login=self._assign_owner,
                 end_later=self._end_later,
             )
         resume = self._resume
@@ -129,7 +129,7 @@ class Connection(asyncio.BufferedProtocol):
             self._account,
             self._send_buffer,
             on_response=self._on_response,
-            on_failure=self._end_after,
+            on_failure=self._end_after_error,
         )
         self._transport: asyncio.Transport | None = None
         self._received_bytes = 0  # since the connection last let the others run
@@ -172,11 +172,11 @@ class Connection(asyncio.BufferedProtocol):
             log_in_by_certificate(self._host, self._session, transport, self._principal_rules)
         self._account.assign(self._session.host)
         if self._login is None:
-            self._assign()
+            self._assign_owner()
         else:
             self._login.start_deadline(self._loop)
 
-    def _assign(self) -> None:
+    def _assign_owner(self) -> None:
         """Count the connection and its requests for its user."""
         owner = owner_of(self._session.principal, self._session.host)
         self._account.assign(owner)
@@ -196,7 +196,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def _count_received(self, nbytes: int) -> None:
         """Pause after TURN_BYTES. The loop would read a fast peer up to 32 times in a row."""
-        if self._account.large_bytes and not self._session.uses_tls:
+        if self._account.large_frame_bytes and not self._session.uses_tls:
             nbytes //= PLAIN_READ_BYTES_MAX // TURN_BYTES
         self._received_bytes += nbytes
         if self._received_bytes >= TURN_BYTES:
@@ -272,7 +272,7 @@ class Connection(asyncio.BufferedProtocol):
         if self._transport is None or writer is None or self._transport.is_closing():
             return 0
         return (
-            max(self._account.large_bytes, self._frames.pending_bytes)
+            max(self._account.large_frame_bytes, self._frames.pending_bytes)
             + self._responses.memory_bytes
             + writer.held_bytes
             + queued_bytes(self._transport)
@@ -290,7 +290,7 @@ class Connection(asyncio.BufferedProtocol):
         """Close the connection if the client's credential has expired.
 
         A client with SASL may still authenticate again, so its connection closes at its next other
-        request, as in Kafka. Requests that already wait get `_LAST_WAIT_MS` more.
+        request, as in Kafka. Requests that already wait get `_EXPIRED_SESSION_GRACE_MS` more.
         """
         expires_ms = self._session.expires_ms
         if expires_ms is None or now_ms < expires_ms or self._is_ending:
@@ -298,7 +298,7 @@ class Connection(asyncio.BufferedProtocol):
         if self._login is None:
             self._responses.discard()
             self.end("the client's certificate has expired")
-        elif self._responses.slots and now_ms - expires_ms >= _LAST_WAIT_MS:
+        elif self._responses.slots and now_ms - expires_ms >= _EXPIRED_SESSION_GRACE_MS:
             self._responses.discard()
             self.end("its session expired while a request waited")
 
@@ -355,7 +355,7 @@ class Connection(asyncio.BufferedProtocol):
         try:
             self._serve_round()
         except Exception as error:
-            self._end_after(error, "serving a request failed")
+            self._end_after_error(error, "serving a request failed")
         self._is_serving = False
         self._session.used_ns += perf_counter_ns() - begun_ns
 
@@ -365,7 +365,7 @@ class Connection(asyncio.BufferedProtocol):
             frame = self._frames.next_frame()
             if frame is None:
                 self._send_buffer.flush()
-                self._set_reading(self._account.settle_frames(self._transport))
+                self._set_reading(self._account.adjust_reservation(self._transport))
                 return
             if not self._serve_frame(*frame):
                 break
@@ -386,7 +386,7 @@ class Connection(asyncio.BufferedProtocol):
         """Serve one frame. Return whether the connection may serve the next one."""
         session, login = self._session, self._login
         if self._responses.slots and not self._responses.may_begin(self._frames.view, start):
-            self._frames.put_back(start)  # `_flush_as_scheduled` continues
+            self._frames.put_back(start)  # `_run_scheduled_flush` continues
             return False
         if session.expires_ms is None and (login is None or login.is_complete()):
             exchange = self._dispatch(session, self._frames.view, start, end, direct=True)
@@ -409,7 +409,7 @@ class Connection(asyncio.BufferedProtocol):
             session.busy.add_done_callback(partial(self._on_work_done, exchange))
         return session.busy is None
 
-    def _end_after(self, error: Exception, what: str) -> None:
+    def _end_after_error(self, error: Exception, what: str) -> None:
         """Send the responses to the earlier requests, and close."""
         is_expected = isinstance(error, DecodeError | CloseConnection)
         if not is_expected:
@@ -467,9 +467,9 @@ class Connection(asyncio.BufferedProtocol):
             # Send at the end of this turn of the loop, since one advance of a high watermark
             # completes many requests.
             self._is_flush_scheduled = True
-            self._loop.call_soon(self._flush_as_scheduled)
+            self._loop.call_soon(self._run_scheduled_flush)
 
-    def _flush_as_scheduled(self) -> None:
+    def _run_scheduled_flush(self) -> None:
         self._is_flush_scheduled = False
         self._responses.send_ready()
         self._resume()

@@ -16,7 +16,7 @@ from ottla.protocol.api import ApiKey
 from storage.process.memory import MIB, UNLIMITED, budget
 
 _PRODUCE: Final = API_KEY.pack(ApiKey.PRODUCE)
-_DECODED_TIMES: Final = 32
+_DECODED_SIZE_FACTOR: Final = 32
 _DECODED_BYTES_MAX: Final = 32 * MIB
 """The most memory that is reserved for decoded objects. The objects of a request without records,
 and of its response, are larger than its frame.
@@ -33,12 +33,12 @@ class ConnectionAccount:
         "_frames",
         "_host",
         "_is_waiting",
-        "_large_account",
+        "_large_frame_account",
         "_login",
         "_loop",
         "_resume",
         "_session",
-        "large_bytes",
+        "large_frame_bytes",
         "owner",
     )
 
@@ -59,15 +59,15 @@ class ConnectionAccount:
         self._is_waiting = False
         self.owner = host.account.of("")
         """The account of the client's user or address, once the client is known."""
-        self.large_bytes = 0
-        """The bytes that are reserved in `_large_account` for the frame in progress."""
-        self._large_account = self.owner
+        self.large_frame_bytes = 0
+        """The bytes that are reserved in `_large_frame_account` for the frame in progress."""
+        self._large_frame_account = self.owner
 
     def assign(self, owner: str) -> None:
         """Count further requests for this user or address."""
         self.owner = self._host.account.of(owner)
 
-    def settle_frames(self, transport: asyncio.Transport | None) -> bool:
+    def adjust_reservation(self, transport: asyncio.Transport | None) -> bool:
         """Reserve memory for the rest of the frame in progress, or release what is not needed.
 
         Returns False if the node has no capacity yet.
@@ -75,16 +75,16 @@ class ConnectionAccount:
         frames = self._frames
         if frames.pending_bytes:
             self.request_socket_buffers(transport)
-        wanted = frames.bytes_wanted()
+        wanted = frames.required_buffer_bytes()
         if wanted:
             is_guest = self._login is not None and self._login.is_guest
             account = self._host.guests.of(self._session.host) if is_guest else self.owner
             is_unlimited = budget.limit_bytes == UNLIMITED
             counted = wanted if is_unlimited else self._memory_for(wanted, is_guest=is_guest)
-            if not account.maybe_take_bytes(counted):
+            if not account.try_reserve_bytes(counted):
                 self.wait_for_capacity(account)
                 return False
-            self.large_bytes, self._large_account = counted, account
+            self.large_frame_bytes, self._large_frame_account = counted, account
             frames.grow(wanted)
         elif frames.compact():
             self._release_large_bytes()
@@ -116,13 +116,13 @@ class ConnectionAccount:
 
         Raises CloseConnection if too little memory is free.
         """
-        if budget.within_free(frame_bytes) < frame_bytes:
+        if budget.limit_to_free(frame_bytes) < frame_bytes:
             raise CloseConnection("the broker has too little free memory for so large a request")
         if is_guest or self._frames.starts_with(_PRODUCE):
             return frame_bytes
-        return frame_bytes + min(frame_bytes * _DECODED_TIMES, _DECODED_BYTES_MAX)
+        return frame_bytes + min(frame_bytes * _DECODED_SIZE_FACTOR, _DECODED_BYTES_MAX)
 
     def _release_large_bytes(self) -> None:
-        if self.large_bytes:
-            count, self.large_bytes = self.large_bytes, 0
-            self._large_account.give_bytes(count)
+        if self.large_frame_bytes:
+            count, self.large_frame_bytes = self.large_frame_bytes, 0
+            self._large_frame_account.release_bytes(count)

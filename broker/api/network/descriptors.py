@@ -9,18 +9,18 @@ from collections.abc import Callable
 from typing import Final
 
 RESERVE_MIN: Final = 96
-CONNECTIONS_ASSURED: Final = 32
+GUARANTEED_CONNECTIONS: Final = 32
 """This many connections of clients may use the reserve, so that tools can always reach the node."""
-_PER_LOG: Final = 2
+_DESCRIPTORS_PER_LOG: Final = 2
 """An allowance for the files of older segments, which a log opens for readers and for syncs."""
 
 
-def reserve(limit: int, log_count: int) -> int:
+def reserved_descriptors(limit: int, log_count: int) -> int:
     """Return how many of `limit` descriptors connections must leave free.
 
     Above RESERVE_MIN, the reserve is at most half of the descriptors that logs do not use.
     """
-    wanted = limit // 8 + _PER_LOG * log_count
+    wanted = limit // 8 + _DESCRIPTORS_PER_LOG * log_count
     left_by_logs = limit - log_count
     return max(RESERVE_MIN, min(wanted, left_by_logs // 2))
 
@@ -51,7 +51,7 @@ class Descriptors:
         os.close(lowest_free)
         if may_use_reserve or limit == resource.RLIM_INFINITY:
             return None
-        reserved = reserve(limit, self._log_count())
+        reserved = reserved_descriptors(limit, self._log_count())
         if lowest_free < limit - reserved:
             return None
         return (

@@ -68,10 +68,10 @@ class DirectRequests:
     def schedule(self, woken: DirectFetch) -> None:
         """Continue a fetch after this turn of the loop, which may change more of its partitions."""
         if not self._woken:
-            asyncio.get_running_loop().call_soon(self._continue)
+            asyncio.get_running_loop().call_soon(self._resume_woken)
         self._woken[woken] = None
 
-    def _continue(self) -> None:
+    def _resume_woken(self) -> None:
         begun_ns = now_ns = perf_counter_ns()
         while self._woken and now_ns - begun_ns < _TURN_NS:
             woken, _ = self._woken.popitem(last=False)
@@ -79,13 +79,13 @@ class DirectRequests:
             before_ns, now_ns = now_ns, perf_counter_ns()
             woken.route.session.used_ns += now_ns - before_ns
         if self._woken:
-            asyncio.get_running_loop().call_soon(self._continue)
+            asyncio.get_running_loop().call_soon(self._resume_woken)
 
 
 class DirectFetch(Exchange):
     """A Fetch that bypasses the generated codec. It waits for records until its deadline."""
 
-    _fetched = FetchSession(by_topic_id=False)
+    _fetch_session = FetchSession(by_topic_id=False)
     """The fetch session. It is an empty session until the request is applied to its own session."""
     _sizes: dict[FetchedPartition, int] | None = None
     """The bytes that each partition had when it was last read. It is used only if `min_bytes` is
@@ -108,20 +108,22 @@ class DirectFetch(Exchange):
             computed = Reader(services, self.route.context(0), options)
             checked.compare(self.route.session, reader.limits(), computed.limits())
         self._shared, self._codec, self._reader = shared, codec, reader
-        if (fetch_session := self._apply(request, len(body), now_ms)) is None:
+        if (fetch_session := self._apply_to_session(request, len(body), now_ms)) is None:
             return False
-        self._fetched = fetch_session
+        self._fetch_session = fetch_session
         self._wait_ms = reader.wait_ms(now_ms) if reader.expires else options.max_wait_ms
         fetch_session.waiters[self] = None
         self._is_due = self._wait_ms <= 0 or reader.min_bytes <= 0
         is_idle = (
             not fetch_session.changed and fetch_session.reader == reader.key and not self._is_due
         )
-        if is_idle or not self._attempt():
+        if is_idle or not self._try_respond():
             services.deadlines.add(self, self._wait_ms)
         return True
 
-    def _apply(self, request: wire.Request, size: int, now_ms: int) -> FetchSession | None:
+    def _apply_to_session(
+        self, request: wire.Request, size: int, now_ms: int
+    ) -> FetchSession | None:
         """Apply the request to its session, and return the session. Returns None if the handler is
         needed.
         """
@@ -155,7 +157,7 @@ class DirectFetch(Exchange):
         self._shared.schedule(self)
 
     def end_wait(self) -> None:
-        if self in self._fetched.waiters:
+        if self in self._fetch_session.waiters:
             self.expire()
         else:
             super().end_wait()
@@ -163,51 +165,51 @@ class DirectFetch(Exchange):
     def resume(self) -> None:
         """Continue after `wake` or `expire`."""
         try:
-            if self in self._fetched.waiters:
-                self._attempt()
+            if self in self._fetch_session.waiters:
+                self._try_respond()
         except Exception as error:
-            self._leave()
+            self._stop_waiting()
             self.complete(error)
 
     def cancel(self) -> None:
-        if self in self._fetched.waiters:
-            self._leave()
+        if self in self._fetch_session.waiters:
+            self._stop_waiting()
             self.complete(None)
         else:
             super().cancel()
 
-    def _leave(self) -> None:
+    def _stop_waiting(self) -> None:
         self._shared.services.deadlines.discard(self, self._wait_ms)
-        self._fetched.leave(self)
+        self._fetch_session.leave(self)
 
-    def _attempt(self) -> bool:
+    def _try_respond(self) -> bool:
         """Try to respond, or pass the fetch to the handler. Returns False if the fetch keeps
         waiting here.
         """
-        if self._reader.min_bytes > 1 and not self._is_due and self._lacks_bytes():
+        if self._reader.min_bytes > 1 and not self._is_due and self._is_below_min_bytes():
             return False
-        updates, size = self._read([*self._fetched.changed])
+        updates, size = self._read([*self._fetch_session.changed])
         if updates is None:
             self._pass_to_handler()
             return True
-        self._fetched.keep_changed(updates)
+        self._fetch_session.mark_idle_except(updates)
         if not size and not self._is_due:
             return False
         response = self._response(updates, size)
-        self._leave()
+        self._stop_waiting()
         self.complete(response)
         return True
 
-    def _lacks_bytes(self) -> bool:
+    def _is_below_min_bytes(self) -> bool:
         """Return whether fewer than `min_bytes` are available.
 
         This reads only what has changed since the last call. Otherwise each append would cause a
         read of all partitions.
         """
         sizes = self._sizes = self._sizes or {}
-        if len(self._fetched.changed) > _CHANGED_MAX:
+        if len(self._fetch_session.changed) > _CHANGED_MAX:
             return False
-        unread = self._fetched.changed.keys() - sizes.keys()
+        unread = self._fetch_session.changed.keys() - sizes.keys()
         updates, _ = self._read(unread)
         if updates is None:
             return False
@@ -221,7 +223,7 @@ class DirectFetch(Exchange):
 
         The first value is None if the handler has to serve the fetch.
         """
-        fetch_session, reader = self._fetched, self._reader
+        fetch_session, reader = self._fetch_session, self._reader
         is_current = fetch_session.reader == reader.key and reader.generation == resolved.generation
         if not is_current or len(fetch_session.changed) > _CHANGED_MAX:
             return None, 0
@@ -242,15 +244,15 @@ class DirectFetch(Exchange):
             if found is None:
                 return None, 0
             offsets, records = found
-            if records or not (fetch_session.lists_all or offsets == partition.known):
+            if records or not (fetch_session.includes_idle or offsets == partition.known):
                 updates[partition] = replica, offsets, records
                 size += len(records)
-            elif fetch_session.lists_all:
+            elif fetch_session.includes_idle:
                 fetch_session.note_idle(partition, offsets)
         return updates, size
 
     def _response(self, updates: _Updates, size: int) -> bytes | FetchResponse:
-        fetch_session, committed_only = self._fetched, self._reader.committed_only
+        fetch_session, committed_only = self._fetch_session, self._reader.committed_only
         if self._reader.quota_client is not None and (throttle_ms := self._reader.charge(size)):
             return FetchResponse(throttle_time_ms=throttle_ms, session_id=fetch_session.session_id)
         encoded = {}
@@ -272,16 +274,16 @@ class DirectFetch(Exchange):
         return throttle + cast(bytes, self.reply)[len(throttle) :]
 
     def _pass_to_handler(self) -> None:
-        shared, fetch_session = self._shared, self._fetched
+        shared, fetch_session = self._shared, self._fetch_session
         left_ms = 0 if self._is_due else shared.services.deadlines.left_ms(self, self._wait_ms)
         reply = fetch.serve(
             shared.services,
             self.context(),
             cast(wire.Options, self._reader.options)._replace(max_wait_ms=left_ms),
-            FetchContext(fetch_session, is_full=fetch_session.lists_all),
+            FetchContext(fetch_session, is_full=fetch_session.includes_idle),
             lambda response: cast(FetchResponse, shared.finish(self, response)),
         )
-        self._leave()
+        self._stop_waiting()
         if isinstance(reply, asyncio.Future):
             self.wait_for(reply)
         else:

@@ -19,7 +19,7 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final, cast
 
 from broker.api.handlers.produce_batches import BATCHES_AT_ONCE_MAX, Batch, Produce
-from broker.api.kafka_fields import CLASSIC, FLEXIBLE, UNUSUAL, read_topic_id
+from broker.api.kafka_fields import CLASSIC, FALLBACK_ERRORS, FLEXIBLE, read_topic_id
 from broker.api.network.exchange import Exchange
 from ottla.protocol.messages.produce_request import ProduceRequest, TopicProduceData
 
@@ -27,12 +27,12 @@ if TYPE_CHECKING:
     from broker.api.network.direct_fetch import DirectRequests
 
 VERSIONS: Final = range(5, 14)
-_FIRST_FLEXIBLE: Final = 9
-_BY_TOPIC_ID: Final = 13
+_FLEXIBLE_VERSION: Final = 9
+_TOPIC_ID_VERSION: Final = 13
 
 _ACKS_AND_TIMEOUT: Final = Struct(">hi")
 _INDEX: Final = Struct(">i")
-_RESULT: Final = Struct(">2xqqq")
+_PARTITION_RESULT: Final = Struct(">2xqqq")
 _NO_ERRORS: Final = {
     **dict.fromkeys(range(5, 8), b""),
     8: CLASSIC.count(0) + CLASSIC.null_text,
@@ -58,7 +58,7 @@ class DirectProduce(Exchange):
         """
         try:
             produce = self._decode(shared, body)
-        except UNUSUAL:
+        except FALLBACK_ERRORS:
             return False
         if produce is None:
             return False
@@ -78,12 +78,14 @@ class DirectProduce(Exchange):
         Returns None if a part of the request is refused, or if the request has to pass gate.py.
         """
         services, session, version = shared.services, self.route.session, self.route.version
-        fields = FLEXIBLE if version >= _FIRST_FLEXIBLE else CLASSIC
+        fields = FLEXIBLE if version >= _FLEXIBLE_VERSION else CLASSIC
         transactional_id, at = None, len(fields.null_text)
         if body[:at] != fields.null_text:
             transactional_id, at = fields.read_text(body, 0)
         acks, timeout_ms = _ACKS_AND_TIMEOUT.unpack_from(body, at)
-        batches, self._gaps = _decode_batches(body, at + _ACKS_AND_TIMEOUT.size, version)
+        batches, self._bytes_before_batches = _decode_batches(
+            body, at + _ACKS_AND_TIMEOUT.size, version
+        )
         if acks != -1 and (transactional_id is not None or acks not in (0, 1)):
             return None
         if acks != -1 and services.confirmation and not services.confirmation.is_confirmed():
@@ -113,19 +115,19 @@ class DirectProduce(Exchange):
             return
         version = self.route.version
         parts: list[bytes] = []
-        for gap, batch in zip(self._gaps, produce.batches, strict=True):
+        for gap, batch in zip(self._bytes_before_batches, produce.batches, strict=True):
             appended = batch.appended
-            result = _RESULT.pack(
+            result = _PARTITION_RESULT.pack(
                 appended.base_offset, appended.log_append_time_ms, appended.log_start_offset
             )
             parts += (gap, result, _NO_ERRORS[version])
-        parts.append(_FLEXIBLE_END if version >= _FIRST_FLEXIBLE else _CLASSIC_END)
+        parts.append(_FLEXIBLE_END if version >= _FLEXIBLE_VERSION else _CLASSIC_END)
         self.complete(b"".join(parts))
 
     def throttled_body(self) -> bytes:
         body = cast(bytes, self.reply)
         throttle = self.throttle_ms.to_bytes(4)
-        tagged_fields_bytes = 1 if self.route.version >= _FIRST_FLEXIBLE else 0
+        tagged_fields_bytes = 1 if self.route.version >= _FLEXIBLE_VERSION else 0
         end = len(body) - tagged_fields_bytes
         return body[: end - len(throttle)] + throttle + body[end:]
 
@@ -141,10 +143,10 @@ class DirectProduce(Exchange):
 def _decode_batches(body: memoryview, at: int, version: int) -> tuple[list[Batch], list[bytes]]:
     """Return the batches from position `at` on, and the bytes before each.
 
-    Raises one of `UNUSUAL`.
+    Raises one of `FALLBACK_ERRORS`.
     """
-    fields = FLEXIBLE if version >= _FIRST_FLEXIBLE else CLASSIC
-    read_topic = read_topic_id if version >= _BY_TOPIC_ID else fields.read_text
+    fields = FLEXIBLE if version >= _FLEXIBLE_VERSION else CLASSIC
+    read_topic = read_topic_id if version >= _TOPIC_ID_VERSION else fields.read_text
     batches: list[Batch] = []
     gaps, end = [], at
     topic_count, at = fields.read_count(body, at)
@@ -159,14 +161,14 @@ def _decode_batches(body: memoryview, at: int, version: int) -> tuple[list[Batch
             end = start + size
             (index,) = _INDEX.unpack_from(body, at)
             batches.append(Batch(topic, index, body[start:end]))
-            at = _skip(body, end, fields.no_tags)
-        at = _skip(body, at, fields.no_tags)
-    if not batches or _skip(body, at, fields.no_tags) != len(body):
+            at = _skip_empty_tags(body, end, fields.no_tags)
+        at = _skip_empty_tags(body, at, fields.no_tags)
+    if not batches or _skip_empty_tags(body, at, fields.no_tags) != len(body):
         raise ValueError("no batches, or another length")
     return batches, gaps
 
 
-def _skip(body: memoryview, at: int, no_tags: bytes) -> int:
+def _skip_empty_tags(body: memoryview, at: int, no_tags: bytes) -> int:
     if no_tags and body[at]:
         raise ValueError("tagged fields")
     return at + len(no_tags)

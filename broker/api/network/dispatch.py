@@ -40,12 +40,12 @@ from broker.api.network.direct_produce import DirectProduce
 from broker.api.network.exchange import Exchange
 from broker.api.network.framing import SIZE_BYTES
 from broker.api.network.refusals import error_response
-from broker.api.network.router import CLIENT_ID_AT, Router
+from broker.api.network.router import CLIENT_ID_POSITION, Router
 from broker.api.network.transfer import Part, read_cached
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.api.quotas.table import QuotaKind
 from broker.api.security.session import Session
-from broker.control.commands import for_client
+from broker.control.commands import run_while_client_waits
 from ottla.core import checked
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -69,7 +69,7 @@ ELEMENTS_MAX: Final = 250_000
 """The most array elements and tagged fields in a request. A client that names each of 100,000
 topics and its partition needs 200,000.
 """
-_LONG_TEXTS: Final = dict.fromkeys(
+_TEXT_BYTES_MAX_BY_API: Final = dict.fromkeys(
     (ApiKey.ALTER_CONFIGS, ApiKey.INCREMENTAL_ALTER_CONFIGS, ApiKey.CREATE_TOPICS), 16 << 20
 )
 """The longest text, in bytes, for the APIs that carry settings. Real clients send settings that are
@@ -133,7 +133,7 @@ class Dispatcher:
 
         Raises DecodeError or CloseConnection, with the reason, if the connection must be closed.
         """
-        if end - start < CLIENT_ID_AT:
+        if end - start < CLIENT_ID_POSITION:
             raise DecodeError(f"a request of {end - start} bytes is too short for its header")
         kind, correlation_id = _KIND_AND_CORRELATION_ID.unpack_from(frame, start)
         route = session.routes.get(kind)
@@ -151,14 +151,14 @@ class Dispatcher:
     def _serve_directly(self, exchange: DirectProduce | DirectFetch, body: memoryview) -> bool:
         """Serve on the fast path. Return False if the request needs the codec and its handler."""
         route = exchange.route
-        route.row.requests[route.version] += 1
+        route.api_entry.requests[route.version] += 1
         try:
             if not exchange.serve(self._direct, body):
-                route.row.requests[route.version] -= 1
+                route.api_entry.requests[route.version] -= 1
                 return False
         except Exception as error:
             exchange.cancel()
-            exchange.request = decode_if_short(route.row.request_type, body, 0, route.version)
+            exchange.request = decode_if_short(route.api_entry.request_type, body, 0, route.version)
             exchange.complete(self.failure(exchange, error))
         if route.has_quota:
             self._charge(exchange, len(body), (perf_counter_ns() - exchange.started_ns) / 1e9)
@@ -166,15 +166,15 @@ class Dispatcher:
 
     def _serve_decoded(self, exchange: Exchange, body: memoryview) -> Exchange:
         route, context = exchange.route, exchange.context()
-        entry, spec, version = route.row, route.row.spec, route.version
+        entry, spec, version = route.api_entry, route.api_entry.spec, route.version
         if not spec.min_version <= version <= spec.max_version:
-            exchange.complete(_refusal(spec, version, body))
+            exchange.complete(_unsupported_version_response(spec, version, body))
             return exchange
         if route.is_logged:
             _log_request(exchange, len(body))
         if route.header_bytes + len(body) <= SMALL_BYTES_MAX and not spec.sliced:
             exchange.request, _ = entry.request_type.decode_from(body, 0, version)
-        elif spec.borrows:  # usually a few large batches
+        elif spec.borrows_records:  # usually a few large batches
             exchange.request = decode_if_short(entry.request_type, body, 0, version)
         services = self._services
         if (
@@ -199,7 +199,7 @@ class Dispatcher:
         try:
             services = gate.admit(self._services, context, exchange.request)
         except ProtocolError as error:
-            exchange.route.row.requests[exchange.route.version] += 1
+            exchange.route.api_entry.requests[exchange.route.version] += 1
             return self.failure(exchange, error)
         return self._handle(exchange, context, services)
 
@@ -207,7 +207,7 @@ class Dispatcher:
         self, exchange: Exchange, context: RequestContext, services: BrokerServices
     ) -> Reply[Response]:
         """Authorize a decoded request, and call its handler."""
-        entry, authorizer, request = exchange.route.row, self._authorizer, exchange.request
+        entry, authorizer, request = exchange.route.api_entry, self._authorizer, exchange.request
         version = exchange.route.version
         entry.requests[version] += 1
         try:
@@ -220,14 +220,14 @@ class Dispatcher:
         except Exception as error:
             return self.failure(exchange, error)
         if entry.is_command and isinstance(reply, Coroutine):
-            return for_client(context.session.has_left, reply)
+            return run_while_client_waits(context.session.has_left, reply)
         return reply
 
     def _finish_fetch(self, exchange: Exchange, response: FetchResponse) -> Response:
         """Audit the handler's response to a `DirectFetch`, and encode it if it is large."""
         context = exchange.context()
         if self._audit is not None and self._authorizer is not None:
-            self._audit.note_fetch(self._services, context, exchange.route.row.spec, response)
+            self._audit.note_fetch(self._services, context, exchange.route.api_entry.spec, response)
         if sum(len(topic.partitions) for topic in response.responses) <= _SMALL_ELEMENTS_MAX:
             return response
         return _SlicedRequest(self, exchange, context, 0)._encode(_ReplyHolder(response))
@@ -237,7 +237,7 @@ class Dispatcher:
         route, quotas = exchange.route, self._quotas
         if quotas is None or not route.has_quota:
             return
-        client, by_size = route.session.quota_client(route.client_id), route.row.spec.quota
+        client, by_size = route.session.quota_client(route.client_id), route.api_entry.spec.quota
         if by_size is not None and by_size in quotas.kinds:
             exchange.throttle_ms = quotas.charge(by_size, client, route.header_bytes + body_bytes)
         if QuotaKind.REQUEST in quotas.kinds:
@@ -251,7 +251,7 @@ class Dispatcher:
         Raises CloseConnection if the response has no place for such an error. A DecodeError is
         raised again, since the request holds bytes that the handler cannot read.
         """
-        spec = exchange.route.row.spec
+        spec = exchange.route.api_entry.spec
         if isinstance(error, CloseConnection | DecodeError):
             raise error
         if isinstance(error, ProtocolError):
@@ -278,18 +278,21 @@ class Dispatcher:
         `out` is then the first part. Raises CloseConnection if the response cannot be encoded, and
         leaves `out` unchanged.
         """
-        took_ns, durations = perf_counter_ns() - exchange.started_ns, exchange.route.row.durations
+        took_ns, durations = (
+            perf_counter_ns() - exchange.started_ns,
+            exchange.route.api_entry.durations,
+        )
         durations.buckets[took_ns.bit_length()] += 1
         durations.total_ns += took_ns
         if exchange.reply.__class__ is not bytes:
             return self._encode_or_fail(exchange, out)
-        head = exchange.route.response_head
+        head = exchange.route.response_header
         body = exchange.throttled_body() if exchange.throttle_ms else exchange.reply
         out += head.pack(head.size - _SIZE.size + len(body), exchange.correlation_id) + body
         return None
 
     def _encode_or_fail(self, exchange: Exchange, out: bytearray) -> list[Part] | None:
-        entry = exchange.route.row
+        entry = exchange.route.api_entry
         before = len(out)
         try:
             parts = self._encode(exchange, out)
@@ -308,16 +311,16 @@ class Dispatcher:
                 raise
             except Exception as second:
                 del out[before:]
-                name = exchange.route.row.spec.api_key.name
+                name = exchange.route.api_entry.spec.api_key.name
                 raise CloseConnection(f"the response of {name} cannot be encoded") from second
 
     @staticmethod
     def _encode(exchange: Exchange, out: bytearray) -> list[Part] | None:
-        entry, version, response = exchange.route.row, exchange.route.version, exchange.reply
+        entry, version, response = exchange.route.api_entry, exchange.route.version, exchange.reply
         if exchange.throttle_ms and response.__class__ is entry.response_type:
-            _report_throttle(response, exchange.throttle_ms)
+            _set_throttle_time(response, exchange.throttle_ms)
         start = len(out)
-        out += exchange.route.response_head.pack(0, exchange.correlation_id)
+        out += exchange.route.response_header.pack(0, exchange.correlation_id)
         if response.__class__ is EncodedResponse:
             _SIZE.pack_into(out, start, len(out) - start - SIZE_BYTES + response.size)
             if response.rest or response.size > _COPIED_BYTES_MAX:
@@ -366,31 +369,31 @@ class _SlicedRequest:
         self._exchange = exchange
         self._context = context
         self._size = size
-        text_bytes_max = _LONG_TEXTS.get(context.api_key, TEXT_BYTES_MAX)
+        text_bytes_max = _TEXT_BYTES_MAX_BY_API.get(context.api_key, TEXT_BYTES_MAX)
         self._codec = Stepwise(pause, ELEMENTS_MAX, text_bytes_max)
 
     def start(self, body: memoryview) -> None:
         exchange = self._exchange
         work = Work(partial(self._decode_and_handle, body))
         if work.advance():
-            exchange.reply = self._respond(self._handled(work, work.result()))
+            exchange.reply = self._respond(self._charge_and_hold(work, work.result()))
         else:
             busy = asyncio.get_running_loop().create_future()
             handler_busy, exchange.route.session.busy = exchange.route.session.busy, busy
-            exchange.reply = self._continue(work, busy, handler_busy)
+            exchange.reply = self._resume_work(work, busy, handler_busy)
 
     def _decode_and_handle(self, body: memoryview) -> Reply[Response]:
         exchange = self._exchange
-        kind = exchange.route.row.request_type
+        kind = exchange.route.api_entry.request_type
         exchange.request = self._codec.decode(kind, body, 0, exchange.route.version)
         return self._dispatcher._handle_when_confirmed(exchange, self._context)
 
-    def _handled(self, work: Work[Reply[Response]], reply: Reply[Response]) -> _ReplyHolder:
+    def _charge_and_hold(self, work: Work[Reply[Response]], reply: Reply[Response]) -> _ReplyHolder:
         """Charge the request to its quotas, and return a holder with its reply."""
         self._dispatcher._charge(self._exchange, self._size, work.used_seconds)
         return _ReplyHolder(reply)
 
-    async def _continue(
+    async def _resume_work(
         self,
         work: Work[Reply[Response]],
         busy: asyncio.Future[None],
@@ -402,7 +405,7 @@ class _SlicedRequest:
         error in decoding, the session stays busy until the error closes its connection.
         """
         counted_seconds = work.used_seconds  # the connection has counted the first slice
-        holder = self._handled(work, await work)
+        holder = self._charge_and_hold(work, await work)
         client_times.add(self._exchange.route.session, work.used_seconds - counted_seconds)
         session = self._exchange.route.session
         if session.busy is not busy:
@@ -416,7 +419,7 @@ class _SlicedRequest:
         return await self._finish(holder)
 
     def _respond(self, holder: _ReplyHolder) -> Reply[Response]:
-        spec = self._exchange.route.row.spec
+        spec = self._exchange.route.api_entry.spec
         if self._codec.elements <= _SMALL_ELEMENTS_MAX and not (spec.sliced or spec.sliced_if):
             return cast(Reply[Response], holder.pop())  # many bytes of records, for example
         if isinstance(holder.reply, asyncio.Future):
@@ -433,7 +436,7 @@ class _SlicedRequest:
         if isinstance(holder.reply, Awaitable):
             return self._finish(holder)
         work = Work(partial(self._encode, holder))
-        return work.result() if work.advance() else _result(work)
+        return work.result() if work.advance() else _await_work(work)
 
     def _on_done(self, holder: _ReplyHolder, response: asyncio.Future[Response]) -> None:
         if holder.reply.cancelled() or response.done():
@@ -442,10 +445,10 @@ class _SlicedRequest:
         holder.reply = holder.reply.exception() or holder.reply.result()
         work = Work(partial(self._encode, holder))
         if work.advance():
-            _settle(response, work.result)
+            _complete_future(response, work.result)
         else:
-            self._task = asyncio.ensure_future(_result(work))
-            self._task.add_done_callback(lambda task: _settle(response, task.result))
+            self._task = asyncio.ensure_future(_await_work(work))
+            self._task.add_done_callback(lambda task: _complete_future(response, task.result))
 
     async def _finish(self, holder: _ReplyHolder) -> Response:
         try:
@@ -469,16 +472,16 @@ class _SlicedRequest:
             ):
                 return response
             try:
-                response = self._encoded(response)
+                response = self._encode_in_slices(response)
             except Exception as error:
-                response = self._encoded(self._dispatcher.failure(exchange, error))
+                response = self._encode_in_slices(self._dispatcher.failure(exchange, error))
         exchange.request = None
         codec.release()
         return cast(Response, response)
 
-    def _encoded(self, response: Message) -> EncodedResponse:
+    def _encode_in_slices(self, response: Message) -> EncodedResponse:
         exchange = self._exchange
-        _report_throttle(response, exchange.throttle_ms)
+        _set_throttle_time(response, exchange.throttle_ms)
         first, *parts = self._codec.encode(response, exchange.route.version)
         body = first if isinstance(first, bytearray) else bytearray(cast(bytes, first))
         encoded = EncodedResponse(body)
@@ -486,15 +489,15 @@ class _SlicedRequest:
         encoded.size += size
         encoded.throttle_time_ms = getattr(response, "throttle_time_ms", 0)
         if (code := getattr(response, "error_code", 0)) and not exchange.is_counted:
-            self._dispatcher.errors.note(exchange.route.row.spec.api_key, code)
+            self._dispatcher.errors.note(exchange.route.api_entry.spec.api_key, code)
         return encoded
 
 
-async def _result(work: Work[Response]) -> Response:
+async def _await_work(work: Work[Response]) -> Response:
     return await work
 
 
-def _settle(future: asyncio.Future[Response], result: Callable[[], Response]) -> None:
+def _complete_future(future: asyncio.Future[Response], result: Callable[[], Response]) -> None:
     try:
         response = result()
         if not future.done():
@@ -528,12 +531,14 @@ def _append_parts(out: bytearray, parts: Iterable[Any]) -> tuple[list[Part], int
     return rest, size
 
 
-def _report_throttle(response: Message, throttle_ms: int) -> None:
+def _set_throttle_time(response: Message, throttle_ms: int) -> None:
     if hasattr(response, "throttle_time_ms"):
         response.throttle_time_ms = max(response.throttle_time_ms, throttle_ms)
 
 
-def _refusal(spec: HandlerSpec, version: int, body: memoryview) -> EncodedResponse:
+def _unsupported_version_response(
+    spec: HandlerSpec, version: int, body: memoryview
+) -> EncodedResponse:
     """Return the response to a version that is not supported."""
     if spec.refuse is None:
         raise DecodeError(
@@ -547,7 +552,7 @@ def _log_request(exchange: Exchange, body_bytes: int) -> None:
     route = exchange.route
     logger.debug(
         "%s version %d of %s, user %r, %d bytes",
-        route.row.spec.api_key.name,
+        route.api_entry.spec.api_key.name,
         route.version,
         route.session,
         route.session.principal,

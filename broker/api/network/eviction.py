@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final, Generic, TypeVar
 
-from broker.ports.fair_share import Holders
+from broker.ports.fair_share import ItemsByOwner
 
 T = TypeVar("T")
 
-GUESTS_ASSURED: Final = 32
+GUARANTEED_GUESTS: Final = 32
 """This many clients can always authenticate, or a quarter of all connections if that is less."""
 _OWNED_PER_GUEST: Final = 3
 
@@ -25,8 +25,8 @@ class EvictionPolicy(Generic[T]):
     """
 
     def __init__(self) -> None:
-        self._guests: Holders[T] = Holders()
-        self._owned: Holders[T] = Holders()
+        self._guests: ItemsByOwner[T] = ItemsByOwner()
+        self._owned: ItemsByOwner[T] = ItemsByOwner()
 
     def add_guest(self, connection: T, address: str) -> None:
         self._guests.add(connection, address)
@@ -44,11 +44,11 @@ class EvictionPolicy(Generic[T]):
 
         Returns None if the new connection must be refused.
         """
-        assured = min(GUESTS_ASSURED, len(self._owned) // _OWNED_PER_GUEST)
+        assured = min(GUARANTEED_GUESTS, len(self._owned) // _OWNED_PER_GUEST)
         has_few_guests = len(self._guests) < assured
         victim = self._owned.displaced_by(address) if has_few_guests else None
         if victim is None:
-            victim = next(iter(self._guests.of_largest_owner()), None)
+            victim = next(iter(self._guests.items_of_largest_owner()), None)
         if victim is not None:
             self.discard(victim)
         return victim

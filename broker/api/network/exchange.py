@@ -1,7 +1,7 @@
 """The state of a request from its dispatch until its response is encoded.
 
 An `Exchange` is one request. Similar requests of one connection share a `Route`, and all requests
-of one API share a `Row`.
+of one API share a `ApiEntry`.
 """
 
 from __future__ import annotations
@@ -23,16 +23,16 @@ from broker.api.security.session import Session
 from ottla.core.errors import InvariantError
 from ottla.core.system.logs import request_fields
 from storage.process.direct_future import DirectFuture
-from storage.process.measures import Durations
+from storage.process.measures import DurationHistogram
 
 if TYPE_CHECKING:
     from broker.api.handlers.fetch_reader import Reader
     from broker.api.network.direct_fetch import DirectFetch
     from broker.api.network.direct_produce import DirectProduce
 
-CLIENT_ID_LENGTH_AT: Final = 8
-_CLASSIC_HEAD: Final = Struct(">ii")
-_FLEXIBLE_HEAD: Final = Struct(">iix")
+CLIENT_ID_LENGTH_POSITION: Final = 8
+_CLASSIC_RESPONSE_HEADER: Final = Struct(">ii")
+_FLEXIBLE_RESPONSE_HEADER: Final = Struct(">iix")
 
 
 MessageType: TypeAlias = Any
@@ -44,7 +44,7 @@ The hot path compares `__class__`, by which a type checker could not narrow a un
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class ApiEntry:
     """An API that was requested, with the properties of its versions that dispatch needs."""
 
     spec: HandlerSpec
@@ -59,7 +59,7 @@ class Row:
     """The authorization checks of a request, by version."""
     requests: list[int]
     """How many requests were received, by version."""
-    durations: Durations
+    durations: DurationHistogram
     """Times from the dispatch of a request until its response is encoded."""
     is_forwarded: bool
     """Whether the controller makes the changes that the request asks for."""
@@ -77,28 +77,34 @@ class Route:
     __slots__ = (
         "_generation",
         "_header_end",
+        "api_entry",
         "client_id",
         "direct",
         "has_quota",
         "header_bytes",
         "is_logged",
         "reader",
-        "response_head",
-        "row",
+        "response_header",
         "session",
         "version",
     )
 
-    def __init__(self, session: Session, row: Row, version: int, header: memoryview) -> None:
+    def __init__(
+        self, session: Session, api_entry: ApiEntry, version: int, header: memoryview
+    ) -> None:
         self.session = session
-        self.row = row
+        self.api_entry = api_entry
         self.version = version
         self.client_id = session.client_id
         self.header_bytes = len(header)
-        self._header_end = header[CLIENT_ID_LENGTH_AT:].tobytes()
+        self._header_end = header[CLIENT_ID_LENGTH_POSITION:].tobytes()
         self._generation = resolved.generation
-        is_flexible = 0 <= version < len(row.flexible_response) and row.flexible_response[version]
-        self.response_head = _FLEXIBLE_HEAD if is_flexible else _CLASSIC_HEAD
+        is_flexible = (
+            0 <= version < len(api_entry.flexible_response) and api_entry.flexible_response[version]
+        )
+        self.response_header = (
+            _FLEXIBLE_RESPONSE_HEADER if is_flexible else _CLASSIC_RESPONSE_HEADER
+        )
         """Packs the size and the correlation id. It is classic for an unsupported version."""
         self.direct: type[DirectProduce | DirectFetch] | None = None
         """The kind of exchange that serves the usual request without the generated codec."""
@@ -112,11 +118,11 @@ class Route:
         """Return whether this route is current, and the request in `frame[start:end]` has its
         header.
         """
-        found = frame[start + CLIENT_ID_LENGTH_AT : min(start + self.header_bytes, end)]
+        found = frame[start + CLIENT_ID_LENGTH_POSITION : min(start + self.header_bytes, end)]
         return found == self._header_end and self._generation == resolved.generation
 
     def context(self, correlation_id: int) -> RequestContext:
-        key = self.row.spec.api_key
+        key = self.api_entry.spec.api_key
         return RequestContext(key, self.version, correlation_id, self.client_id, self.session)
 
 
@@ -157,7 +163,11 @@ class Exchange:
     @property
     def has_response(self) -> bool:
         kind = self.reply.__class__
-        return kind is self.route.row.response_type or kind is EncodedResponse or self.reply is None
+        return (
+            kind is self.route.api_entry.response_type
+            or kind is EncodedResponse
+            or self.reply is None
+        )
 
     def complete(self, reply: ExchangeReply) -> None:
         self.reply, self.is_done = reply, True
@@ -204,6 +214,6 @@ class Exchange:
             self.route.session.connection_id,
             self.correlation_id,
             self.route.client_id,
-            self.route.row.spec.api_key.name,
+            self.route.api_entry.spec.api_key.name,
             self.route.version,
         )

@@ -45,7 +45,7 @@ class FrameBuffer:
 
     __slots__ = (
         "_end",
-        "_large",
+        "_is_large",
         "_pool",
         "_start",
         "limit_name",
@@ -62,15 +62,15 @@ class FrameBuffer:
         self.request_bytes_max = request_bytes_max
         self.limit_name = "socket.request.max.bytes"
         """The setting that `request_bytes_max` comes from."""
-        self._large = False
+        self._is_large = False
         self._start = 0  # the start of the first frame that `next_frame` has not returned
         self._end = 0  # the end of the received bytes
-        self.view = _NOTHING
+        self.view = _NO_BUFFER
         """The buffer to which the positions of frames refer."""
 
     def writable(self) -> memoryview:
         """Return free space of 1 to `read_bytes_max` bytes. Fill it and call `received` at once."""
-        if self.view is _NOTHING:
+        if self.view is _NO_BUFFER:
             return self._pool.spare or self._pool.new_spare()
         return self.view[self._end : self._end + self.read_bytes_max] if self._end else self.view
 
@@ -78,8 +78,8 @@ class FrameBuffer:
         """Record that `count` bytes were received, and return whether `writable()` had space for
         more.
         """
-        if self.view is _NOTHING:
-            self.view, self._pool.spare = self._pool.spare or _NOTHING, None
+        if self.view is _NO_BUFFER:
+            self.view, self._pool.spare = self._pool.spare or _NO_BUFFER, None
         self._end += count
         return count < self.read_bytes_max and self._end < len(self.view)
 
@@ -95,7 +95,7 @@ class FrameBuffer:
         (size,) = _SIZE.unpack_from(self.view, self._start)
         if not self.request_bytes_min <= size <= self.request_bytes_max:
             raise DecodeError(
-                _other_protocol(bytes(self.view[self._start : start]))
+                _wrong_protocol_message(bytes(self.view[self._start : start]))
                 or f"a frame of {size} bytes; the limits are {self.request_bytes_min} and "
                 f"{self.request_bytes_max} ({self.limit_name})"
             )
@@ -115,17 +115,17 @@ class FrameBuffer:
 
         If this returns False, the caller must use `compact`.
         """
-        if not 0 < self._start == self._end or self._large or self._pool.spare is not None:
+        if not 0 < self._start == self._end or self._is_large or self._pool.spare is not None:
             return False
-        self._pool.spare, self.view = self.view, _NOTHING
+        self._pool.spare, self.view = self.view, _NO_BUFFER
         self._start = self._end = 0
         return True
 
-    def bytes_wanted(self) -> int:
+    def required_buffer_bytes(self) -> int:
         """Return the size of the buffer that the frame in progress needs; 0 if it needs no larger
         one.
         """
-        if self._large or self._end - self._start < SIZE_BYTES:
+        if self._is_large or self._end - self._start < SIZE_BYTES:
             return 0
         (size,) = _SIZE.unpack_from(self.view, self._start)
         total: int = SIZE_BYTES + size
@@ -139,13 +139,13 @@ class FrameBuffer:
         return content.startswith(self.view[start : min(start + len(content), self._end)])
 
     def grow(self, total: int) -> None:
-        """Move the frame in progress to a buffer of `total` bytes, the result of `bytes_wanted`."""
+        """Move the frame in progress to a buffer of `total` bytes, the result of `required_buffer_bytes`."""
         rest = self.view[self._start : self._end]
         buffer = single_use_buffer(total)
         buffer[: len(rest)] = rest
         self._pool.release(self.view)
         self.view = buffer
-        self._large = True
+        self._is_large = True
         self._start, self._end = 0, len(rest)
 
     def compact(self) -> int:
@@ -157,7 +157,7 @@ class FrameBuffer:
         rest = self._end - self._start
         if rest == 0:
             return self.release()
-        if self._start and not self._large:
+        if self._start and not self._is_large:
             self.view[:rest] = self.view[self._start : self._end]
             self._start, self._end = 0, rest
         return 0
@@ -167,15 +167,15 @@ class FrameBuffer:
 
         `is_borrowed` means that a request still uses the buffer, so no other connection may get it.
         """
-        if self.view is _NOTHING:
+        if self.view is _NO_BUFFER:
             return 0
         freed = 0
-        if self._large:
+        if self._is_large:
             freed = len(self.view)
-            self._large = False
+            self._is_large = False
         else:
             self._pool.release(self.view, is_borrowed=is_borrowed)
-        self.view = _NOTHING
+        self.view = _NO_BUFFER
         self._start = self._end = 0
         return freed
 
@@ -185,7 +185,7 @@ class FrameBuffer:
         return self._end - self._start
 
 
-def _other_protocol(first: bytes) -> str | None:
+def _wrong_protocol_message(first: bytes) -> str | None:
     """Return a message that names the client's protocol if it is not Kafka's, or None if it is
     unknown.
     """
@@ -198,4 +198,4 @@ def _other_protocol(first: bytes) -> str | None:
     return None
 
 
-_NOTHING: Final = memoryview(b"")
+_NO_BUFFER: Final = memoryview(b"")

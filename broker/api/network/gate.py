@@ -18,7 +18,13 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, assert_never, cast
 
 from broker.api.discovery.referral import close_after_response
 from broker.api.handlers.spec import CloseConnection, RequestContext
-from broker.api.network.needs import SERVED_IN_DOUBT, WRITES, AnyRequest, Need, need_of
+from broker.api.network.needs import (
+    SERVED_UNCONFIRMED,
+    WRITE_NEEDS,
+    AnyRequest,
+    ConfirmationNeed,
+    need_of,
+)
 from broker.confirmation.verdict import UNCONFIRMED
 from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -54,8 +60,10 @@ def must_wait(services: BrokerServices, context: RequestContext, request: AnyReq
     """Return whether the request has to pass `admit`."""
     if (confirmation := services.confirmation) is None or confirmation.is_confirmed():
         return False
-    need = _need(services, context, request)
-    return need is not Need.NOTHING and (confirmation.is_refusing or need not in SERVED_IN_DOUBT)
+    need = _request_need(services, context, request)
+    return need is not ConfirmationNeed.NOTHING and (
+        confirmation.is_refusing or need not in SERVED_UNCONFIRMED
+    )
 
 
 def admit(services: BrokerServices, context: RequestContext, request: AnyRequest) -> BrokerServices:
@@ -66,14 +74,14 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
     confirmation = services.confirmation
     if confirmation is None or not must_wait(services, context, request):
         return services
-    need = _need(services, context, request)
-    is_read = need not in WRITES
-    if need in SERVED_IN_DOUBT:
+    need = _request_need(services, context, request)
+    is_read = need not in WRITE_NEEDS
+    if need in SERVED_UNCONFIRMED:
         verdict = confirmation.standing
     else:
         verdict = wait(confirmation.wait(is_read=is_read))
     # A producer with acks=0 may close its connection at once. Any other request would be late.
-    if need is not Need.LEADER_WRITE and context.session.has_left():
+    if need is not ConfirmationNeed.LEADER_WRITE and context.session.has_left():
         raise CloseConnection("the client left while this broker was in doubt of its role")
     if verdict is None:
         return services
@@ -83,12 +91,20 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
         return partition is not None and verdict.covers(state, partition, is_read=is_read)
 
     match need:
-        case Need.COMMITTED | Need.LEADER_READ | Need.LEADER_WRITE:
-            starts = _first_offsets(request) if context.api_key is ApiKey.LIST_OFFSETS else set()
+        case (
+            ConfirmationNeed.COMMITTED
+            | ConfirmationNeed.LEADER_READ
+            | ConfirmationNeed.LEADER_WRITE
+        ):
+            starts = (
+                _earliest_only_partitions(request)
+                if context.api_key is ApiKey.LIST_OFFSETS
+                else set()
+            )
             confirmed = copy.copy(services)
             confirmed.replicas = cast(Any, _ConfirmedReplicas(services, verdict, need, starts))
             return confirmed
-        case Need.COORDINATOR_READ | Need.COORDINATOR_WRITE:
+        case ConfirmationNeed.COORDINATOR_READ | ConfirmationNeed.COORDINATOR_WRITE:
             partitions = list(_coordinating_partitions(services, context, request))
             if not all(map(covers, partitions)):
                 raise ProtocolError(ErrorCode.NOT_COORDINATOR, UNCONFIRMED)
@@ -96,30 +112,35 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
             if not is_confirmed and context.api_key is ApiKey.INIT_PRODUCER_ID:
                 # An idempotent producer needs only an id from the block that this broker has.
                 is_confirmed = confirmation.survey.serves_partition and services.producer_ids.has_id
-        case Need.COORDINATOR_ROUTES:
+        case ConfirmationNeed.COORDINATOR_ROUTES:
             is_confirmed = verdict.is_metadata_current or all(
                 covers(partition) or (partition and verdict.agrees_with(partition.leader_id))
-                for partition in _sought_partitions(services, context, request)
+                for partition in _find_coordinator_partitions(services, context, request)
             )
-        case Need.ALL_COORDINATORS:
+        case ConfirmationNeed.ALL_COORDINATORS:
             is_confirmed = verdict.is_metadata_current and all(
                 covers(partition)
                 for topic in filter(None, map(state.topic_named, INTERNAL_TOPICS))
                 for partition in paced(topic.partitions)
                 if partition.leader_id == services.node_id
             )
-        case Need.MARKERS:
+        case ConfirmationNeed.MARKERS:
             is_confirmed = all(
                 covers(partition)
                 if partition and partition.leader_id == services.node_id
                 else verdict.is_metadata_current
-                for partition in _marked_partitions(state, request)
+                for partition in _marker_partitions(state, request)
             )
-        case Need.METADATA:
+        case ConfirmationNeed.METADATA:
             is_confirmed = verdict.is_metadata_current
-        case Need.COMMAND:
+        case ConfirmationNeed.COMMAND:
             is_confirmed = not verdict.is_cut_off
-        case Need.NOTHING | Need.ROUTES | Need.ABSENCE | Need.SHARES:
+        case (
+            ConfirmationNeed.NOTHING
+            | ConfirmationNeed.ROUTES
+            | ConfirmationNeed.ABSENCE
+            | ConfirmationNeed.SHARES
+        ):
             context.verdict, is_confirmed = verdict, True
         case _:
             assert_never(need)
@@ -131,7 +152,9 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
     raise ProtocolError(code, UNCONFIRMED)
 
 
-def _need(services: BrokerServices, context: RequestContext, request: AnyRequest) -> Need:
+def _request_need(
+    services: BrokerServices, context: RequestContext, request: AnyRequest
+) -> ConfirmationNeed:
     return need_of(context.api_key, context.api_version, request, services.metadata.state)
 
 
@@ -151,7 +174,7 @@ def _coordinating_partitions(
             yield services.groups.partition_of(cast(str, key))
 
 
-def _sought_partitions(
+def _find_coordinator_partitions(
     services: BrokerServices, context: RequestContext, request: FindCoordinatorRequest
 ) -> Iterator[PartitionMetadata | None]:
     """Yield the partition behind each key of a FindCoordinator request, or None if it is
@@ -166,7 +189,7 @@ def _sought_partitions(
             yield None
 
 
-def _marked_partitions(
+def _marker_partitions(
     state: ClusterState, request: WriteTxnMarkersRequest
 ) -> Iterator[PartitionMetadata | None]:
     for marker in paced(request.markers):
@@ -176,7 +199,7 @@ def _marked_partitions(
                 yield None if topic_id is None else state.partition(topic_id, index)
 
 
-def _first_offsets(request: ListOffsetsRequest) -> set[_TopicPartition]:
+def _earliest_only_partitions(request: ListOffsetsRequest) -> set[_TopicPartition]:
     """Return the partitions for which a ListOffsets request asks only for the earliest offset."""
     first: set[_TopicPartition] = set()
     others: set[_TopicPartition] = set()
@@ -194,7 +217,11 @@ class _ConfirmedReplicas:
     """
 
     def __init__(
-        self, services: BrokerServices, verdict: Verdict, need: Need, starts: Set[_TopicPartition]
+        self,
+        services: BrokerServices,
+        verdict: Verdict,
+        need: ConfirmationNeed,
+        starts: Set[_TopicPartition],
     ) -> None:
         self._replicas = services.replicas
         self._metadata = services.metadata
@@ -206,7 +233,7 @@ class _ConfirmedReplicas:
         return getattr(self._replicas, name)
 
     def partition(self, topic: str, index: int) -> Partition:
-        need = Need.COMMITTED if (topic, index) in self._starts else self._need
+        need = ConfirmationNeed.COMMITTED if (topic, index) in self._starts else self._need
         self._check(self._metadata.state.topic_ids.get(topic), index, need)
         return self._replicas.partition(topic, index)
 
@@ -214,14 +241,14 @@ class _ConfirmedReplicas:
         self._check(topic_id, index, self._need)
         return self._replicas.partition_by_id(topic_id, index)
 
-    def _check(self, topic_id: Uuid | None, index: int, need: Need) -> None:
+    def _check(self, topic_id: Uuid | None, index: int, need: ConfirmationNeed) -> None:
         state = self._metadata.state
         partition = None if topic_id is None else state.partition(topic_id, index)
         if partition is None:
             is_confirmed = self._verdict.is_metadata_current
-        elif need is Need.COMMITTED:
-            is_confirmed = self._verdict.covers_committed(state, partition)
+        elif need is ConfirmationNeed.COMMITTED:
+            is_confirmed = self._verdict.allows_committed_access(state, partition)
         else:
-            is_confirmed = self._verdict.covers(state, partition, is_read=need not in WRITES)
+            is_confirmed = self._verdict.covers(state, partition, is_read=need not in WRITE_NEEDS)
         if not is_confirmed:
             raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, UNCONFIRMED)

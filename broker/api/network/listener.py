@@ -25,15 +25,15 @@ from broker.api.network.address_limits import AddressLimits
 from broker.api.network.buffer_pool import POOLED_BUFFER_BYTES, BufferPool
 from broker.api.network.client_log import ClientLog
 from broker.api.network.connection import Connection
-from broker.api.network.descriptors import CONNECTIONS_ASSURED, Descriptors
+from broker.api.network.descriptors import GUARANTEED_CONNECTIONS, Descriptors
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.eviction import EvictionPolicy
 from broker.api.network.limits import NetworkLimits
-from broker.api.network.pending import contained
+from broker.api.network.pending import catch_failure
 from broker.api.network.proxy_protocol import Network
 from broker.api.network.socket_buffers import SocketBuffers
 from broker.api.network.unsent import UnsentResponses
-from broker.api.security.principal_rules import KEEP_NAMES, PrincipalRules
+from broker.api.security.principal_rules import DEFAULT_RULES, PrincipalRules
 from broker.api.security.sasl.authentication import SaslListener
 from broker.api.security.session import Session
 from broker.ports.addresses import Address
@@ -43,19 +43,19 @@ from ottla.core.errors import ConfigError
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.remedies import LIMIT_CONNECTIONS, descriptors_step
 from ottla.core.health.steps import Action, manual_step
-from storage.process.memory import REPORTED_MS, Use, budget
+from storage.process.memory import SHORTAGE_REPORT_MS, BufferKind, budget
 from storage.process.slicing import for_each
-from storage.process.tasks import start_in
+from storage.process.tasks import start_in_group
 
 logger = logging.getLogger(__name__)
 
 _READ_AHEAD_THREADS: Final = 4
 _SWEEP_MS_MAX: Final = 5_000
-_SHORTAGE_MS: Final = 3_000
+_SHORTAGE_REPORTED_MS: Final = 3_000
 """How long a refusal for lack of descriptors is reported as a problem."""
 CONNECTION_BYTES: Final = 80 * 1024
 """The memory that an idle connection with TLS uses."""
-_FEW_CONNECTIONS: Final = 256
+_CONNECTIONS_MIN: Final = 256
 """This many connections are accepted even while memory is short."""
 _SHED_BYTES_MIN: Final = 64 * 1024
 
@@ -70,7 +70,7 @@ class Listener:
     port: int
     """The port to bind. With 0, the system chooses a port; see `Server.ports`."""
     ssl_context: Callable[[], ssl.SSLContext] | None = None
-    principal_rules: PrincipalRules = KEEP_NAMES
+    principal_rules: PrincipalRules = DEFAULT_RULES
     """How clients are named that show a certificate, on a listener without SASL."""
     sasl: SaslListener | None = None
     """How clients authenticate by SASL, or None if the listener does not use SASL."""
@@ -120,7 +120,7 @@ class Server:
         self._address_limits = AddressLimits(self.limits.connections_by_host)
         self._descriptors = descriptors or Descriptors()
         self._last_shortage: _DescriptorShortage | None = None
-        self._crowded_ms: int | None = None
+        self._memory_short_ms: int | None = None
         """When a new connection last found no memory."""
         self.dispatcher = dispatcher
         self.pool = BufferPool(self.limits.pooled_buffers_max)
@@ -135,7 +135,7 @@ class Server:
         self._connections: set[Connection] = set()
         self._by_address: Counter[str] = Counter()
         self._eviction: EvictionPolicy[Connection | Handshake] = EvictionPolicy()
-        self._open: EvictionPolicy[Connection] = EvictionPolicy()
+        self._connection_eviction: EvictionPolicy[Connection] = EvictionPolicy()
         """Like `_eviction`, but without handshakes, which `max.connections` does not count."""
         self._displaced: set[Connection] = set()
         """Evicted connections, until they are closed."""
@@ -219,7 +219,10 @@ class Server:
 
     def problems(self) -> Iterator[Problem]:
         """Yield the current problems of the client listeners."""
-        if self._crowded_ms is not None and self.clock.now_ms() - self._crowded_ms < REPORTED_MS:
+        if (
+            self._memory_short_ms is not None
+            and self.clock.now_ms() - self._memory_short_ms < SHORTAGE_REPORT_MS
+        ):
             yield Problem.with_steps(
                 ProblemKind.MEMORY_SHORT,
                 "the broker has no memory for more connections, so new ones replace old ones of "
@@ -227,10 +230,10 @@ class Server:
                 manual_step(Action.REPAIR_HOST, "raise the memory limit, or add brokers"),
                 LIMIT_CONNECTIONS.only_if("if that is impossible"),
             )
-        shortage = self._shortage()
+        shortage = self._descriptor_shortage()
         if shortage is None and self._last_shortage is not None:
             refused_ms, reason = self._last_shortage
-            shortage = reason if self.clock.now_ms() - refused_ms < _SHORTAGE_MS else None
+            shortage = reason if self.clock.now_ms() - refused_ms < _SHORTAGE_REPORTED_MS else None
         if shortage is None:
             return
         soft_limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -257,9 +260,9 @@ class Server:
 
     def fit_to_memory(self) -> None:
         """Adjust the buffers and accounts to the node's memory limit and its free memory."""
-        self.pool.limit(budget.count_for(Use.RECEIVE_BUFFERS, POOLED_BUFFER_BYTES))
-        self.account.resize(budget.within_free(self.limits.node_bytes_max))
-        self.unsent.bytes_max = budget.within_free(budget.bytes_for(Use.RESPONSES))
+        self.pool.limit(budget.count_for(BufferKind.RECEIVE_BUFFERS, POOLED_BUFFER_BYTES))
+        self.account.resize(budget.limit_to_free(self.limits.node_bytes_max))
+        self.unsent.bytes_max = budget.limit_to_free(budget.bytes_for(BufferKind.RESPONSES))
 
     async def shed(self, wanted_bytes: int) -> int:
         """Close the connections that occupy most memory. Return how much they had."""
@@ -335,21 +338,21 @@ class Server:
     # --- for connections ---
 
     def admit(self, connection: Connection, address: str) -> str | None:
-        refusal = self._refusal(address)
+        refusal = self._refusal_reason(address)
         if refusal is not None:
             self.refused += 1
             return refusal
         self._connections.add(connection)
         self._by_address[address] += 1
         self._eviction.add_guest(connection, address)
-        self._open.add_guest(connection, address)
+        self._connection_eviction.add_guest(connection, address)
         delay_ms = self.connection_delay_ms(address)
         if delay_ms:
             self.refused += 1
             connection.close_after_delay(delay_ms)
         return None
 
-    def _refusal(self, address: str) -> str | None:
+    def _refusal_reason(self, address: str) -> str | None:
         if self._closing.is_set():
             return "the node is shutting down"
         limit, setting = self._address_limits.limit_of(address), "max.connections.per.ip.overrides"
@@ -358,22 +361,24 @@ class Server:
         if self._by_address[address] >= limit:
             return f"{limit} connections from this address are open ({setting})"
         count = len(self._connections) - len(self._displaced)
-        fitting = 0 if budget.is_short else budget.count_for(Use.CONNECTIONS, CONNECTION_BYTES)
+        fitting = (
+            0 if budget.is_short else budget.count_for(BufferKind.CONNECTIONS, CONNECTION_BYTES)
+        )
         if count >= self.limits.connections_max:
-            if not self._displace(self._open.evict_for(address)):
+            if not self._displace(self._connection_eviction.evict_for(address)):
                 return f"{self.limits.connections_max} connections are open (max.connections)"
-        elif count >= max(fitting, _FEW_CONNECTIONS):
-            self._crowded_ms = self.clock.now_ms()
+        elif count >= max(fitting, _CONNECTIONS_MIN):
+            self._memory_short_ms = self.clock.now_ms()
             # Ignore the new connection's address, because an operator may work on the machine that
             # has the most connections.
-            if not self._displace(self._open.evict_for("")):
+            if not self._displace(self._connection_eviction.evict_for("")):
                 return "the broker has no memory for more connections"
         return None
 
     def assign(self, connection: Connection, owner: str) -> None:
         if connection not in self._displaced:
             self._eviction.add(connection, owner)
-            self._open.add(connection, owner)
+            self._connection_eviction.add(connection, owner)
 
     def note_handshake(self, handshake: Handshake, address: str | None) -> None:
         if address is None:
@@ -389,33 +394,33 @@ class Server:
             return False
         self._eviction.discard(victim)
         if not isinstance(victim, Handshake):
-            self._open.discard(victim)
+            self._connection_eviction.discard(victim)
             self._displaced.add(victim)
         victim.displace()
         return True
 
     def descriptor_refusal(self, handshakes: int) -> str | None:
         """Return why a connection that was just accepted may not keep its descriptor, or None."""
-        if (shortage := self._shortage(handshakes)) is not None:
+        if (shortage := self._descriptor_shortage(handshakes)) is not None:
             self.refused += 1
             self._last_shortage = _DescriptorShortage(self.clock.now_ms(), shortage)
         return shortage
 
-    def _shortage(self, handshakes: int = 0) -> str | None:
-        is_assured = len(self._connections) + handshakes < CONNECTIONS_ASSURED
+    def _descriptor_shortage(self, handshakes: int = 0) -> str | None:
+        is_assured = len(self._connections) + handshakes < GUARANTEED_CONNECTIONS
         return self._descriptors.shortage(may_use_reserve=is_assured)
 
     def forget(self, connection: Connection, address: str) -> None:
         self._connections.discard(connection)
         self._displaced.discard(connection)
         self._eviction.discard(connection)
-        self._open.discard(connection)
+        self._connection_eviction.discard(connection)
         self._by_address[address] -= 1
         if not self._by_address[address]:
             del self._by_address[address]
 
     def start_task(self, reply: Coroutine[Any, Any, Any]) -> asyncio.Future[Any] | None:
-        task = start_in(self._tasks, contained(reply))
+        task = start_in_group(self._tasks, catch_failure(reply))
         if task is None:
             reply.close()
         else:  # a task that is cancelled before its first step never awaits `reply`
@@ -461,7 +466,7 @@ class Server:
                 listener.name,
                 backlog=self.limits.backlog,
                 handshakes_max=budget.count_for(
-                    Use.CONNECTIONS, 4 * CONNECTION_BYTES, self.limits.connections_max
+                    BufferKind.CONNECTIONS, 4 * CONNECTION_BYTES, self.limits.connections_max
                 ),
                 descriptors=self,
                 proxies=listener.proxies,

@@ -19,7 +19,7 @@ from ottla.protocol.api import ApiKey
 
 _TOKEN_REQUEST: Final = Struct(">hhihi")
 """The header of SaslAuthenticate 0 without a client id, and the length of its token."""
-_LAST_RESPONSE_MS: Final = 100
+_CLOSE_DELAY_MS: Final = 100
 """The time between the response to a failed authentication and the end of the connection. Some
 clients discard a response that arrives together with the end."""
 
@@ -126,7 +126,7 @@ class SaslLogin:
         if has_waiting_request:
             return False  # the connection resumes when it has sent the response
         if sasl.state is State.FAILED:
-            self._end_later(sasl.fault, _LAST_RESPONSE_MS)
+            self._end_later(sasl.fault, _CLOSE_DELAY_MS)
             return False
         if sasl.expects_bare_token:
             self.is_guest = True

@@ -21,7 +21,7 @@ AnyRequest: TypeAlias = Any
 """A decoded request of any API. Its API key decides which fields it has."""
 
 
-class Need(Enum):
+class ConfirmationNeed(Enum):
     """What must be confirmed before this broker serves a request.
 
     Without that confirmation, a broker that has replaced this one could contradict the response.
@@ -66,63 +66,74 @@ class Need(Enum):
     """Like ROUTES, but the absence of a topic must be confirmed."""
 
 
-SERVED_IN_DOUBT: Final = frozenset({Need.COMMITTED, Need.COMMAND, Need.ROUTES})
-WRITES: Final = frozenset({Need.LEADER_WRITE, Need.COORDINATOR_WRITE, Need.SHARES, Need.MARKERS})
+SERVED_UNCONFIRMED: Final = frozenset(
+    {ConfirmationNeed.COMMITTED, ConfirmationNeed.COMMAND, ConfirmationNeed.ROUTES}
+)
+WRITE_NEEDS: Final = frozenset(
+    {
+        ConfirmationNeed.LEADER_WRITE,
+        ConfirmationNeed.COORDINATOR_WRITE,
+        ConfirmationNeed.SHARES,
+        ConfirmationNeed.MARKERS,
+    }
+)
 """The needs of requests that write. A lone surviving broker serves all requests except these."""
 
-_APIS: Final = {
-    Need.NOTHING: """
+_APIS_BY_NEED: Final = {
+    ConfirmationNeed.NOTHING: """
         API_VERSIONS SASL_HANDSHAKE SASL_AUTHENTICATE GET_TELEMETRY_SUBSCRIPTIONS PUSH_TELEMETRY
         DESCRIBE_LOG_DIRS ALTER_REPLICA_LOG_DIRS""",
-    Need.COMMITTED: "FETCH PRODUCE",
-    Need.COMMAND: """
+    ConfirmationNeed.COMMITTED: "FETCH PRODUCE",
+    ConfirmationNeed.COMMAND: """
         CREATE_TOPICS DELETE_TOPICS CREATE_PARTITIONS ALTER_CONFIGS INCREMENTAL_ALTER_CONFIGS
         ALTER_CLIENT_QUOTAS ALTER_USER_SCRAM_CREDENTIALS CREATE_ACLS DELETE_ACLS
         CREATE_DELEGATION_TOKEN RENEW_DELEGATION_TOKEN EXPIRE_DELEGATION_TOKEN
         ALTER_PARTITION_REASSIGNMENTS ELECT_LEADERS UNREGISTER_BROKER UPDATE_FEATURES
         DESCRIBE_QUORUM ADD_RAFT_VOTER REMOVE_RAFT_VOTER UNREGISTER_CONTROLLER OTTLA_CALL""",
-    Need.LEADER_READ: "LIST_OFFSETS OFFSET_FOR_LEADER_EPOCH DESCRIBE_PRODUCERS",
-    Need.LEADER_WRITE: "DELETE_RECORDS",
-    Need.COORDINATOR_READ: """
+    ConfirmationNeed.LEADER_READ: "LIST_OFFSETS OFFSET_FOR_LEADER_EPOCH DESCRIBE_PRODUCERS",
+    ConfirmationNeed.LEADER_WRITE: "DELETE_RECORDS",
+    ConfirmationNeed.COORDINATOR_READ: """
         OFFSET_FETCH DESCRIBE_GROUPS CONSUMER_GROUP_DESCRIBE STREAMS_GROUP_DESCRIBE
         SHARE_GROUP_DESCRIBE DESCRIBE_SHARE_GROUP_OFFSETS DESCRIBE_TRANSACTIONS""",
-    Need.COORDINATOR_WRITE: """
+    ConfirmationNeed.COORDINATOR_WRITE: """
         JOIN_GROUP SYNC_GROUP HEARTBEAT LEAVE_GROUP OFFSET_COMMIT OFFSET_DELETE DELETE_GROUPS
         CONSUMER_GROUP_HEARTBEAT STREAMS_GROUP_HEARTBEAT STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE
         SHARE_GROUP_HEARTBEAT ALTER_SHARE_GROUP_OFFSETS DELETE_SHARE_GROUP_OFFSETS
         INIT_PRODUCER_ID ADD_PARTITIONS_TO_TXN ADD_OFFSETS_TO_TXN TXN_OFFSET_COMMIT END_TXN""",
-    Need.ALL_COORDINATORS: "LIST_GROUPS LIST_TRANSACTIONS",
-    Need.SHARES: "SHARE_FETCH SHARE_ACKNOWLEDGE",
-    Need.MARKERS: "WRITE_TXN_MARKERS",
-    Need.COORDINATOR_ROUTES: "FIND_COORDINATOR",
-    Need.METADATA: """
+    ConfirmationNeed.ALL_COORDINATORS: "LIST_GROUPS LIST_TRANSACTIONS",
+    ConfirmationNeed.SHARES: "SHARE_FETCH SHARE_ACKNOWLEDGE",
+    ConfirmationNeed.MARKERS: "WRITE_TXN_MARKERS",
+    ConfirmationNeed.COORDINATOR_ROUTES: "FIND_COORDINATOR",
+    ConfirmationNeed.METADATA: """
         DESCRIBE_CLUSTER DESCRIBE_TOPIC_PARTITIONS DESCRIBE_CONFIGS
         LIST_CONFIG_RESOURCES DESCRIBE_CLIENT_QUOTAS DESCRIBE_USER_SCRAM_CREDENTIALS DESCRIBE_ACLS
         DESCRIBE_DELEGATION_TOKEN LIST_PARTITION_REASSIGNMENTS""",
-    Need.ROUTES: "METADATA",
+    ConfirmationNeed.ROUTES: "METADATA",
 }
-NEEDS: Final[Mapping[ApiKey, Need]] = {
-    ApiKey[name]: need for need, names in _APIS.items() for name in names.split()
+NEEDS: Final[Mapping[ApiKey, ConfirmationNeed]] = {
+    ApiKey[name]: need for need, names in _APIS_BY_NEED.items() for name in names.split()
 }
 """The need of each API. `need_of` has the exceptions for single requests."""
 
 
-def need_of(api_key: ApiKey, version: int, request: AnyRequest, state: ClusterState) -> Need:
+def need_of(
+    api_key: ApiKey, version: int, request: AnyRequest, state: ClusterState
+) -> ConfirmationNeed:
     match api_key:
         case ApiKey.PRODUCE if request.acks != -1:
-            return Need.LEADER_WRITE
-        case ApiKey.METADATA if _may_deny_topic(version, request, state):
-            return Need.ABSENCE
+            return ConfirmationNeed.LEADER_WRITE
+        case ApiKey.METADATA if _may_report_missing_topic(version, request, state):
+            return ConfirmationNeed.ABSENCE
         case ApiKey.DESCRIBE_CONFIGS if _concerns_only_brokers(request):
-            return Need.NOTHING  # the doctor asks an isolated broker for its problems
+            return ConfirmationNeed.NOTHING  # the doctor asks an isolated broker for its problems
         case ApiKey.OTTLA_CALL:
             return _need_of_call(request.name)
         case ApiKey.INCREMENTAL_ALTER_CONFIGS if is_call_without_controller(api_key, request):
-            return Need.NOTHING
+            return ConfirmationNeed.NOTHING
     return NEEDS[api_key]
 
 
-def _may_deny_topic(version: int, request: MetadataRequest, state: ClusterState) -> bool:
+def _may_report_missing_topic(version: int, request: MetadataRequest, state: ClusterState) -> bool:
     """Return whether the response may imply that a topic does not exist.
 
     A list of all topics implies this for every topic that it lacks.
@@ -140,19 +151,23 @@ def _concerns_only_brokers(request: DescribeConfigsRequest) -> bool:
     return all(resource.resource_type in kinds for resource in paced(request.resources))
 
 
-def _need_of_call(name: str) -> Need:
+def _need_of_call(name: str) -> ConfirmationNeed:
     from ottla.protocol.calls.table import CALLS  # a node starts faster without it
 
     call = CALLS.get(name)
     if call is None or call.reads_from is Source.BROKER:  # a probe is not in the table
-        return Need.NOTHING
-    return Need.METADATA if call.reads_from is Source.METADATA else Need.COMMAND
+        return ConfirmationNeed.NOTHING
+    return (
+        ConfirmationNeed.METADATA
+        if call.reads_from is Source.METADATA
+        else ConfirmationNeed.COMMAND
+    )
 
 
 def is_call_without_controller(api_key: ApiKey, request: AnyRequest) -> bool:
     """Return whether this is one of Ottla's own calls that must work without a controller."""
     if api_key is ApiKey.OTTLA_CALL:
-        return _need_of_call(request.name) is not Need.COMMAND
+        return _need_of_call(request.name) is not ConfirmationNeed.COMMAND
     return (
         api_key is ApiKey.INCREMENTAL_ALTER_CONFIGS
         and len(request.resources) == 1

@@ -16,7 +16,7 @@ from broker.api.security.sasl.credentials import Credentials
 from broker.api.security.sasl.mechanisms import Mechanisms
 from broker.api.security.sasl.token_keys import TokenKeys
 from broker.settings.addresses import AddressSettings
-from broker.tls.certificates import Renewed
+from broker.tls.certificates import Reloadable
 
 logger = logging.getLogger(__name__)
 
@@ -26,7 +26,7 @@ class OpenedListeners:
     """The listeners, and what has to be renewed for them while they are open."""
 
     listeners: list[Listener]
-    certificates: list[Renewed[ssl.SSLContext]]
+    certificates: list[Reloadable[ssl.SSLContext]]
     token_keys: list[TokenKeys]
 
 
@@ -37,7 +37,7 @@ def open_listeners(
 
     Listeners with the same TLS settings share one certificate.
     """
-    contexts: dict[ClientTlsSettings, Renewed[ssl.SSLContext]] = {}
+    contexts: dict[ClientTlsSettings, Reloadable[ssl.SSLContext]] = {}
     mechanisms = Mechanisms(credentials)
     listeners = []
     for listener in wanted:
@@ -72,7 +72,7 @@ Resolve = Callable[[str, int], object]
 """A function like `socket.getaddrinfo`, which raises OSError if a name does not resolve."""
 
 
-def unresolved(settings: AddressSettings, resolve: Resolve) -> list[str]:
+def unresolved_name_warnings(settings: AddressSettings, resolve: Resolve) -> list[str]:
     """Return one sentence for each advertised name that does not resolve on this machine."""
     internal = settings.advertised_internal()
     addresses = {("advertised.internal.listener", "other nodes", internal.host, internal.port)}
@@ -100,7 +100,7 @@ def warn_of_unresolved(settings: AddressSettings, resolve: Resolve = socket.geta
     """
 
     def log_unresolved() -> None:
-        for sentence in unresolved(settings, resolve):
+        for sentence in unresolved_name_warnings(settings, resolve):
             logger.warning("%s", sentence)
 
     threading.Thread(target=log_unresolved, name="advertised-names", daemon=True).start()

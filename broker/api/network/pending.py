@@ -20,7 +20,7 @@ class Failed:
         self.error = error
 
 
-async def contained(reply: Coroutine[Any, Any, T]) -> T | Failed:
+async def catch_failure(reply: Coroutine[Any, Any, T]) -> T | Failed:
     """Return the result of a handler's coroutine, or its exception as a `Failed`."""
     try:
         return await reply

@@ -35,17 +35,17 @@ Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 ListenerOverrides: TypeAlias = Mapping[str, Any]
 """The settings that one listener overrides, by their names."""
 
-_TEXT: Final = b"PROXY "
+_TEXT_SIGNATURE: Final = b"PROXY "
 _TEXT_BYTES_MAX: Final = 107
-_LINE: Final = re.compile(r"PROXY TCP([46]) ([^ %]+) ([^ %]+) (0|[1-9]\d*) (0|[1-9]\d*)\r\n")
-_BINARY: Final = b"\r\n\r\n\0\r\nQUIT\n"
+_TEXT_HEADER: Final = re.compile(r"PROXY TCP([46]) ([^ %]+) ([^ %]+) (0|[1-9]\d*) (0|[1-9]\d*)\r\n")
+_BINARY_SIGNATURE: Final = b"\r\n\r\n\0\r\nQUIT\n"
 _COMMAND_AT, _FAMILY_AT, _LENGTH_AT = 12, 13, 14
 _FIXED_BYTES: Final = 16
 _PORT_BYTES: Final = 2
 _LOCAL, _PROXY = 0x20, 0x21
 _ADDRESS_BYTES: Final = {0x11: 4, 0x21: 16}
 """The size of an address for TCP over IPv4 and over IPv6, by the header's byte for the family."""
-_WITHOUT_CLIENT: Final = (0x00, 0x12, 0x22, 0x31, 0x32)
+_FAMILIES_WITHOUT_CLIENT: Final = (0x00, 0x12, 0x22, 0x31, 0x32)
 """The families that name no client: unspecified, UDP and UNIX sockets."""
 
 
@@ -87,10 +87,10 @@ class ProxySettings:
 
 
 def is_trusted(host: str, networks: tuple[Network, ...]) -> bool:
-    return any(_address(host) in network for network in networks)
+    return any(_parse_address(host) in network for network in networks)
 
 
-async def read_client(proxy: socket.socket) -> Address | None:
+async def read_client_address(proxy: socket.socket) -> Address | None:
     """Read the header and no further byte. Raises DecodeError, or OSError if the proxy leaves."""
     header = b""
     while count := missing_bytes(header):
@@ -101,12 +101,12 @@ async def read_client(proxy: socket.socket) -> Address | None:
         if not received:
             raise ConnectionResetError("the proxy has closed the connection")
         header += received
-    return client_of(header)
+    return parse_client_address(header)
 
 
 def is_header(first: bytes) -> bool:
     """Return whether the first four bytes of a connection are those of a header."""
-    return first in (_TEXT[:4], _BINARY[:4])
+    return first in (_TEXT_SIGNATURE[:4], _BINARY_SIGNATURE[:4])
 
 
 async def refuse_header(client: socket.socket) -> None:
@@ -130,13 +130,13 @@ def missing_bytes(received: bytes) -> int:
     """Return how many more bytes the header has at least, or 0 if it is complete. Raises
     DecodeError.
     """
-    if _TEXT.startswith(received[: len(_TEXT)]):
+    if _TEXT_SIGNATURE.startswith(received[: len(_TEXT_SIGNATURE)]):
         if received.endswith(b"\r\n"):
             return 0
         if len(received) >= _TEXT_BYTES_MAX:
             raise DecodeError(f"its PROXY header has no end within {_TEXT_BYTES_MAX} bytes")
-        return max(1, len(_TEXT) - len(received))
-    if not _BINARY.startswith(received[: len(_BINARY)]):
+        return max(1, len(_TEXT_SIGNATURE) - len(received))
+    if not _BINARY_SIGNATURE.startswith(received[: len(_BINARY_SIGNATURE)]):
         raise DecodeError(
             f"its address is in {TRUSTED_PROXIES}, but it sent no PROXY header; turn the PROXY "
             "protocol on in the load balancer"
@@ -147,43 +147,47 @@ def missing_bytes(received: bytes) -> int:
     return _FIXED_BYTES + length - len(received)
 
 
-def client_of(header: bytes) -> Address | None:
+def parse_client_address(header: bytes) -> Address | None:
     """Return the client that a complete header names, or None if it names none, as in a health
     check.
     """
     try:
-        return _from_text(header) if header.startswith(_TEXT) else _from_binary(header)
+        return (
+            _parse_text_header(header)
+            if header.startswith(_TEXT_SIGNATURE)
+            else _parse_binary_header(header)
+        )
     except ValueError:
         raise DecodeError(f"its PROXY header is invalid: {header[:_TEXT_BYTES_MAX]!r}") from None
 
 
-def _from_text(header: bytes) -> Address | None:
+def _parse_text_header(header: bytes) -> Address | None:
     if header.startswith((b"PROXY UNKNOWN ", b"PROXY UNKNOWN\r")):
         return None
-    if (found := _LINE.fullmatch(header.decode("ascii"))) is None:
+    if (found := _TEXT_HEADER.fullmatch(header.decode("ascii"))) is None:
         raise ValueError
     version, source, destination, source_port, destination_port = found.groups()
     versions = {ipaddress.ip_address(host).version for host in (source, destination)}
     if versions != {int(version)} or max(int(source_port), int(destination_port)) > 65_535:
         raise ValueError
-    return Address(str(_address(source)), int(source_port))
+    return Address(str(_parse_address(source)), int(source_port))
 
 
-def _from_binary(header: bytes) -> Address | None:
+def _parse_binary_header(header: bytes) -> Address | None:
     command = header[_COMMAND_AT]
     family = header[_FAMILY_AT]
     block = header[_FIXED_BYTES:]
-    if command == _LOCAL or (command == _PROXY and family in _WITHOUT_CLIENT):
+    if command == _LOCAL or (command == _PROXY and family in _FAMILIES_WITHOUT_CLIENT):
         return None
     size = _ADDRESS_BYTES.get(family)
     if command != _PROXY or size is None or len(block) < 2 * (size + _PORT_BYTES):
         raise ValueError
-    source = _address(block[:size])
+    source = _parse_address(block[:size])
     ports = block[2 * size :]
     return Address(str(source), int.from_bytes(ports[:_PORT_BYTES]))
 
 
-def _address(host: str | bytes) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
+def _parse_address(host: str | bytes) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
     """Parse an address. An IPv4 client of an IPv6 socket gets its IPv4 address, so that rights and
     limits match.
     """

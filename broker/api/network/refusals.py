@@ -43,17 +43,19 @@ def with_refusals(reply: Reply[Response], refusals: Sequence[Message]) -> Reply[
     same API.
     """
     if isinstance(reply, Coroutine):
-        return _when_run(reply, refusals)
+        return _await_and_merge(reply, refusals)
     if isinstance(reply, asyncio.Future):
-        return respond_when_done(reply, partial(_joined, refusals=refusals), _raise)
-    return _joined(cast(Response, reply), refusals)
+        return respond_when_done(reply, partial(_merge_refusals, refusals=refusals), _raise)
+    return _merge_refusals(cast(Response, reply), refusals)
 
 
-async def _when_run(reply: Coroutine[Any, Any, Response], refusals: Sequence[Message]) -> Response:
-    return _joined(await reply, refusals)
+async def _await_and_merge(
+    reply: Coroutine[Any, Any, Response], refusals: Sequence[Message]
+) -> Response:
+    return _merge_refusals(await reply, refusals)
 
 
-def _joined(reply: Response, refusals: Sequence[Message]) -> Response:
+def _merge_refusals(reply: Response, refusals: Sequence[Message]) -> Response:
     if reply is None:
         # The client expects no response, so only the end of the connection can report the error.
         raise CloseConnection(

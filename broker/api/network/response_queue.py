@@ -75,7 +75,7 @@ class ResponseQueue:
         waiting.
         """
         if self.slots[0].account is None:  # the first request does not stay alone
-            self._count(self.slots[0])
+            self._add_to_account(self.slots[0])
         limits, account = self._host.limits, self._account
         if (
             len(self.slots) >= limits.connection_requests_max
@@ -93,7 +93,7 @@ class ResponseQueue:
         If it may not, this can end the wait of the last of them.
         """
         waiting = self.slots[-1]
-        earlier = waiting.route.row.spec.api_key
+        earlier = waiting.route.api_entry.spec.api_key
         (later,) = API_KEY.unpack_from(view, start)
         if order.may_overlap(earlier, later):
             return True
@@ -106,13 +106,13 @@ class ResponseQueue:
         if not exchange.is_done and (awaitable := exchange.reply) is not None:
             if not isinstance(awaitable, asyncio.Future):
                 awaitable = self._start(awaitable)
-            elif exchange.route.row.spec.borrows:
+            elif exchange.route.api_entry.spec.borrows_records:
                 exchange.request = None  # else a waiting produce would keep a large buffer
             exchange.wait_for(awaitable)
         exchange.on_done = self._on_response
         exchange.request_bytes = request_bytes
         if self.slots or request_bytes > _UNCOUNTED_BYTES_MAX:
-            self._count(exchange)
+            self._add_to_account(exchange)
         self.slots.append(exchange)
 
     def send_ready(self) -> None:
@@ -126,7 +126,7 @@ class ResponseQueue:
                 exchange = slots.popleft()
                 if exchange.account is not None:
                     self._counted_bytes -= exchange.request_bytes
-                    _leave_account(exchange)
+                    _remove_from_account(exchange)
                 send_buffer.append(exchange, in_round=False)
         except Exception as error:
             self.discard()
@@ -144,13 +144,13 @@ class ResponseQueue:
         slots, self.slots = self.slots, deque()
         self._counted_bytes = 0
         for exchange in slots:
-            exchange.on_done = _leave_account
+            exchange.on_done = _remove_from_account
             if exchange.is_done:
-                _leave_account(exchange)
+                _remove_from_account(exchange)
             else:
                 exchange.cancel()
 
-    def _count(self, exchange: Exchange) -> None:
+    def _add_to_account(self, exchange: Exchange) -> None:
         account = exchange.account = self._account.owner
         account.enter(exchange.request_bytes)
         self._counted_bytes += exchange.request_bytes
@@ -164,6 +164,6 @@ class ResponseQueue:
         return task
 
 
-def _leave_account(exchange: Exchange) -> None:
+def _remove_from_account(exchange: Exchange) -> None:
     if exchange.account is not None:
         exchange.account.leave(exchange.request_bytes)

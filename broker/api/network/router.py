@@ -33,8 +33,8 @@ from broker.api.network import direct_produce
 from broker.api.network.client_times import client_times
 from broker.api.network.direct_fetch import DirectFetch
 from broker.api.network.direct_produce import DirectProduce
-from broker.api.network.exchange import Route, Row
-from broker.api.network.needs import NEEDS, AnyRequest, Need
+from broker.api.network.exchange import ApiEntry, Route
+from broker.api.network.needs import NEEDS, AnyRequest, ConfirmationNeed
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.api.quotas.table import QuotaKind
 from broker.api.security.forwarded import FORWARDED
@@ -43,14 +43,14 @@ from broker.api.security.session import Session
 from ottla.core import checked
 from ottla.core.errors import DecodeError
 from ottla.protocol.api import ApiKey, api_spec, request_header_version, response_header_version
-from storage.process.measures import Durations
+from storage.process.measures import DurationHistogram
 
 if TYPE_CHECKING:
     from broker.api.audit.audit import Audit
     from broker.api.handlers.services import BrokerServices
 
 _HEADER: Final = Struct(">hhih")
-CLIENT_ID_AT: Final = 10
+CLIENT_ID_POSITION: Final = 10
 _TAGS_MAX: Final = 64
 _ROUTES_MAX: Final = 16
 _ROUTED_HEADER_BYTES_MAX: Final = 512
@@ -72,7 +72,7 @@ class RequestCount(NamedTuple):
 
 
 class Router:
-    """Owns the table of handlers, with a `Row` for each API that was requested.
+    """Owns the table of handlers, with a `ApiEntry` for each API that was requested.
 
     A handler is loaded at its first request. While `request_logger` is enabled for DEBUG, new
     routes log each request.
@@ -92,9 +92,9 @@ class Router:
         self._audit = audit
         self._request_logger = request_logger
         self._handlers = {int(handler.api_key): handler for handler in handlers}
-        self._rows: dict[int, Row] = {}
-        self._intercepted: dict[int, Row] = {}  # the original entries
-        self._fetch_row: Row | None = None
+        self._entries: dict[int, ApiEntry] = {}
+        self._intercepted: dict[int, ApiEntry] = {}  # the original entries
+        self._fetch_entry: ApiEntry | None = None
         resolved.invalidate()  # a route refers to the entries of one router
 
     def has_handler(self, api_key: int) -> bool:
@@ -106,37 +106,37 @@ class Router:
         serve: Interceptor,
     ) -> None:
         """Call `serve` in place of the handlers of exactly these APIs, for the faults of tests."""
-        self._rows |= self._intercepted
+        self._entries |= self._intercepted
         self._intercepted = {
-            key: self._rows.get(key) or self._first_request(key)
+            key: self._entries.get(key) or self._load_entry(key)
             for key in api_keys
             if key in self._handlers
         }
         for key, entry in self._intercepted.items():
-            self._rows[key] = replace(
+            self._entries[key] = replace(
                 entry, spec=replace(entry.spec, handle=partial(serve, entry.spec))
             )
         resolved.invalidate()
 
     def requests(self) -> Iterator[RequestCount]:
         """Yield the number of requests for each API version that was requested."""
-        for entry in self._rows.values():
+        for entry in self._entries.values():
             for version, count in enumerate(entry.requests):
                 if count:
                     yield RequestCount(entry.spec.api_key, version, count)
 
-    def durations(self) -> Iterator[tuple[ApiKey, Durations]]:
+    def durations(self) -> Iterator[tuple[ApiKey, DurationHistogram]]:
         """Yield how long requests took, for each API that was requested. Requests without a
         response (Produce with acks=0) are not included.
         """
-        for entry in self._rows.values():
+        for entry in self._entries.values():
             if entry.durations.total_ns:
                 yield entry.spec.api_key, entry.durations
 
     def resolve(self, session: Session, kind: int, request: memoryview) -> Route:
         """Decode a header, and decide how this connection's requests with it are served."""
         key, version, _, _ = _HEADER.unpack_from(request)
-        entry = self._rows.get(key) or self._first_request(key)
+        entry = self._entries.get(key) or self._load_entry(key)
         body = _read_client_id(session, request)
         if not entry.spec.min_version <= version <= entry.spec.max_version:
             return Route(session, entry, version, request[:body])
@@ -144,7 +144,7 @@ class Router:
             body = _skip_tags(request, body, len(request))
         route = Route(session, entry, version, request[:body])
         route.is_logged = self._request_logger.isEnabledFor(logging.DEBUG)
-        route.direct = self._direct_kind(route)
+        route.direct = self._direct_exchange_type(route)
         route.has_quota = self._has_quota(route)
         if len(session.routes) >= _ROUTES_MAX:
             session.routes.clear()
@@ -154,14 +154,16 @@ class Router:
 
     def compare(self, route: Route) -> None:
         """Check that a kept route equals a new one. Only the checked mode calls this."""
-        checked.compare(route.session, id(route.row), id(self._rows[route.row.spec.api_key]))
+        checked.compare(
+            route.session, id(route.api_entry), id(self._entries[route.api_entry.spec.api_key])
+        )
         checked.compare(
             route.session, route.is_logged, self._request_logger.isEnabledFor(logging.DEBUG)
         )
-        checked.compare(route.session, route.direct, self._direct_kind(route))
+        checked.compare(route.session, route.direct, self._direct_exchange_type(route))
         checked.compare(route.session, route.has_quota, self._has_quota(route))
 
-    def _direct_kind(self, route: Route) -> type[DirectProduce | DirectFetch] | None:
+    def _direct_exchange_type(self, route: Route) -> type[DirectProduce | DirectFetch] | None:
         """Return the exchange that needs no messages, or None if the handler must see requests.
 
         A wrapper of the handler, such as the fault of a test, must see them too.
@@ -169,22 +171,22 @@ class Router:
         confirmation = self._services.confirmation
         if route.is_logged or (confirmation is not None and confirmation.is_refusing):
             return None
-        if route.row.spec is produce.HANDLER and route.version in direct_produce.VERSIONS:
+        if route.api_entry.spec is produce.HANDLER and route.version in direct_produce.VERSIONS:
             return DirectProduce
-        if route.row is self._fetch_row and route.version in wire.VERSIONS:
-            is_audited = self._audit is not None and self._audit.notes_reads(route.session)
+        if route.api_entry is self._fetch_entry and route.version in wire.VERSIONS:
+            is_audited = self._audit is not None and self._audit.audits_reads(route.session)
             return None if is_audited else DirectFetch
         return None
 
     def _has_quota(self, route: Route) -> bool:
         if (quotas := self._quotas) is None or not quotas.kinds:
             return False
-        client, by_size = route.session.quota_client(route.client_id), route.row.spec.quota
+        client, by_size = route.session.quota_client(route.client_id), route.api_entry.spec.quota
         return quotas.limits(QuotaKind.REQUEST, client) or (
             by_size is not None and quotas.limits(by_size, client)
         )
 
-    def _first_request(self, key: int) -> Row:
+    def _load_entry(self, key: int) -> ApiEntry:
         handler = self._handlers.get(key)
         if handler is None:
             raise DecodeError(f"unknown API key {key}")
@@ -192,18 +194,18 @@ class Router:
         if self._audit is not None:
             has_authorizer = not self._services.authorizer.allows_all
             spec = self._audit.wrap(spec, has_authorizer=has_authorizer)
-        entry = self._rows[key] = _row(spec)
+        entry = self._entries[key] = _new_entry(spec)
         if loaded is fetch.HANDLER:
-            self._fetch_row = entry
+            self._fetch_entry = entry
         return entry
 
 
-def _row(spec: HandlerSpec) -> Row:
+def _new_entry(spec: HandlerSpec) -> ApiEntry:
     key = spec.api_key
     api = api_spec(key)
     has_error_code = hasattr(api.response_type(), "error_code")
     versions = range(spec.max_version + 1)
-    return Row(
+    return ApiEntry(
         spec,
         api.request_type,
         api.response_type,
@@ -218,9 +220,9 @@ def _row(spec: HandlerSpec) -> Row:
             tuple(access_checks(spec.access, api.request_type, v)) for v in versions
         ),
         requests=[0] * len(versions),
-        durations=Durations(),
+        durations=DurationHistogram(),
         is_forwarded=key in FORWARDED,
-        is_command=NEEDS[key] is Need.COMMAND,
+        is_command=NEEDS[key] is ConfirmationNeed.COMMAND,
     )
 
 
@@ -230,11 +232,11 @@ def _read_client_id(session: Session, request: memoryview) -> int:
     _, _, _, length = _HEADER.unpack_from(request)
     if length < -1:
         raise DecodeError(f"the client id has a negative length: {length}")
-    end = CLIENT_ID_AT + max(length, 0)
+    end = CLIENT_ID_POSITION + max(length, 0)
     if end > len(request):
         raise DecodeError("the client id is longer than the request")
     try:
-        client_id = None if length == -1 else str(request[CLIENT_ID_AT:end], "utf-8")
+        client_id = None if length == -1 else str(request[CLIENT_ID_POSITION:end], "utf-8")
     except UnicodeDecodeError as error:
         raise DecodeError("the client id is not UTF-8") from error
     if client_id != session.client_id:

@@ -102,7 +102,7 @@ class SendBuffer:
     def _append_message(self, exchange: Exchange, in_round: bool) -> None:
         if isinstance(exchange.reply, BaseException):
             exchange.reply = self._host.dispatcher.failure(exchange, exchange.reply)
-        if exchange.route.row.spec.charged_later:
+        if exchange.route.api_entry.spec.throttles_in_response:
             throttle_ms = getattr(exchange.reply, "throttle_time_ms", 0)
             if throttle_ms:
                 self._mute.extend(throttle_ms)

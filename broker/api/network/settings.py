@@ -14,11 +14,11 @@ from broker.api.security.principal_rules import PrincipalRules
 from broker.api.security.sasl.settings import SaslSettings
 from broker.ports.addresses import ListenerAddress
 from broker.tls.certificates import (
-    Renewed,
+    Reloadable,
+    basic_server_context,
     expiry_timestamp,
-    plain_context,
-    refusal,
-    root_beside_intermediate,
+    has_root_and_intermediate,
+    verification_failure,
 )
 from broker.tls.peers import Revocations
 from ottla.core.errors import ConfigError
@@ -114,17 +114,17 @@ class ClientTlsSettings:
     )
 
     @property
-    def _shown(self) -> StorePath:
+    def _certificate_path(self) -> StorePath:
         password = self.key_store_password or ""
         return StorePath(self.certificate or "", password, self.key_password or password)
 
     @property
-    def _trusted(self) -> str | None:
+    def _authority_path(self) -> str | None:
         return self.authority and StorePath(self.authority, self.trust_store_password or "")
 
     def renewed(
         self, purpose: str = "clients", hosts: Sequence[str] = ()
-    ) -> Renewed[ssl.SSLContext]:
+    ) -> Reloadable[ssl.SSLContext]:
         """Return a listener's TLS context, which is renewed when its files change.
 
         Raises ConfigError if a file is unusable. `purpose` names who sees the certificate, for the
@@ -135,10 +135,12 @@ class ClientTlsSettings:
 
         def load() -> tuple[ssl.SSLContext, float | None]:
             context = self.context(revocations)
-            return context, expiry_timestamp(self._plain(), self._shown, self._trusted)
+            return context, expiry_timestamp(
+                self._plain_context(), self._certificate_path, self._authority_path
+            )
 
         files = (self.certificate, self.key, self.authority)
-        return Renewed(
+        return Reloadable(
             purpose,
             [path for path in files if path is not None],
             load,
@@ -155,14 +157,14 @@ class ClientTlsSettings:
         warnings = self._faults([host]) + self._chain().faults()
         if revocations is not None:
             warnings += revocations.list.current().warnings
-        if (store := self._shown.read()) is not None and store.has_other_keys:
+        if (store := self._certificate_path.read()) is not None and store.has_other_keys:
             warnings.append(
                 f"ssl.certificate.location: {self.certificate} has several keys, and clients see "
                 "only the first; remove those that you do not need with 'keytool -delete'"
             )
         if outdated := [name for name in self.protocols if name in OUTDATED_PROTOCOLS]:
             warnings.append(f"ssl.enabled.protocols: {', '.join(outdated)} is never offered")
-        if self.client_auth != "none" and root_beside_intermediate(self._trusted or ""):
+        if self.client_auth != "none" and has_root_and_intermediate(self._authority_path or ""):
             warnings.append(
                 f"ssl.ca.location: {self.authority} contains an authority and the one above it, so "
                 "all certificates below the upper one are users; remove it, unless you want that"
@@ -172,10 +174,10 @@ class ClientTlsSettings:
     def context(self, revocations: Revocations | None = None) -> ssl.SSLContext:
         """Return the context of an SSL listener. Raises ConfigError if a file cannot be used."""
         return server_context(
-            certificate=self.certificate and self._shown,
+            certificate=self.certificate and self._certificate_path,
             key=self.key,
             key_password=self.key_password,
-            ca=self._trusted,
+            ca=self._authority_path,
             client_auth=self.client_auth,
             protocols=self.protocols,
             suites=self.suites,
@@ -185,16 +187,16 @@ class ClientTlsSettings:
     def _chain(self) -> ServedChain:
         from broker.api.network.served_chain import ServedChain  # loads `cryptography`
 
-        return ServedChain(self._shown, self._trusted)
+        return ServedChain(self._certificate_path, self._authority_path)
 
-    def _plain(self) -> ssl.SSLContext:
-        return plain_context(self._shown, self.key, self.key_password)
+    def _plain_context(self) -> ssl.SSLContext:
+        return basic_server_context(self._certificate_path, self.key, self.key_password)
 
     def _faults(self, hosts: Sequence[str]) -> list[str]:
         """Return why clients would refuse the certificate, whoever has signed it."""
         faults: list[str] = []
         for host in dict.fromkeys(hosts):
-            fault = refusal(self._plain(), self._shown, host)
+            fault = verification_failure(self._plain_context(), self._certificate_path, host)
             if fault is not None:
                 remedy = _REMEDIES.get(fault, "take a certificate that is valid for this name")
                 faults.append(
@@ -204,9 +206,9 @@ class ClientTlsSettings:
         return faults
 
     def _revocations(self, purpose: str) -> Revocations | None:
-        if not self.revocation_list or not self._trusted or self.client_auth == "none":
+        if not self.revocation_list or not self._authority_path or self.client_auth == "none":
             return None
-        return Revocations(purpose, "ssl.crl.location", self.revocation_list, self._trusted)
+        return Revocations(purpose, "ssl.crl.location", self.revocation_list, self._authority_path)
 
     def principal_rules(self) -> PrincipalRules:
         """Return the parsed rules. Raises ConfigError, which names the rule, if one is wrong."""

@@ -18,13 +18,13 @@ from typing import Final
 from broker.api.network.limits import AUTOMATIC, NetworkLimits
 from ottla.core.clock import Clock
 from ottla.core.system.operating_system import let_buffers_grow
-from storage.process.memory import MemoryBudget, Use
+from storage.process.memory import BufferKind, MemoryBudget
 
-GROWN_BYTES: Final = 4 * 1024 * 1024
+GROWN_BUFFER_BYTES: Final = 4 * 1024 * 1024
 """About the size to which Linux grows the buffers of a busy connection."""
-SMALL_BYTES: Final = 100 * 1024
+SMALL_BUFFER_BYTES: Final = 100 * 1024
 """Kafka's default for each direction. Linux doubles every size that a program sets."""
-KEPT_MS: Final = 2_000
+LARGE_BUFFERS_KEPT_MS: Final = 2_000
 """A connection keeps large buffers for at least this time after it has needed them."""
 
 
@@ -43,7 +43,7 @@ class SocketBuffers:
             socket.SO_RCVBUF: limits.receive_buffer_bytes,
         }
         self._large_bytes = max(
-            GROWN_BYTES if size == AUTOMATIC else 2 * size for size in self._sizes.values()
+            GROWN_BUFFER_BYTES if size == AUTOMATIC else 2 * size for size in self._sizes.values()
         )
         self._unused: OrderedDict[asyncio.BaseTransport, None] = OrderedDict()
         """Connections that have large buffers and have never needed them, the oldest first."""
@@ -61,7 +61,7 @@ class SocketBuffers:
                     listening.setsockopt(socket.SOL_SOCKET, option, size)
 
     def add(self, transport: asyncio.BaseTransport) -> None:
-        if self._find_memory():
+        if self._make_room():
             self._unused[transport] = None
         else:
             self._shrink(transport)
@@ -75,22 +75,25 @@ class SocketBuffers:
         response in several pieces.
         """
         if transport not in self._needed_ms and transport not in self._unused:
-            if not self._find_memory():
+            if not self._make_room():
                 return
             self._enlarge(transport)
         self.discard(transport)
         self._needed_ms[transport] = self._clock.now_ms()
 
-    def _find_memory(self) -> bool:
+    def _make_room(self) -> bool:
         """Return whether one more connection may have large buffers. This may shrink those of an
         idle connection.
         """
-        count_max = self._budget.count_for(Use.SOCKETS, self._large_bytes)
+        count_max = self._budget.count_for(BufferKind.SOCKETS, self._large_bytes)
         while len(self._unused) + len(self._needed_ms) >= count_max:
             oldest = next(iter(self._unused or self._needed_ms))
-            if not self._unused and self._clock.now_ms() - self._needed_ms[oldest] < KEPT_MS:
+            if (
+                not self._unused
+                and self._clock.now_ms() - self._needed_ms[oldest] < LARGE_BUFFERS_KEPT_MS
+            ):
                 return False
-            if queued_bytes(oldest) > 2 * SMALL_BYTES:  # a smaller size would free nothing
+            if queued_bytes(oldest) > 2 * SMALL_BUFFER_BYTES:  # a smaller size would free nothing
                 self.note_need(oldest)
             else:
                 self.discard(oldest)
@@ -99,17 +102,17 @@ class SocketBuffers:
 
     def _shrink(self, transport: asyncio.BaseTransport) -> None:
         for option, size in self._sizes.items():
-            if size == AUTOMATIC or size > SMALL_BYTES:
-                _set(transport, option, SMALL_BYTES)
+            if size == AUTOMATIC or size > SMALL_BUFFER_BYTES:
+                _set_option(transport, option, SMALL_BUFFER_BYTES)
 
     def _enlarge(self, transport: asyncio.BaseTransport) -> None:
         sock = _socket_of(transport)
         can_grow = sock is not None and let_buffers_grow(sock)
         for option, size in self._sizes.items():
             if size != AUTOMATIC:
-                _set(transport, option, size)
+                _set_option(transport, option, size)
             elif not can_grow:
-                _set(transport, option, GROWN_BYTES // 2)
+                _set_option(transport, option, GROWN_BUFFER_BYTES // 2)
 
 
 def size_warnings(limits: NetworkLimits) -> list[str]:
@@ -140,7 +143,7 @@ def discard_at_close(transport: asyncio.BaseTransport) -> None:
     """Make the kernel discard unsent bytes when the connection closes. Otherwise it keeps them for
     minutes.
     """
-    _set(transport, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    _set_option(transport, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
 def queued_bytes(transport: asyncio.BaseTransport) -> int:
@@ -160,7 +163,7 @@ def _socket_of(transport: asyncio.BaseTransport) -> socket.socket | None:
     return None if transport.is_closing() else transport.get_extra_info("socket")
 
 
-def _set(transport: asyncio.BaseTransport, option: int, value: int | bytes) -> None:
+def _set_option(transport: asyncio.BaseTransport, option: int, value: int | bytes) -> None:
     if (sock := _socket_of(transport)) is not None:
         with contextlib.suppress(OSError):
             sock.setsockopt(socket.SOL_SOCKET, option, value)

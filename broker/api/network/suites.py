@@ -13,11 +13,13 @@ from ottla.core.errors import ConfigError
 PROTOCOLS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
 OUTDATED_PROTOCOLS: Final = ("TLSv1", "TLSv1.1", "SSLv3", "SSLv2Hello")
 """Protocols that older settings files of Kafka list. They are never offered."""
-EVERY_SUITE: Final = "ALL:!aNULL:!eNULL:!PSK:!SRP"
-_NO_SUITE: Final = "TLS_EMPTY_RENEGOTIATION_INFO_SCSV"
+ALL_SUITES: Final = "ALL:!aNULL:!eNULL:!PSK:!SRP"
+_SIGNALING_SUITE: Final = "TLS_EMPTY_RENEGOTIATION_INFO_SCSV"
 
 
-def restrict(context: CheckedContext, protocols: Sequence[str], suites: Sequence[str]) -> None:
+def restrict_ciphers(
+    context: CheckedContext, protocols: Sequence[str], suites: Sequence[str]
+) -> None:
     """Offer only these protocols and suites. Without suites, Python's choice applies. Raises
     ConfigError.
 
@@ -32,7 +34,7 @@ def restrict(context: CheckedContext, protocols: Sequence[str], suites: Sequence
     if not enabled:
         raise ConfigError(f"ssl.enabled.protocols: name at least one of {', '.join(PROTOCOLS)}")
     if suites:
-        chosen = _by_protocol(suites)
+        chosen = _suites_by_protocol(suites)
         if not any(chosen[name] for name in enabled):
             raise ConfigError(
                 f"ssl.cipher.suites has no suite of {' or '.join(enabled)}; add one, or change "
@@ -47,13 +49,15 @@ def restrict(context: CheckedContext, protocols: Sequence[str], suites: Sequence
     context.maximum_version = PROTOCOLS[enabled[-1]]
 
 
-def _by_protocol(suites: Sequence[str]) -> dict[str, list[str]]:
+def _suites_by_protocol(suites: Sequence[str]) -> dict[str, list[str]]:
     """Return OpenSSL's names of the suites by protocol, in the given order."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.set_ciphers(EVERY_SUITE)
+    context.set_ciphers(ALL_SUITES)
     known = {cipher["name"]: cipher["protocol"] for cipher in context.get_ciphers()}
     chosen: dict[str, list[str]] = {name: [] for name in PROTOCOLS}
-    for suite in (part for entry in suites for part in entry.split(":") if part != _NO_SUITE):
+    for suite in (
+        part for entry in suites for part in entry.split(":") if part != _SIGNALING_SUITE
+    ):
         name = _openssl_name(suite.upper())
         if name not in known:
             raise ConfigError(

@@ -6,14 +6,14 @@ import ssl
 from collections.abc import Sequence
 from typing import Final
 
-from broker.api.network.suites import EVERY_SUITE, restrict
-from broker.tls.certificates import shake_hands
+from broker.api.network.suites import ALL_SUITES, restrict_ciphers
+from broker.tls.certificates import handshake_in_memory
 from broker.tls.files import load_identity
 from broker.tls.peers import CheckedContext, Revocations
 from ottla.client.settings.pem_files import pair_fault
 from ottla.core.errors import ConfigError
 
-_VERIFY: Final = {
+_VERIFY_MODES: Final = {
     "none": ssl.CERT_NONE,
     "requested": ssl.CERT_OPTIONAL,
     "required": ssl.CERT_REQUIRED,
@@ -40,8 +40,10 @@ def server_context(
     """
     if certificate is None:
         raise ConfigError("an SSL listener needs a certificate: set ssl.certificate.location")
-    if client_auth not in _VERIFY:
-        raise ConfigError(f"ssl.client.auth: '{client_auth}' is not one of {', '.join(_VERIFY)}")
+    if client_auth not in _VERIFY_MODES:
+        raise ConfigError(
+            f"ssl.client.auth: '{client_auth}' is not one of {', '.join(_VERIFY_MODES)}"
+        )
     if client_auth != "none" and ca is None:
         raise ConfigError(
             f"ssl.client.auth={client_auth} needs the roots of client certificates: "
@@ -49,7 +51,7 @@ def server_context(
         )
     context = CheckedContext(ssl.PROTOCOL_TLS_SERVER)
     context.revocations = revocations
-    restrict(context, protocols, suites)
+    restrict_ciphers(context, protocols, suites)
     password = key_password or ""
     try:
         load_identity(context, certificate, key, password)
@@ -61,7 +63,7 @@ def server_context(
         ) from error
     if ca is not None:
         try:
-            context.trust(ca, _VERIFY[client_auth])
+            context.trust(ca, _VERIFY_MODES[client_auth])
         except OSError as error:
             raise ConfigError(
                 f"{ca} (ssl.ca.location) cannot be used: {error.strerror or error}"
@@ -81,13 +83,13 @@ def _check_suites(
     """Raise ConfigError if the certificate's key fits none of the suites."""
     server = CheckedContext(ssl.PROTOCOL_TLS_SERVER)
     load_identity(server, certificate, key, password)
-    restrict(server, protocols, suites)
+    restrict_ciphers(server, protocols, suites)
     client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     client.check_hostname = False
     client.verify_mode = ssl.CERT_NONE
-    client.set_ciphers(EVERY_SUITE)
+    client.set_ciphers(ALL_SUITES)
     try:
-        shake_hands(server, client)
+        handshake_in_memory(server, client)
     except ssl.SSLError:
         raise ConfigError(
             f"ssl.cipher.suites: no suite fits the key of {certificate}; an RSA key needs a suite "

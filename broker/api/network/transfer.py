@@ -45,8 +45,8 @@ lets other connections run."""
 TLS_CHUNK_BYTES: Final = 256 * 1024
 INLINE_BYTES: Final = 16 * 1024
 """A cached slice up to this size is copied into the response, which saves a system call."""
-READS_MAX: Final = 8
-_reads: Final[WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Semaphore]] = (
+CONCURRENT_READS_MAX: Final = 8
+_read_semaphores: Final[WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Semaphore]] = (
     WeakValueDictionary()
 )
 
@@ -65,7 +65,7 @@ class FileSlice(Protocol):
 Part: TypeAlias = "bytes | bytearray | memoryview | FileSlice"
 
 
-class _Sending:
+class _SliceProgress:
     """How far a slice has been sent, and how far it has been found in the page cache."""
 
     __slots__ = ("cached", "check", "sent", "source")
@@ -85,21 +85,21 @@ class ResponseWriter:
     """
 
     __slots__ = (
-        "_blocked",
-        "_busy",
         "_chunk_bytes",
         "_closed",
-        "_duplicate",
+        "_duplicate_socket",
         "_executor",
         "_file_bytes",
+        "_is_blocked",
+        "_is_waiting",
+        "_is_watching",
         "_loop",
         "_on_drained",
         "_on_failure",
         "_queue",
         "_queued_bytes",
-        "_sendfile",
         "_transport",
-        "_watching",
+        "_uses_sendfile",
     )
 
     def __init__(
@@ -116,24 +116,24 @@ class ResponseWriter:
         self._executor = executor
         self._on_drained = on_drained
         self._on_failure = on_failure
-        self._queue: deque[bytes | bytearray | memoryview | _Sending] = deque()
+        self._queue: deque[bytes | bytearray | memoryview | _SliceProgress] = deque()
         self._queued_bytes = 0
         self._file_bytes = 0  # the part of the queued bytes that is in slices
-        self._blocked = False  # the transport holds bytes that the socket has not accepted
-        self._busy = False  # a slice waits for its socket, its read-ahead or its next turn
-        self._watching = False
+        self._is_blocked = False  # the transport holds bytes that the socket has not accepted
+        self._is_waiting = False  # a slice waits for its socket, its read-ahead or its next turn
+        self._is_watching = False
         self._closed = False
-        self._duplicate: socket.socket | None = None
+        self._duplicate_socket: socket.socket | None = None
         is_plain = transport.get_extra_info("sslcontext") is None
-        self._sendfile = is_plain and HAS_SENDFILE
-        self._chunk_bytes = CHUNK_BYTES if self._sendfile else TLS_CHUNK_BYTES
+        self._uses_sendfile = is_plain and HAS_SENDFILE
+        self._chunk_bytes = CHUNK_BYTES if self._uses_sendfile else TLS_CHUNK_BYTES
         # A TLS transport pauses when it reaches its mark, other transports when they exceed it.
         transport.set_write_buffer_limits(high=0 if is_plain else 1, low=0)
 
     @property
     def unsent_bytes(self) -> int:
         """Bytes that the socket has not accepted. Slices count too, though they use no memory."""
-        if not self._blocked:
+        if not self._is_blocked:
             return self._queued_bytes
         return self._queued_bytes + self._transport.get_write_buffer_size()
 
@@ -144,15 +144,15 @@ class ResponseWriter:
 
     @property
     def is_empty(self) -> bool:
-        return not self._blocked and not self._queue
+        return not self._is_blocked and not self._queue
 
     def write(self, data: bytes | bytearray) -> bool:
         """Send `data`, which the writer owns from now on. Return `is_empty`."""
-        if self._closed or self._blocked or self._queue or len(data) > self._chunk_bytes:
+        if self._closed or self._is_blocked or self._queue or len(data) > self._chunk_bytes:
             self.write_parts((data,))
         else:
             self._transport.write(data)
-        return not self._blocked and not self._queue
+        return not self._is_blocked and not self._queue
 
     def write_parts(self, parts: Sequence[Part]) -> None:
         """Send the parts of one response."""
@@ -163,16 +163,16 @@ class ResponseWriter:
                 self._queue.append(part)
                 self._queued_bytes += len(part)
             elif part.size:
-                self._queue.append(_Sending(part))
+                self._queue.append(_SliceProgress(part))
                 self._queued_bytes += part.size
                 self._file_bytes += part.size
         self._drain()
 
     def pause(self) -> None:
-        self._blocked = True
+        self._is_blocked = True
 
     def resume(self) -> None:
-        self._blocked = False
+        self._is_blocked = False
         self._drain()
         self._report_drained()
 
@@ -181,10 +181,10 @@ class ResponseWriter:
         self._closed = True
         self._queue.clear()
         self._queued_bytes = self._file_bytes = 0
-        if self._duplicate is not None:
-            self._unwatch()
-            self._duplicate.close()
-            self._duplicate = None
+        if self._duplicate_socket is not None:
+            self._unwatch_writable()
+            self._duplicate_socket.close()
+            self._duplicate_socket = None
 
     def _report_drained(self) -> None:
         if not self._closed:
@@ -197,17 +197,19 @@ class ResponseWriter:
     def _drain(self) -> None:
         queue = self._queue
         left = chunk_bytes = self._chunk_bytes
-        while queue and not self._blocked and not self._busy:
+        while queue and not self._is_blocked and not self._is_waiting:
             head = queue[0]
             if left <= 0:
-                self._busy = True
+                self._is_waiting = True
                 self._loop.call_soon(self._continue)
-            elif isinstance(head, _Sending):
-                left -= max(self._step(head), INLINE_BYTES)  # short slices cost system calls too
+            elif isinstance(head, _SliceProgress):
+                left -= max(
+                    self._send_slice_chunk(head), INLINE_BYTES
+                )  # short slices cost system calls too
             elif len(head) > chunk_bytes:
                 queue[0] = memoryview(head)[chunk_bytes:]
                 queue.appendleft(memoryview(head)[:chunk_bytes])
-            elif self._sendfile and len(queue) > 1 and isinstance(queue[1], _Sending):
+            elif self._uses_sendfile and len(queue) > 1 and isinstance(queue[1], _SliceProgress):
                 self._send_before_slice(head)
             else:
                 queue.popleft()
@@ -216,7 +218,7 @@ class ResponseWriter:
                 self._transport.write(head)
 
     def _continue(self) -> None:
-        self._busy = False
+        self._is_waiting = False
         if not self._closed:
             self._drain()
             self._report_drained()
@@ -226,7 +228,7 @@ class ResponseWriter:
         try:
             sent = self._socket().send(data, SEND_MORE)
         except (BlockingIOError, InterruptedError):
-            self._watch()
+            self._watch_writable()
             return
         except OSError as error:
             self._fail(f"sending failed: {error.strerror}")
@@ -236,9 +238,9 @@ class ResponseWriter:
             self._queue.popleft()
         else:
             self._queue[0] = memoryview(data)[sent:]
-            self._watch()
+            self._watch_writable()
 
-    def _step(self, sending: _Sending) -> int:
+    def _send_slice_chunk(self, sending: _SliceProgress) -> int:
         """Send up to one chunk of a slice. Return the number of bytes sent."""
         source = sending.source
         left = source.size - sending.sent
@@ -257,14 +259,14 @@ class ResponseWriter:
                 elif not is_cached(descriptor, position, count):
                     self._read_ahead(descriptor, position, count)
                     return 0
-            if self._sendfile:
+            if self._uses_sendfile:
                 sent = send_file(self._socket(), descriptor, position, count)
             else:
                 data = os.pread(descriptor, min(count, budget.response_bytes_max), position)
                 sent = len(data)
                 self._transport.write(data)
         except (BlockingIOError, InterruptedError):
-            self._watch()
+            self._watch_writable()
             return 0
         except (OSError, ValueError) as error:
             self._fail(f"sending records failed: {error}")
@@ -280,16 +282,16 @@ class ResponseWriter:
             self._queue.popleft()
         return sent
 
-    def _check_again(self, sending: _Sending) -> int:
+    def _check_again(self, sending: _SliceProgress) -> int:
         """Check one piece, and queue its unsent bytes. Returns how many bytes that counts as in
         this turn.
         """
         sending.check = sending.check or SliceCheck(cast(LogSlice, sending.source))
         check = copy.copy(sending.check)
-        if (batches := check.add_cached()) is not None:
+        if (batches := check.check_cached_piece()) is not None:
             self._queue_checked(sending, check, batches)
         else:
-            self._busy = True
+            self._is_waiting = True
             reading = self._loop.create_task(self._read_checked(check))
             reading.add_done_callback(partial(self._on_checked, sending, check))
         return self._chunk_bytes // 2
@@ -299,11 +301,11 @@ class ResponseWriter:
 
         During a long turn, the threads would otherwise read a batch for every connection.
         """
-        async with _reads.setdefault(self._loop, asyncio.Semaphore(READS_MAX)):
-            return await self._loop.run_in_executor(self._executor, check.add_read)
+        async with _read_semaphores.setdefault(self._loop, asyncio.Semaphore(CONCURRENT_READS_MAX)):
+            return await self._loop.run_in_executor(self._executor, check.read_and_check_piece)
 
     def _on_checked(
-        self, sending: _Sending, check: SliceCheck, reading: asyncio.Future[memoryview]
+        self, sending: _SliceProgress, check: SliceCheck, reading: asyncio.Future[memoryview]
     ) -> None:
         error = "the broker stops" if reading.cancelled() else reading.exception()
         if self._closed:
@@ -314,7 +316,9 @@ class ResponseWriter:
         self._queue_checked(sending, check, reading.result())
         self._continue()
 
-    def _queue_checked(self, sending: _Sending, check: SliceCheck, batches: memoryview) -> None:
+    def _queue_checked(
+        self, sending: _SliceProgress, check: SliceCheck, batches: memoryview
+    ) -> None:
         """Queue the unsent bytes of checked batches.
 
         While memory is short, a large batch is checked once for each of up to eight parts.
@@ -334,30 +338,30 @@ class ResponseWriter:
             self._queue.appendleft(data[start : start + step].tobytes())
 
     def _socket(self) -> socket.socket:
-        if self._duplicate is None:
+        if self._duplicate_socket is None:
             original = self._transport.get_extra_info("socket")
-            self._duplicate = socket.socket(
+            self._duplicate_socket = socket.socket(
                 original.family, original.type, original.proto, fileno=os.dup(original.fileno())
             )
-            self._duplicate.setblocking(False)
-        return self._duplicate
+            self._duplicate_socket.setblocking(False)
+        return self._duplicate_socket
 
-    def _watch(self) -> None:
-        self._busy = True
-        self._watching = True
+    def _watch_writable(self) -> None:
+        self._is_waiting = True
+        self._is_watching = True
         self._loop.add_writer(self._socket().fileno(), self._on_writable)
 
-    def _unwatch(self) -> None:
-        if self._watching and self._duplicate is not None:
-            self._watching = False
-            self._loop.remove_writer(self._duplicate.fileno())
+    def _unwatch_writable(self) -> None:
+        if self._is_watching and self._duplicate_socket is not None:
+            self._is_watching = False
+            self._loop.remove_writer(self._duplicate_socket.fileno())
 
     def _on_writable(self) -> None:
-        self._unwatch()
+        self._unwatch_writable()
         self._continue()
 
     def _read_ahead(self, descriptor: int, position: int, count: int) -> None:
-        self._busy = True
+        self._is_waiting = True
         # The thread reads from a duplicate, since the segment may be closed meanwhile.
         duplicate = os.dup(descriptor)
 

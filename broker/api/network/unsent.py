@@ -6,9 +6,9 @@ from typing import Final, Protocol
 
 from storage.process.memory import UNLIMITED, MemoryBudget
 
-SMALL_BYTES: Final = 16 * 1024
+COPY_BYTES_MIN: Final = 16 * 1024
 """How much a response copies at a time while unsent responses use half of their limit."""
-UNCOUNTED_BYTES: Final = 2 * SMALL_BYTES
+UNCOUNTED_BYTES: Final = 2 * COPY_BYTES_MIN
 """The unsent bytes of each connection that are not counted, so that many slow clients can stay."""
 
 
@@ -29,14 +29,14 @@ class UnsentResponses:
 
     def __init__(self, budget: MemoryBudget) -> None:
         self._budget = budget
-        self._held: dict[Sender, int] = {}
+        self._bytes_by_sender: dict[Sender, int] = {}
         """The counted bytes of each connection, in the order of their last progress."""
         self.bytes = 0
         self.bytes_max = UNLIMITED
 
     def note(self, sender: Sender, held_bytes: int, *, has_sent: bool = False) -> None:
         """Record that `sender` has `held_bytes` in memory. A single response may have any size."""
-        bytes_by_sender = self._held
+        bytes_by_sender = self._bytes_by_sender
         count = max(held_bytes - UNCOUNTED_BYTES, 0)
         self.bytes += count - bytes_by_sender.get(sender, 0)
         if has_sent or not count:
@@ -50,4 +50,4 @@ class UnsentResponses:
                 "the client does not receive its responses, and memory for them is used up"
             )
         left = self.bytes_max // 2 - self.bytes
-        self._budget.response_bytes_max = max(left // 4, SMALL_BYTES)
+        self._budget.response_bytes_max = max(left // 4, COPY_BYTES_MIN)

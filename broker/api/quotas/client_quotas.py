@@ -70,9 +70,9 @@ class ClientQuotas:
         now_ms = self._clock.now_ms()
         rate = self._rate(kind, quota)
         rate.record(amount, now_ms)
-        return self._bounded(kind, rate.throttle_ms(quota.limit, now_ms))
+        return self._limit_and_count_throttle(kind, rate.throttle_ms(quota.limit, now_ms))
 
-    def _bounded(self, kind: QuotaKind, throttle_ms: int) -> int:
+    def _limit_and_count_throttle(self, kind: QuotaKind, throttle_ms: int) -> int:
         bounded_ms = min(throttle_ms, self._throttle_ms_max(kind))
         if bounded_ms:
             self.throttles[kind] += 1
@@ -92,7 +92,7 @@ class ClientQuotas:
         rate = self._rate(kind, quota)
         throttle_ms = rate.throttle_ms(quota.limit, now_ms, amount)
         if throttle_ms and not rate.is_idle:
-            return self._bounded(kind, throttle_ms)
+            return self._limit_and_count_throttle(kind, throttle_ms)
         rate.record(amount, now_ms)
         return 0
 
@@ -110,15 +110,15 @@ class ClientQuotas:
         bucket = self._bucket(client)
         return 0 if bucket is None else bucket.throttle_ms(self._clock.now_ms())
 
-    def take_mutations(self, client: Client, partitions: int) -> None:
+    def charge_mutations(self, client: Client, partitions: int) -> None:
         """Count partitions that are created or deleted. A negative number refunds them."""
         bucket = self._bucket(client)
         if bucket is not None:
             bucket.take(partitions, self._clock.now_ms())
 
-    def pause_for_mutations(self, client: Client) -> int:
+    def throttle_mutations(self, client: Client) -> int:
         """Return how long the client must pause, in ms, and count the pause in the metrics."""
-        return self._bounded(QuotaKind.MUTATION, self.mutation_throttle_ms(client))
+        return self._limit_and_count_throttle(QuotaKind.MUTATION, self.mutation_throttle_ms(client))
 
     def _bucket(self, client: Client) -> TokenBucket | None:
         quota = self._table.find(QuotaKind.MUTATION, client)
@@ -186,7 +186,7 @@ class MutationQuota:
         self._quotas = quotas
         self._client = client
         self._is_strict = is_strict
-        self._taken: dict[object, int] = {}
+        self._charged: dict[object, int] = {}
         self._has_refused = False
 
     def charge(self, topic: object, partitions: int) -> None:
@@ -203,14 +203,14 @@ class MutationQuota:
                 ErrorCode.THROTTLING_QUOTA_EXCEEDED,
                 f"the client exceeds its controller_mutation_rate: retry in {throttle_ms} ms",
             )
-        self._quotas.take_mutations(self._client, partitions)
-        self._taken[topic] = partitions
+        self._quotas.charge_mutations(self._client, partitions)
+        self._charged[topic] = partitions
 
     def refund(self, topic: object) -> None:
         """Refund the charge for a topic that the controller did not change."""
-        partitions = self._taken.pop(topic, 0)
+        partitions = self._charged.pop(topic, 0)
         if partitions and self._quotas is not None:
-            self._quotas.take_mutations(self._client, -partitions)
+            self._quotas.charge_mutations(self._client, -partitions)
 
     def throttle_ms(self) -> int:
         """Return how long the client must pause, in ms, and count the pause in the metrics.
@@ -219,4 +219,4 @@ class MutationQuota:
         """
         if self._quotas is None or (self._is_strict and not self._has_refused):
             return 0
-        return self._quotas.pause_for_mutations(self._client)
+        return self._quotas.throttle_mutations(self._client)

@@ -57,7 +57,7 @@ class ConnectionRates:
         """
         if not self._limits:
             return 0
-        address = parsed_address(host)
+        address = parse_address(host)
         limit = self._limits.get(address, self._limits.get(None))
         if address is None or limit is None:
             return 0
@@ -95,14 +95,14 @@ def limits_by_address(
     for entity, values in quotas.items():
         kind, name = entity[0]
         if kind == IP and CONNECTION_RATE in values:
-            address = None if name is None else parsed_address(name)
+            address = None if name is None else parse_address(name)
             if address is not None or name is None:
                 limit = values[CONNECTION_RATE]
                 limits[address] = min(limit, limits.get(address, limit))
     return limits
 
 
-def parsed_address(text: str) -> Address | None:
+def parse_address(text: str) -> Address | None:
     """Parse an address. An IPv6 listener shows IPv4 peers as ::ffff:a.b.c.d: return a.b.c.d."""
     try:
         address = ipaddress.ip_address(text)

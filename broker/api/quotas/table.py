@@ -23,7 +23,7 @@ from typing import Final, NamedTuple
 from controller.metadata.state import QuotaEntity
 from ottla.core.security.quota_types import CLIENT_ID, USER
 
-RESOLVED_MAX: Final = 10_000
+CACHED_LOOK_UPS_MAX: Final = 10_000
 """How many look-ups are cached. When the cache is full, it is emptied."""
 
 
@@ -69,7 +69,7 @@ class QuotaTable:
         try:
             return self._resolved[key]
         except KeyError:
-            if len(self._resolved) >= RESOLVED_MAX:
+            if len(self._resolved) >= CACHED_LOOK_UPS_MAX:
                 self._resolved.clear()
             found = self._resolved[key] = self._look_up(kind, client)
             return found

@@ -25,21 +25,21 @@ class Access:
     """An operation that also grants the access if the client may apply it to some topic, whether
     that topic exists or not. Only `Permission` honours it.
     """
-    by_handler: bool = False
+    checked_by_handler: bool = False
     """Whether the handler checks the access, because the request alone does not name the resources.
     Such a request lists all resources, continues a session, or has their type among its data.
     """
-    hides: bool = False
+    omits_unauthorized: bool = False
     """Whether the response omits what the client may not see, instead of reporting an error."""
     note: str = ""
     """What a client needs the access for, if not for every request, and what differs without it."""
 
 
-SEE_CLUSTER_OPERATIONS: Final = Access(
+DESCRIBE_CLUSTER_OPERATIONS: Final = Access(
     Operation.DESCRIBE,
     ResourceType.CLUSTER,
-    by_handler=True,
-    hides=True,
+    checked_by_handler=True,
+    omits_unauthorized=True,
     note="What the client may do to the cluster.",
 )
 """The access to see the client's operations on the cluster. `authorized_operations` checks it."""

@@ -25,7 +25,7 @@ from controller.metadata.state import AclAdded, AclRemoved
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.acls import SUPPORTED_OPERATIONS
 from ottla.core.security.authorization import AccessRules, ClientRules, Decision, Rule
-from storage.process.long_lived import LongLived
+from storage.process.long_lived import GcFreezer
 from storage.process.memory import budget
 from storage.process.slicing import Steps
 
@@ -106,8 +106,8 @@ class AclAuthorizer:
             cache.state.acls, super_users=frozenset(super_users), allow_if_no_acl=allow_if_no_acl
         )
         self._cache = cache
-        budget.when_short(self._forget)
-        self._assigned = {
+        budget.register_cache(self._clear_decisions)
+        self._assigned_groups = {
             account.principal: account.groups
             for account in cache.state.accounts.values()
             if account.groups
@@ -115,7 +115,7 @@ class AclAuthorizer:
         """The groups by principal. This copy changes in the same step as the entries, so that the
         new members of a group do not get rights that the group has lost before they joined."""
         self._acl_count = len(cache.state.acls)
-        self._long_lived = LongLived(ACLS_PER_FREEZE)
+        self._long_lived = GcFreezer(ACLS_PER_FREEZE)
         self._rights: WeakValueDictionary[tuple[str, str, frozenset[str]], Rights] = (
             WeakValueDictionary()
         )
@@ -135,24 +135,24 @@ class AclAuthorizer:
                 yield
             for change in changes[start : start + RECORDS_PER_STEP]:
                 if isinstance(change, str):
-                    self._assign(change)
+                    self._update_groups(change)
                 elif isinstance(change, AclAdded):
                     self._rules.add(change.acl)
                     self._acl_count += 1
                 else:
                     self._rules.remove(change.acl)
                     self._acl_count -= 1
-            self._forget()
+            self._clear_decisions()
             resolved.invalidate()
             self._long_lived.note(self._acl_count)
         if changes:
             self._on_change()
 
-    def _assign(self, principal: str) -> None:
+    def _update_groups(self, principal: str) -> None:
         if groups := self._cache.state.groups_of(principal):
-            self._assigned[principal] = groups
+            self._assigned_groups[principal] = groups
         else:
-            self._assigned.pop(principal, None)
+            self._assigned_groups.pop(principal, None)
 
     def allows(
         self, session: Session, operation: Operation, resource: ResourceType, name: str
@@ -194,17 +194,17 @@ class AclAuthorizer:
 
     def _client_rules(self, rights: Rights) -> ClientRules:
         if rights.rules is None:
-            groups = rights.groups.union(self._assigned.get(rights.principal, ()))
+            groups = rights.groups.union(self._assigned_groups.get(rights.principal, ()))
             rights.rules = self._rules.client(rights.principal, rights.host, groups)
         return rights.rules
 
     def _count_decision(self) -> None:
         self._decisions += 1
         if self._decisions > DECISIONS_MAX:
-            self._forget()
+            self._clear_decisions()
             self._decisions = 1
 
-    def _forget(self) -> None:
+    def _clear_decisions(self) -> None:
         self._decisions = 0
         for rights in self._rights.values():
             rights.forget()
@@ -230,6 +230,6 @@ def authorized_operations(
     )
 
 
-def no_authorizer(message: str = "No Authorizer is configured.") -> ProtocolError:
+def no_authorizer_error(message: str = "No Authorizer is configured.") -> ProtocolError:
     """Return the error of every request that reads or changes ACLs."""
     return ProtocolError(ErrorCode.SECURITY_DISABLED, message)

@@ -10,9 +10,9 @@ from typing import Final
 
 from ottla.core.security.accounts import CutOffEffect
 
-REMEMBERED_MAX: Final = 100
-SIMILAR_MAX: Final = 5
-AT_ONCE_MAX: Final = 10
+EFFECTS_MAX: Final = 100
+SIMILAR_NAMES_MAX: Final = 5
+PRINCIPALS_PER_CHANGE_MAX: Final = 10
 
 
 class CutOffEffects:
@@ -38,7 +38,7 @@ class CutOffEffects:
         sessions = Counter(map(key, in_console))
         names = {name.removeprefix("User:"): key(name) for name in (*connected, *in_console)}
         # A restore or a snapshot can cut off thousands, and nobody asks about those.
-        for principal in [*principals][:AT_ONCE_MAX]:
+        for principal in [*principals][:PRINCIPALS_PER_CHANGE_MAX]:
             principal_key, suffix = key(principal), principal.removeprefix("User:").casefold()
             similar = sorted(
                 name
@@ -47,7 +47,9 @@ class CutOffEffects:
             )
             self.by_principal.pop(principal, None)
             self.by_principal[principal] = CutOffEffect(
-                connections[principal_key], sessions[principal_key], tuple(similar[:SIMILAR_MAX])
+                connections[principal_key],
+                sessions[principal_key],
+                tuple(similar[:SIMILAR_NAMES_MAX]),
             )
-            if len(self.by_principal) > REMEMBERED_MAX:
+            if len(self.by_principal) > EFFECTS_MAX:
                 del self.by_principal[next(iter(self.by_principal))]

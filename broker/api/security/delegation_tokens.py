@@ -8,8 +8,8 @@ import hmac
 from collections.abc import Iterable
 from typing import Final
 
-from broker.api.security.sasl.credentials import Derivations, TokenCredential
-from broker.api.security.sasl.exchange import CannotCheck
+from broker.api.security.sasl.credentials import KeyDeriver, TokenCredential
+from broker.api.security.sasl.exchange import AuthenticationUnavailable
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from controller.metadata.state import DelegationToken
 from ottla.core.clock import Clock
@@ -40,16 +40,16 @@ class DelegationTokens:
         self._secret_key = secret_key.encode()
         self._ids: dict[bytes, str] = {}
         """Token ids by HMAC."""
-        self._derivations = Derivations()
+        self._derivations = KeyDeriver()
         self._credentials: dict[tuple[str, ScramMechanism], asyncio.Task[ScramCredential]] = {}
         """The SCRAM credentials of the tokens that clients have used."""
-        self._read(cache.state.delegation_tokens)
+        self._update_index(cache.state.delegation_tokens)
         cache.subscribe(self._on_delta)
 
     def hmac_of(self, token_id: str) -> bytes:
         return hmac.digest(self._secret_key, token_id.encode(), "sha512")
 
-    def with_hmac(self, value: bytes) -> DelegationToken | None:
+    def find_by_hmac(self, value: bytes) -> DelegationToken | None:
         """Return the token whose HMAC is `value`, or None if there is none."""
         return self._cache.state.delegation_tokens.get(self._ids.get(value, ""))
 
@@ -80,18 +80,18 @@ class DelegationTokens:
         salt = new_salt()
         try:
             salted = await self._derivations.salted(mechanism, password, salt, ITERATIONS)
-        except CannotCheck:
+        except AuthenticationUnavailable:
             self._credentials.pop((token_id, mechanism), None)
             raise
         return ScramCredential.from_salted_password(mechanism, salted, salt, ITERATIONS)
 
     def _on_delta(self, delta: MetadataDelta) -> None:
         if delta.snapshot:
-            self._read([*self._ids.values(), *self._cache.state.delegation_tokens])
+            self._update_index([*self._ids.values(), *self._cache.state.delegation_tokens])
         elif delta.tokens:
-            self._read(delta.tokens)
+            self._update_index(delta.tokens)
 
-    def _read(self, token_ids: Iterable[str]) -> None:
+    def _update_index(self, token_ids: Iterable[str]) -> None:
         """Update the index and the credentials after these tokens have changed."""
         for token_id in token_ids:
             if token_id in self._cache.state.delegation_tokens:

@@ -22,7 +22,7 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-_LONG_LENGTH: Final = 0x80
+_LONG_LENGTH_BIT: Final = 0x80
 """With this bit, the other bits count the bytes of an element's length (X.690, 8.1.3)."""
 _KEYWORDS: Final = {
     "2.5.4.3": "CN",
@@ -45,7 +45,7 @@ _ENCODINGS: Final = {
 }
 """The strings that Java writes as text, by their tag."""
 _VERSION_TAG: Final = 0xA0
-_ESCAPED: Final = re.compile(r'[,=+<>#;"\\]')
+_SPECIAL_CHARACTERS: Final = re.compile(r'[,=+<>#;"\\]')
 
 
 class _Element(NamedTuple):
@@ -68,7 +68,7 @@ def subject_name(certificate: bytes) -> str:
             del fields[0]
         _serial_number, _signature, _issuer, _validity, subject, *_ = fields
         parts = [
-            "+".join(_attribute(attribute.content) for attribute in _elements(part.content))
+            "+".join(_format_attribute(attribute.content) for attribute in _elements(part.content))
             for part in _elements(subject.content)
         ]
     except (IndexError, StopIteration, ValueError):
@@ -76,23 +76,23 @@ def subject_name(certificate: bytes) -> str:
     return ",".join(reversed(parts))
 
 
-def _attribute(content: bytes) -> str:
+def _format_attribute(content: bytes) -> str:
     kind, value = _elements(content)
-    number = _dotted(kind.content)
+    number = _format_oid(kind.content)
     keyword, encoding = _KEYWORDS.get(number), _ENCODINGS.get(value.tag)
     if keyword is None or encoding is None:
         return f"{keyword or number}=#{value.encoding.hex()}"
-    return f"{keyword}={_escaped(value.content.decode(encoding, 'replace'))}"
+    return f"{keyword}={_escape_value(value.content.decode(encoding, 'replace'))}"
 
 
-def _escaped(value: str) -> str:
-    text = _ESCAPED.sub(r"\\\g<0>", value).replace("\0", "\\00")
+def _escape_value(value: str) -> str:
+    text = _SPECIAL_CHARACTERS.sub(r"\\\g<0>", value).replace("\0", "\\00")
     inner = text.strip(" \r")
     before, _, after = text.partition(inner) if inner else (text, "", "")
     return "".join(f"\\{c}" for c in before) + inner + "".join(f"\\{c}" for c in after)
 
 
-def _dotted(content: bytes) -> str:
+def _format_oid(content: bytes) -> str:
     """Return an OBJECT IDENTIFIER as text. Its first encoded number combines two numbers (X.690,
     8.19).
     """
@@ -113,10 +113,10 @@ def _elements(encoded: bytes) -> Iterator[_Element]:
     start = 0
     while start < len(encoded):
         length, content = encoded[start + 1], start + 2
-        if length == _LONG_LENGTH:
+        if length == _LONG_LENGTH_BIT:
             raise ValueError("the length of an element is unknown")
-        if length > _LONG_LENGTH:
-            content += length - _LONG_LENGTH
+        if length > _LONG_LENGTH_BIT:
+            content += length - _LONG_LENGTH_BIT
             length = int.from_bytes(encoded[start + 2 : content], "big")
         end = content + length
         if end > len(encoded):

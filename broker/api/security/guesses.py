@@ -21,7 +21,7 @@ from typing import Final, TypeVar
 
 DELAY_MS_MAX: Final = 3_000
 """The longest delay. It is well below the time after which clients give up a new connection."""
-FORGET_MS: Final = 10_000
+FAILURE_DECAY_MS: Final = 10_000
 """Each count falls by one in this time."""
 DOUBLINGS_MAX: Final = 8
 KEYS_MAX: Final = 10_000
@@ -37,7 +37,7 @@ def _remember(table: OrderedDict[int, Value], key: int, value: Value) -> None:
         table.popitem(last=False)
 
 
-class _Failures:
+class _FailureCounts:
     """Counts that fall with time. Each is stored as the time at which it reaches 0."""
 
     def __init__(self, free: int) -> None:
@@ -45,22 +45,22 @@ class _Failures:
         self._zero_ms: OrderedDict[int, int] = OrderedDict()
 
     def doublings(self, key: int, now_ms: int) -> int:
-        count = -((now_ms - self._zero_ms.get(key, now_ms)) // FORGET_MS)
+        count = -((now_ms - self._zero_ms.get(key, now_ms)) // FAILURE_DECAY_MS)
         return max(count + 1 - self._free, 0)
 
     def add(self, key: int, now_ms: int) -> None:
-        zero_ms = max(self._zero_ms.get(key, now_ms), now_ms) + FORGET_MS
-        latest_ms = now_ms + (self._free + DOUBLINGS_MAX - 1) * FORGET_MS
+        zero_ms = max(self._zero_ms.get(key, now_ms), now_ms) + FAILURE_DECAY_MS
+        latest_ms = now_ms + (self._free + DOUBLINGS_MAX - 1) * FAILURE_DECAY_MS
         _remember(self._zero_ms, key, min(zero_ms, latest_ms))
 
 
-class Guesses:
+class PasswordGuessLimiter:
     """Counts the wrong passwords on all listeners of a broker and over HTTP, and delays logins."""
 
     def __init__(self) -> None:
-        self._by_pair = _Failures(free=5)
-        self._by_address = _Failures(free=20)
-        self._by_user = _Failures(free=20)
+        self._by_pair = _FailureCounts(free=5)
+        self._by_address = _FailureCounts(free=20)
+        self._by_user = _FailureCounts(free=20)
         self._known_pairs: OrderedDict[int, None] = OrderedDict()
 
     def delay_ms(self, host: str, user: str, *, is_right: bool, now_ms: int, base_ms: int) -> int:
@@ -68,7 +68,7 @@ class Guesses:
 
         `base_ms` doubles with each failure that is not free.
         """
-        network = _network(host)
+        network = _network_key(host)
         # Hashes, because a client chooses the length of a name.
         pair = hash((network, user))
         counts = [
@@ -86,7 +86,7 @@ class Guesses:
         return min(base_ms << doublings, DELAY_MS_MAX) if doublings else 0
 
 
-def _network(host: str) -> str:
+def _network_key(host: str) -> str:
     """Return the key by which an address is counted. For IPv6 it is the /64, which one client often
     has entirely.
     """

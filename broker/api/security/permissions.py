@@ -1,12 +1,12 @@
 """Applies the authorizer's decisions to a request.
 
 Nearly every request is allowed as a whole. `access_checks` prepares once, for each API and version,
-which fields name resources and which operation they need. `may_do_all` runs for every request, and
-only looks the names up. If it returns False, `permitted` removes the refused parts.
+which fields name resources and which operation they need. `is_fully_authorized` runs for every request, and
+only looks the names up. If it returns False, `split_by_permission` removes the refused parts.
 
 A refused topic, group or transactional id takes its part of the request with it. If the whole
 request belongs to the refused resource, such as a commit to a group, nothing is left. Resources
-that the request does not name are left to its handler (`Access.by_handler`).
+that the request does not name are left to its handler (`Access.checked_by_handler`).
 
 Handlers check those resources with a `Permission`.
 """
@@ -19,19 +19,19 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from broker.api.security.authorizer import Authorizer
-from broker.api.security.session import Kind, Session
+from broker.api.security.session import AccessKind, Session
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.protocol.entities import EntityType, paths, split, values
 from storage.process.slicing import paced, pause
 
-TopicName: TypeAlias = Callable[[Uuid], str | None]
+TopicNameResolver: TypeAlias = Callable[[Uuid], str | None]
 
 
 class AccessCheck(NamedTuple):
     """One field of a request whose resources need an operation."""
 
-    kind: Kind
+    kind: AccessKind
     get: Callable[[Any], Any]
     """Returns the field of a request: a name or an id, a list of them, or a list of holders."""
     get_name: Callable[[Any], Any] | None
@@ -46,7 +46,7 @@ def access_checks(
     """Yield the checks for a request that needs `access`."""
     for right in access:
         kind = (right.operation, right.resource)
-        if right.by_handler:
+        if right.checked_by_handler:
             continue
         if right.resource is ResourceType.CLUSTER:
             yield AccessCheck(
@@ -73,12 +73,12 @@ def _getters(
     return lambda request: [*paced(values(request, path))], None
 
 
-def may_do_all(
+def is_fully_authorized(
     authorizer: Authorizer,
     session: Session,
     checks: tuple[AccessCheck, ...],
     request: Any,
-    topic_name: TopicName,
+    topic_name: TopicNameResolver,
 ) -> bool:
     """Return whether nothing of `request` is refused. `topic_name` resolves topic ids."""
     rights = session.rights
@@ -94,19 +94,19 @@ def may_do_all(
         if has_ids:
             names = map(topic_name, paced(names))
         # What the authorizer has allowed before needs no call for each name.
-        if (rights is None or not rights.allowed[kind].issuperset(names)) and not _may_do(
+        if (rights is None or not rights.allowed[kind].issuperset(names)) and not _passes_check(
             authorizer, session, check, request, topic_name
         ):
             return False
     return True
 
 
-def _may_do(
+def _passes_check(
     authorizer: Authorizer,
     session: Session,
     check: AccessCheck,
     request: Any,
-    topic_name: TopicName,
+    topic_name: TopicNameResolver,
 ) -> bool:
     (operation, resource), get, get_name, _, or_cluster = check
     if or_cluster is not None and authorizer.allows(
@@ -138,27 +138,27 @@ ENTITY_TYPES: Final = {
     ResourceType.TRANSACTIONAL_ID: (EntityType.TRANSACTIONAL_ID,),
 }
 
-Refused: TypeAlias = tuple[Any, ErrorCode]
+RefusedPart: TypeAlias = tuple[Any, ErrorCode]
 """A copy of a request with only its refused part, and the error code of that part."""
 
 
-def permitted(
+def split_by_permission(
     authorizer: Authorizer,
     session: Session,
     access: Sequence[Access],
     request: Any,
     version: int,
     topic_name: Callable[[Uuid], str | None],
-) -> tuple[Any | None, list[Refused]]:
+) -> tuple[Any | None, list[RefusedPart]]:
     """Return `request` without what the client may not do, and the refused parts.
 
     The request is None if nothing is left. `topic_name` resolves topic ids. An unknown id stays in
     the request. Before its handler waits for anything, it must find that this broker's metadata
     lacks the id, and report that.
     """
-    refused: list[Refused] = []
+    refused: list[RefusedPart] = []
     for right in access:
-        if right.by_handler or (
+        if right.checked_by_handler or (
             right.or_cluster is not None
             and authorizer.allows(session, right.or_cluster, ResourceType.CLUSTER, CLUSTER_NAME)
         ):

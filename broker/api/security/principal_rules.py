@@ -14,7 +14,7 @@ _RULE: Final = re.compile(
     re.DOTALL,
 )
 _SEPARATORS: Final = re.compile(r"[\s,]*")
-_END: Final = re.compile(r"\s*(?:,|\Z)")
+_RULE_END: Final = re.compile(r"\s*(?:,|\Z)")
 _NEXT_RULE: Final = re.compile(r"\s*,\s*(?=RULE:|DEFAULT)|\s*\Z")
 _REPLACEMENT_PART: Final = re.compile(
     r"\\(?P<literal>.)|\$(?P<group>[0-9]+)|(?P<text>[^\\$]+)|\$", re.DOTALL
@@ -65,7 +65,7 @@ class PrincipalRules:
     __slots__ = ("_rules",)
 
     def __init__(self, text: str) -> None:
-        self._rules = _parsed(text)
+        self._rules = _parse_rules(text)
 
     def principal(self, certificate: bytes) -> str:
         """Return the principal of a client with this certificate, which is in DER and verified.
@@ -105,13 +105,13 @@ def _check_without_subject(certificate: bytes) -> None:
         )
 
 
-def _parsed(text: str) -> tuple[_Rule | None, ...]:
+def _parse_rules(text: str) -> tuple[_Rule | None, ...]:
     """Parse the rules, and return them in their order. DEFAULT is returned as None."""
     rules: list[_Rule | None] = []
-    position = _end(_SEPARATORS.match(text))
+    position = _match_end(_SEPARATORS.match(text))
     while position < len(text):
         match = _RULE.match(text, position)
-        if match is None or _END.match(text, match.end()) is None:
+        if match is None or _RULE_END.match(text, match.end()) is None:
             following = _NEXT_RULE.search(text, position)
             wrong = text[position : following.start() if following else None]
             raise ValueError(
@@ -119,26 +119,26 @@ def _parsed(text: str) -> tuple[_Rule | None, ...]:
                 "after the last slash for lower or upper case"
             )
         try:
-            rules.append(None if match[0] == "DEFAULT" else _rule(**match.groupdict()))
+            rules.append(None if match[0] == "DEFAULT" else _compile_rule(**match.groupdict()))
         except ValueError as error:
             raise ValueError(f"'{match[0]}' is wrong: {error}") from None
-        position = _end(_SEPARATORS.match(text, match.end()))
+        position = _match_end(_SEPARATORS.match(text, match.end()))
     if not rules:
         raise ValueError("there is no rule; write DEFAULT to keep the names of certificates")
     return tuple(rules)
 
 
-def _end(match: re.Match[str] | None) -> int:
+def _match_end(match: re.Match[str] | None) -> int:
     assert match is not None  # the expression also matches the empty string
     return match.end()
 
 
-def _rule(pattern: str, replacement: str, case: str) -> _Rule:
+def _compile_rule(pattern: str, replacement: str, case: str) -> _Rule:
     compiled = compile_expression(pattern)
     parts: list[str | int] = []
     for part in _REPLACEMENT_PART.finditer(replacement):
         if part["group"]:
-            parts += _group(part["group"], compiled.groups)
+            parts += _parse_group_reference(part["group"], compiled.groups)
         elif part[0] == "$":
             raise ValueError(r"a group's number must follow $ in the replacement; \$ is a dollar")
         else:
@@ -146,7 +146,7 @@ def _rule(pattern: str, replacement: str, case: str) -> _Rule:
     return _Rule(compiled, tuple(parts), case)
 
 
-def _group(digits: str, groups: int) -> tuple[int, str]:
+def _parse_group_reference(digits: str, groups: int) -> tuple[int, str]:
     """Return the group that `digits` name, and the digits that follow it as text.
 
     As in Java, ``$12`` is the first group and a 2 if there are fewer than 12 groups.
@@ -157,4 +157,4 @@ def _group(digits: str, groups: int) -> tuple[int, str]:
     raise ValueError(f"the pattern has no group ${digits}; \\$ is a dollar")
 
 
-KEEP_NAMES: Final = PrincipalRules("DEFAULT")
+DEFAULT_RULES: Final = PrincipalRules("DEFAULT")

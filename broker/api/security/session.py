@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 
 ANONYMOUS: Final = "User:ANONYMOUS"
 """The principal of a client that did not authenticate."""
-Kind: TypeAlias = tuple[Operation, ResourceType]
+AccessKind: TypeAlias = tuple[Operation, ResourceType]
 """An operation and a resource type: a right without the name of the resource."""
-_numbers: Final = itertools.count()
+_connection_numbers: Final = itertools.count()
 
 
 def client_text(client_id: str | None, host: str, port: int) -> str:
@@ -56,10 +56,10 @@ class Rights:
         """The groups that the client's token names, as in `Session.groups`."""
         self.rules: ClientRules | None = None
         """The client's ACL rules. None from a change of ACLs or groups until the next decision."""
-        self.allowed: defaultdict[Kind, set[str]] = defaultdict(set)
+        self.allowed: defaultdict[AccessKind, set[str]] = defaultdict(set)
         """The names of the resources to which access was allowed, by operation and type."""
-        self.denied: defaultdict[Kind, set[str]] = defaultdict(set)
-        self.any_allowed: dict[Kind, bool] = {}
+        self.denied: defaultdict[AccessKind, set[str]] = defaultdict(set)
+        self.any_allowed: dict[AccessKind, bool] = {}
 
     def forget(self) -> None:
         self.rules = None
@@ -94,8 +94,8 @@ class Session:
         "is_pooled",
         "listener_name",
         "mechanism",
-        "metadata_asked_ms",
         "metadata_repeats",
+        "metadata_requested_ms",
         "number",
         "on_close",
         "port",
@@ -110,7 +110,7 @@ class Session:
 
     def __init__(self, connection_id: str, listener_name: str, host: str = "") -> None:
         self.connection_id = connection_id
-        self.number = next(_numbers)
+        self.number = next(_connection_numbers)
         """The connection's number. A later connection has a higher number, on any listener."""
         self.is_pooled = False
         """Whether the listener's settings say that a proxy pools its connections."""
@@ -156,7 +156,7 @@ class Session:
         self.client_id: str | None = None
         """The client id of the latest request."""
         self.metadata_repeats = 0
-        self.metadata_asked_ms = 0
+        self.metadata_requested_ms = 0
         """The time of the last Metadata request that suggested a stuck client (referral.py).
 
         `metadata_repeats` counts such requests while they follow each other closely.

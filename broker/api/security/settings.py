@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from ottla.core.errors import ConfigError
-from storage.process.setting_fields import NOTHING, setting
+from storage.process.setting_fields import NEEDS_NOTHING, setting
 
 STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 """Kafka's name for its authorizer. Ottla's has the same rules, and the same name turns it on."""
@@ -23,7 +23,7 @@ class AccessSettings:
         "Let clients do only what access control entries allow. Without a value every client may "
         "do everything.",
         choices=("", STANDARD_AUTHORIZER),
-        needs=NOTHING,
+        needs=NEEDS_NOTHING,
     )
     super_users: str = setting(
         "super.users",
@@ -63,7 +63,7 @@ class AccessSettings:
         ]
 
 
-KEY_CHARACTERS: Final = 16
+SECRET_KEY_CHARACTERS_MIN: Final = 16
 """The recommended minimum length of the secret key. A shorter key causes a warning."""
 
 
@@ -81,9 +81,9 @@ class DelegationTokenSettings:
 
     def warnings(self) -> list[str]:
         """Return warnings about dangerous settings."""
-        if self.secret_key and len(self.secret_key) < KEY_CHARACTERS:
+        if self.secret_key and len(self.secret_key) < SECRET_KEY_CHARACTERS_MIN:
             return [
-                f"delegation.token.secret.key has fewer than {KEY_CHARACTERS} characters: a client "
+                f"delegation.token.secret.key has fewer than {SECRET_KEY_CHARACTERS_MIN} characters: a client "
                 "with a delegation token could guess it, and derive the passwords of others; use a "
                 "random key, as from 'openssl rand -base64 32'"
             ]

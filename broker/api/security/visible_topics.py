@@ -15,26 +15,26 @@ from ottla.core.health.problems import fit_report
 from ottla.core.health.steps import Action, manual_step, steps_as_json
 
 HIDDEN: Final = "<hidden>"
-WITHHELD: Final = manual_step(
+WITHHELD_STEP: Final = manual_step(
     Action.INVESTIGATE, "a user who may describe all topics sees its cause and remedy"
 )
 """Replaces the steps of a problem that concerns hidden topics."""
-DESCRIBABLE: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC)
-_ACCESS: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC, or_cluster=Operation.ALTER)
+DESCRIBE_TOPIC: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC)
+_SEE_TOPIC_NAME: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC, or_cluster=Operation.ALTER)
 """The right to see a topic's name.
 
 Alter on the cluster is enough, because such a user can grant any right, and must see its own
 restores.
 """
-_LIST: Final = re.compile(r"((topic|partition)s? \()([^()]*)")
+_LIST_PATTERN: Final = re.compile(r"((topic|partition)s? \()([^()]*)")
 """Matches a list of topics or partitions as `ottla.core.health.problems.named` writes it.
 
 The list may name topics that only the archive has.
 """
-_NAME: Final = re.compile(r"[\w.-]+")
-_OPTION: Final = re.compile(r"--topic[ =]([\w.-]+)")
-_PARTITION: Final = re.compile(r"(?<![\w.-])[\w.-]+(?=-\d+\b)")
-_ARGUMENT: Final = re.compile(r"(?<=--topic )[\w.-]+|(?<= )[\w.-]+(?=-recovered\b)")
+_NAME_PATTERN: Final = re.compile(r"[\w.-]+")
+_TOPIC_OPTION_PATTERN: Final = re.compile(r"--topic[ =]([\w.-]+)")
+_PARTITION_PATTERN: Final = re.compile(r"(?<![\w.-])[\w.-]+(?=-\d+\b)")
+_TOPIC_ARGUMENT_PATTERN: Final = re.compile(r"(?<=--topic )[\w.-]+|(?<= )[\w.-]+(?=-recovered\b)")
 """Matches a topic in the command of a remedy."""
 
 
@@ -46,7 +46,7 @@ class VisibleTopics:
         authorizer: Authorizer,
         session: Session,
         existing: Container[str],
-        access: Access = _ACCESS,
+        access: Access = _SEE_TOPIC_NAME,
     ) -> None:
         self.covers = Permission(authorizer, session, access).covers
         self._existing = existing
@@ -59,14 +59,14 @@ class VisibleTopics:
 
         def mask_list(found: re.Match[str]) -> str:
             opening, noun, names = found.groups()
-            pattern = _NAME if noun == "topic" else _PARTITION
+            pattern = _NAME_PATTERN if noun == "topic" else _PARTITION_PATTERN
             return opening + pattern.sub(lambda topic: self.name(topic[0]), names)
 
         def mask_partition(found: re.Match[str]) -> str:
             return self.name(found[0]) if found[0] in self._existing else found[0]
 
-        sentence = _ARGUMENT.sub(lambda found: self.name(found[0]), sentence)
-        return _PARTITION.sub(mask_partition, _LIST.sub(mask_list, sentence))
+        sentence = _TOPIC_ARGUMENT_PATTERN.sub(lambda found: self.name(found[0]), sentence)
+        return _PARTITION_PATTERN.sub(mask_partition, _LIST_PATTERN.sub(mask_list, sentence))
 
     def report(self, report: str) -> str:
         """Return a result of `encode_problems` without the hidden topics.
@@ -76,16 +76,18 @@ class VisibleTopics:
         entries = json.loads(report)
         for entry in entries:
             cause = self.text(entry["cause"])
-            masked = {*_NAME.findall(entry["cause"])} - {*_NAME.findall(cause)}
+            masked = {*_NAME_PATTERN.findall(entry["cause"])} - {*_NAME_PATTERN.findall(cause)}
             entry["cause"] = cause
             paths = (step.get("path", "") for step in entry.get("steps", ()))
-            if self._names_hidden(" ".join([entry["remedy"], *paths]), masked):
-                entry.update(remedy=WITHHELD.text, steps=steps_as_json([WITHHELD]))
+            if self._mentions_hidden_topic(" ".join([entry["remedy"], *paths]), masked):
+                entry.update(remedy=WITHHELD_STEP.text, steps=steps_as_json([WITHHELD_STEP]))
         return fit_report(entries)
 
-    def _names_hidden(self, remedy: str, masked: Set[str]) -> bool:
+    def _mentions_hidden_topic(self, remedy: str, masked: Set[str]) -> bool:
         """Return whether a remedy names a hidden topic, or a word that its cause has lost."""
-        words = {*_NAME.findall(remedy)}
-        topics = {word for word in words if word in self._existing} | {*_OPTION.findall(remedy)}
+        words = {*_NAME_PATTERN.findall(remedy)}
+        topics = {word for word in words if word in self._existing} | {
+            *_TOPIC_OPTION_PATTERN.findall(remedy)
+        }
         is_covered = all(map(self.covers, topics))
         return not is_covered or not masked.isdisjoint(words) or self.text(remedy) != remedy

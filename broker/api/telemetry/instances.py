@@ -21,15 +21,15 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from broker.api.telemetry.subscriptions import Subscriptions, Wanted
+from broker.api.telemetry.subscriptions import MergedSubscription, Subscriptions
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 
 INSTANCES_MAX: Final = 10_000
-SILENT_MS_MIN: Final = 60_000
-_INTERVALS: Final = 3
+EXPIRY_MS_MIN: Final = 60_000
+_EXPIRY_INTERVALS: Final = 3
 _SWEEP_MS: Final = 10_000
-_ASKS_AGAIN: Final = frozenset(
+_RESUBSCRIBE_CODES: Final = frozenset(
     {ErrorCode.UNKNOWN_SUBSCRIPTION_ID, ErrorCode.UNSUPPORTED_COMPRESSION_TYPE}
 )
 
@@ -39,12 +39,12 @@ class ClientInstance:
     """The state of one instance. Times are monotonic."""
 
     instance_id: Uuid
-    wanted: Wanted
+    wanted: MergedSubscription
     subscription_id: int
     version: int
     """The version of the subscriptions from which `wanted` was computed."""
     seen_ms: int
-    got_ms: int | None = None
+    last_get_ms: int | None = None
     pushed_ms: int | None = None
     may_push: bool = True
     """Whether the client has not pushed since it got its subscription."""
@@ -53,11 +53,13 @@ class ClientInstance:
 
     def check_get(self, now_ms: int) -> None:
         """Raise THROTTLING_QUOTA_EXCEEDED if the client gets its subscription too early."""
-        last_ms = max((t for t in (self.got_ms, self.pushed_ms) if t is not None), default=None)
+        last_ms = max(
+            (t for t in (self.last_get_ms, self.pushed_ms) if t is not None), default=None
+        )
         is_early = last_ms is not None and now_ms - last_ms < self.wanted.interval_ms
-        if is_early and self.last_error not in _ASKS_AGAIN:
-            raise _too_early()
-        self.got_ms = now_ms
+        if is_early and self.last_error not in _RESUBSCRIBE_CODES:
+            raise _too_early_error()
+        self.last_get_ms = now_ms
         self.may_push = True
         self.last_error = ErrorCode.NONE
 
@@ -73,12 +75,14 @@ class ClientInstance:
             self.pushed_ms = now_ms
             self.may_push = False
         elif not terminating:
-            raise _too_early()
+            raise _too_early_error()
         self.terminating = terminating
 
-    def is_silent(self, now_ms: int) -> bool:
+    def is_expired(self, now_ms: int) -> bool:
         """Whether the instance has expired."""
-        return now_ms - self.seen_ms > max(SILENT_MS_MIN, _INTERVALS * self.wanted.interval_ms)
+        return now_ms - self.seen_ms > max(
+            EXPIRY_MS_MIN, _EXPIRY_INTERVALS * self.wanted.interval_ms
+        )
 
 
 class ClientInstances:
@@ -136,14 +140,14 @@ class ClientInstances:
         if self._swept_ms is not None and now_ms - self._swept_ms < _SWEEP_MS:
             return False
         self._swept_ms = now_ms
-        silent = [key for key, instance in self._instances.items() if instance.is_silent(now_ms)]
+        silent = [key for key, instance in self._instances.items() if instance.is_expired(now_ms)]
         for instance_id in silent:
             del self._instances[instance_id]
             self._forget(instance_id)
         return True
 
 
-def _too_early() -> ProtocolError:
+def _too_early_error() -> ProtocolError:
     return ProtocolError(
         ErrorCode.THROTTLING_QUOTA_EXCEEDED, "the push interval of the client is not over"
     )

@@ -20,7 +20,7 @@ from opentelemetry.proto.metrics.v1.metrics_pb2 import AggregationTemporality, M
 from ottla.core.errors import DecodeError
 from ottla.record.compression import Compression, decompress
 
-LOOKS_MAX: Final = 20_000
+MESSAGES_MAX: Final = 20_000
 """How many protobuf messages of a push are read, from resources to points."""
 NAME_CHARACTERS_MAX: Final = 200
 ATTRIBUTES_MAX: Final = 16
@@ -41,7 +41,7 @@ class Point:
 
 
 @dataclass(slots=True)
-class Reading:
+class DecodedPush:
     """The content of one push."""
 
     points: list[Point] = field(default_factory=list)
@@ -50,13 +50,13 @@ class Reading:
     """The number of points that exceed a limit, have another kind, or were not requested."""
 
 
-def read(
+def decode_push(
     payload: bytes,
     codec: Compression,
     size_max: int,
     wants: Callable[[str], bool],
     points_max: int,
-) -> Reading:
+) -> DecodedPush:
     """Return the requested metrics in `payload`, without NaN and infinities.
 
     Raises DecodeError, or its subclass TooLarge if the decompressed payload has more than
@@ -67,26 +67,30 @@ def read(
         message.ParseFromString(decompress(payload, codec, size_max))
     except ProtobufError as error:
         raise DecodeError(f"the payload contains no OTLP metrics: {error}") from None
-    reading = Reading()
+    reading = DecodedPush()
     message_count = 0
     for resource in message.resource_metrics:
         reading.resource.update(_attributes(resource.resource.attributes))
         for scope in resource.scope_metrics:
             for metric in scope.metrics:
                 message_count += _read_metric(
-                    metric, wants, points_max, reading, LOOKS_MAX - message_count
+                    metric, wants, points_max, reading, MESSAGES_MAX - message_count
                 )
-                if message_count >= LOOKS_MAX:
+                if message_count >= MESSAGES_MAX:
                     return reading
             message_count += 1
         message_count += 1
-        if message_count >= LOOKS_MAX:
+        if message_count >= MESSAGES_MAX:
             return reading
     return reading
 
 
 def _read_metric(
-    metric: Any, wants: Callable[[str], bool], points_max: int, reading: Reading, messages_max: int
+    metric: Any,
+    wants: Callable[[str], bool],
+    points_max: int,
+    reading: DecodedPush,
+    messages_max: int,
 ) -> int:
     """Read one metric. Return the number of messages that were read."""
     kind = metric.WhichOneof("data")
@@ -103,7 +107,7 @@ def _read_metric(
         message_count += 1
         if message_count > messages_max:
             break
-        value = _value(point)
+        value = _point_value(point)
         if value is None:
             continue
         if len(reading.points) >= points_max:
@@ -123,7 +127,7 @@ def _read_metric(
     return message_count
 
 
-def _value(point: Any) -> float | None:
+def _point_value(point: Any) -> float | None:
     kind = point.WhichOneof("value")
     value = None if kind is None else getattr(point, kind)
     return value if value is not None and math.isfinite(value) else None

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from broker.api.telemetry.instances import ClientInstance, ClientInstances
-from broker.api.telemetry.otlp import Reading, read
+from broker.api.telemetry.otlp import DecodedPush, decode_push
 from broker.api.telemetry.series import CLIENT_SERIES_MAX, ClientSeries
 from broker.api.telemetry.subscriptions import Subscriptions
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
@@ -22,12 +22,17 @@ from ottla.record.compression import Compression, TooLarge
 
 logger = logging.getLogger(__name__)
 
-ACCEPTED: Final = (Compression.ZSTD, Compression.LZ4, Compression.GZIP, Compression.SNAPPY)
+ACCEPTED_COMPRESSIONS: Final = (
+    Compression.ZSTD,
+    Compression.LZ4,
+    Compression.GZIP,
+    Compression.SNAPPY,
+)
 """The compression types that clients may use, in order of preference. Uncompressed metrics are also
 accepted, as in Kafka."""
-_LOG_MS: Final = 60_000
-_RESERVED: Final = frozenset({NIL_UUID, bytes(15) + b"\x01"})  # Kafka's Uuid.RESERVED
-_SHOWN_OF_RESOURCES: Final = (
+_LOG_INTERVAL_MS: Final = 60_000
+_RESERVED_IDS: Final = frozenset({NIL_UUID, bytes(15) + b"\x01"})  # Kafka's Uuid.RESERVED
+_RESOURCE_LABELS: Final = (
     "client_rack",
     "group_id",
     "group_instance_id",
@@ -80,7 +85,7 @@ class TelemetryReceiver:
         """How many points exceeded a limit, had another kind, or were not requested."""
         self._cache = cache
         self._clock = clock
-        self._one_at_a_time = asyncio.Lock()
+        self._decode_lock = asyncio.Lock()
         self._logged_ms: int | None = None
         cache.subscribe(self._on_delta)
 
@@ -106,7 +111,7 @@ class TelemetryReceiver:
         INVALID_RECORD."""
         instance: ClientInstance | None = None
         try:
-            if instance_id in _RESERVED:
+            if instance_id in _RESERVED_IDS:
                 raise ProtocolError(
                     ErrorCode.INVALID_REQUEST, "the client instance id is empty or reserved"
                 )
@@ -114,11 +119,11 @@ class TelemetryReceiver:
             selectors = client.selectors(instance_id)
             instance = self.instances.find(instance_id, selectors, now_ms)
             instance.check_push(now_ms, terminating=terminating)
-            codec = self._check(instance, subscription_id, compression, len(payload))
+            codec = self._check_push(instance, subscription_id, compression, len(payload))
             if payload:
-                async with self._one_at_a_time:
-                    reading = await self._read(instance, payload, codec)
-                self._put(instance, selectors, reading)
+                async with self._decode_lock:
+                    reading = await self._decode(instance, payload, codec)
+                self._store_points(instance, selectors, reading)
         except ProtocolError as error:
             self.pushes[error.code] += 1
             if instance is not None:
@@ -128,7 +133,7 @@ class TelemetryReceiver:
         self.pushes[ErrorCode.NONE] += 1
         instance.last_error = ErrorCode.NONE
 
-    def _check(
+    def _check_push(
         self, instance: ClientInstance, subscription_id: int, compression: int, size: int
     ) -> Compression:
         if subscription_id != instance.subscription_id:
@@ -148,11 +153,13 @@ class TelemetryReceiver:
             )
         return codec
 
-    async def _read(self, instance: ClientInstance, payload: bytes, codec: Compression) -> Reading:
+    async def _decode(
+        self, instance: ClientInstance, payload: bytes, codec: Compression
+    ) -> DecodedPush:
         wants = instance.wanted.wants
         try:
             return await asyncio.to_thread(
-                read, payload, codec, self.bytes_max, wants, CLIENT_SERIES_MAX
+                decode_push, payload, codec, self.bytes_max, wants, CLIENT_SERIES_MAX
             )
         except TooLarge:
             raise ProtocolError(
@@ -162,8 +169,8 @@ class TelemetryReceiver:
         except DecodeError as error:
             raise ProtocolError(ErrorCode.INVALID_RECORD, str(error)) from None
 
-    def _put(
-        self, instance: ClientInstance, selectors: Mapping[str, str], reading: Reading
+    def _store_points(
+        self, instance: ClientInstance, selectors: Mapping[str, str], reading: DecodedPush
     ) -> None:
         self.points_left_out += reading.left_out
         identity_labels = {name: selectors[name] for name in ("client_id", "client_instance_id")}
@@ -171,7 +178,7 @@ class TelemetryReceiver:
             name: selectors[name]
             for name in ("client_software_name", "client_software_version", "client_source_address")
         }
-        for name in _SHOWN_OF_RESOURCES:
+        for name in _RESOURCE_LABELS:
             if name in reading.resource:
                 info[name] = reading.resource[name]
         self.series.put(instance.instance_id, identity_labels, info, reading.points)
@@ -180,7 +187,7 @@ class TelemetryReceiver:
         """Log damaged payloads, at most one line per minute, since any client can send many."""
         now_ms = self._clock.now_ms()
         if error.code is not ErrorCode.INVALID_RECORD or (
-            self._logged_ms is not None and now_ms - self._logged_ms < _LOG_MS
+            self._logged_ms is not None and now_ms - self._logged_ms < _LOG_INTERVAL_MS
         ):
             return
         self._logged_ms = now_ms

@@ -14,9 +14,9 @@ SERIES_MAX: Final = 10_000
 CLIENT_SERIES_MAX: Final = 500
 CLIENTS_MAX: Final = 1_000
 """How many clients can have series."""
-_ORIGIN: Final = "org_apache_kafka_"
-_NOT_IN_NAMES: Final = re.compile(r"[^a-zA-Z0-9_]")
-_TOTALS: Final = re.compile(r"(_total)+$")
+_KAFKA_PREFIX: Final = "org_apache_kafka_"
+_INVALID_CHARACTERS: Final = re.compile(r"[^a-zA-Z0-9_]")
+_TOTAL_SUFFIXES: Final = re.compile(r"(_total)+$")
 
 Labels: TypeAlias = tuple[tuple[str, str], ...]
 """The labels of a series, as sorted pairs of name and value."""
@@ -86,7 +86,7 @@ class ClientSeries:
         client.info = _labels(info.items(), identity)
         updated: set[_Key] = set()
         for point in points:
-            key = _family(point.name), _labels(point.attributes, identity)
+            key = _family_name(point.name), _labels(point.attributes, identity)
             if key in updated:
                 continue
             if self._maybe_put(client, key, point):
@@ -140,17 +140,17 @@ class ClientSeries:
         self._count -= len(keys)
 
 
-def _family(name: str) -> str:
+def _family_name(name: str) -> str:
     """Return the family's name without `_total`, which is later added to a counter's samples."""
-    found = _TOTALS.sub("", _NOT_IN_NAMES.sub("_", name))
-    return found if found.startswith(_ORIGIN) else f"client_{found}"
+    found = _TOTAL_SUFFIXES.sub("", _INVALID_CHARACTERS.sub("_", name))
+    return found if found.startswith(_KAFKA_PREFIX) else f"client_{found}"
 
 
 def _labels(sent: Iterable[tuple[str, str]], identity: Mapping[str, str]) -> Labels:
     """Return the labels of a series. The labels in `identity` override those that were `sent`."""
     named: dict[str, str] = {}
     for name, value in sent:
-        label = _NOT_IN_NAMES.sub("_", name).lstrip("_")
+        label = _INVALID_CHARACTERS.sub("_", name).lstrip("_")
         if not label or label[0].isdigit():
             label = f"label_{label}"
         elif label in ("job", "instance"):  # with honor_labels, they would replace the node's

@@ -29,7 +29,7 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class MergedSubscription:
     """The metrics that one client should send, and how often, from all its subscriptions.
 
     `prefixes` are sorted. ALL_METRICS alone means all metrics.
@@ -79,7 +79,7 @@ class Subscriptions:
         """Whether no subscription requests any metric."""
         return not any(subscription.prefixes for subscription in self._subscriptions)
 
-    def wanted(self, client: Mapping[str, str]) -> Wanted:
+    def wanted(self, client: Mapping[str, str]) -> MergedSubscription:
         """Return what a client should send, given its selectors.
 
         `ottla.core.configs.client_metrics_configs` defines the selectors.
@@ -88,7 +88,7 @@ class Subscriptions:
             subscription for subscription in self._subscriptions if subscription.match.holds(client)
         ]
         prefixes = frozenset[str]().union(*(subscription.prefixes for subscription in matching))
-        return Wanted(
+        return MergedSubscription(
             (ALL_METRICS,) if ALL_METRICS in prefixes else tuple(sorted(prefixes)),
             min(
                 (subscription.interval_ms for subscription in matching), default=INTERVAL_MS_DEFAULT

@@ -43,14 +43,14 @@ class Ancestry:
 
         Returns `unique` with the suffix that lists the terms in the manifest's key.
         """
-        terms, generation = _terms(committed_key, manifest), manifest.generation
+        terms, generation = _merge_terms(committed_key, manifest), manifest.generation
         if not terms or terms[-1].term_id != self._term_id:
             self._term_id = crc32c(unique.encode())
             terms.append(Term(term_id=self._term_id, first_generation=generation))
         terms[-1].last_generation = generation
         del manifest.terms[:]
-        manifest.terms.extend(_thinned(terms, TERMS_MAX))
-        in_key = _thinned(terms, KEY_TERMS_MAX)
+        manifest.terms.extend(_thin_terms(terms, TERMS_MAX))
+        in_key = _thin_terms(terms, KEY_TERMS_MAX)
         return unique + "".join(f".{term.term_id:08x}{term.last_generation:x}" for term in in_key)
 
 
@@ -59,8 +59,10 @@ def shared_generation(own_key: str, own: Manifest, other_key: str, other: Manife
 
     Pass an empty manifest for one that is lost.
     """
-    own_last_generations = {term.term_id: term.last_generation for term in _terms(own_key, own)}
-    other_terms = _terms(other_key, other)
+    own_last_generations = {
+        term.term_id: term.last_generation for term in _merge_terms(own_key, own)
+    }
+    other_terms = _merge_terms(other_key, other)
     return max(
         (
             min(term.last_generation, own_last_generations.get(term.term_id, 0))
@@ -70,7 +72,7 @@ def shared_generation(own_key: str, own: Manifest, other_key: str, other: Manife
     )
 
 
-def _terms(key: str, manifest: Manifest) -> list[Term]:
+def _merge_terms(key: str, manifest: Manifest) -> list[Term]:
     """Return copies of the terms in the key and in the manifest, oldest first.
 
     A key that release 0.3.0 wrote lists no terms, and counts as one term.
@@ -88,7 +90,7 @@ def _terms(key: str, manifest: Manifest) -> list[Term]:
     return sorted(terms.values(), key=lambda term: term.last_generation)
 
 
-def _thinned(terms: Sequence[Term], count: int) -> list[Term]:
+def _thin_terms(terms: Sequence[Term], count: int) -> list[Term]:
     """Return at most `count` terms: the newest, and those that are longest for their age.
 
     A crash loop therefore does not displace the long terms, in which most copies of disks are made.

@@ -22,10 +22,10 @@ from typing import Final, NamedTuple
 from crc32c import crc32c
 
 from broker.archive import membership, selection
-from broker.archive.cuts import CATCH_UP_MS_MAX, Call, Cut, Cutter
+from broker.archive.cuts import CATCH_UP_MS_MAX, BrokerCall, Cut, CutReader
 from broker.archive.manifests.ancestry import Ancestry
-from broker.archive.manifests.draft import Draft
-from broker.archive.manifests.leader_uploads import SLOW_SHARE, LeaderUploads
+from broker.archive.manifests.draft import ManifestDraft
+from broker.archive.manifests.leader_uploads import SLOW_UPLOAD_DIVISOR, LeaderUploads
 from broker.archive.manifests.repacking import Repacker
 from broker.archive.manifests.sweeping import Sweeper
 from broker.archive.membership import DivergedHistory, ForeignArchive
@@ -33,7 +33,7 @@ from broker.archive.points import cluster_settings, expiry
 from broker.archive.uploads import planning
 from broker.archive.view import ArchiveView, KeyedManifest
 from broker.settings.archive import ArchiveSettings
-from controller.metadata.rules import level_fault, rules_of
+from controller.metadata.rules import finalized_level, level_fault
 from controller.metadata.state import ClusterState, TopicMetadata
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock, client_timestamp_ms
@@ -59,7 +59,7 @@ NAME_CHARACTERS_MAX: Final = 100
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Cluster:
+class ClusterAccess:
     """The parts of its broker that the coordinator uses."""
 
     cluster_id: str
@@ -68,7 +68,7 @@ class Cluster:
     log_config: Callable[[TopicMetadata], LogConfig]
     catch_up: Callable[[int], Awaitable[None]]
     commit: Callable[[int, str], Awaitable[None]]
-    call: Call
+    call: BrokerCall
     topic_defaults: Callable[[], Mapping[str, str]] = dict
 
 
@@ -80,7 +80,7 @@ class _Triggers(NamedTuple):
     """The topic id of each restore, and whether the restore is finished."""
 
 
-class Coordinator:
+class ArchiveCoordinator:
     """Writes, commits and publishes the manifests of the archive.
 
     Its methods raise ProtocolError and ArchiveError. They raise NOT_CONTROLLER if another broker is
@@ -89,7 +89,7 @@ class Coordinator:
 
     def __init__(
         self,
-        cluster: Cluster,
+        cluster: ClusterAccess,
         view: ArchiveView,
         settings: ArchiveSettings,
         clock: Clock,
@@ -117,22 +117,22 @@ class Coordinator:
         self._store = view.store
         self._settings = settings
         self._clock = clock
-        self._chance = chance
-        self._cutter = Cutter(
-            cluster.call, cluster.state, cluster.catch_up, self._topics, self._is_backed_up
+        self._rng = chance
+        self._cutter = CutReader(
+            cluster.call, cluster.state, cluster.catch_up, self._archived_topics, self._is_backed_up
         )
         self._own_key: str | None = None
         """The key of the last manifest that this process has committed and published."""
-        self._aged_ms = clock.now_ms()
+        self._ages_computed_ms = clock.now_ms()
         """The time at which the ages in the committed manifest were computed, or a later time."""
         self._history_suffix = ""
         self._ancestry = Ancestry()
-        self._flushing = asyncio.Lock()
+        self._flush_lock = asyncio.Lock()
         self._flushed_ms = clock.now_ms() - 1
-        self._woken = asyncio.Event()
+        self._wakeup = asyncio.Event()
         self._uploads = LeaderUploads(cluster.call, settings)
-        self._hurries = 0
-        self._seen = _Triggers(has_role=False, restores=frozenset())
+        self._urgent_request_count = 0
+        self._last_triggers = _Triggers(has_role=False, restores=frozenset())
         view.subscribe(self._note_manifest)
 
     @property
@@ -147,10 +147,12 @@ class Coordinator:
     @property
     def is_displaced(self) -> bool:
         """Whether a copy of the cluster has continued the head that this process published."""
-        return isinstance(self.error, DivergedHistory) and self._own_manifest() is not None
+        return (
+            isinstance(self.error, DivergedHistory) and self._manifest_published_here() is not None
+        )
 
     def _note_manifest(self) -> None:
-        self._aged_ms = self._clock.now_ms()
+        self._ages_computed_ms = self._clock.now_ms()
 
     def note_metadata(self) -> None:
         """Begin the next manifest at once if this broker's role or the restores have changed."""
@@ -159,16 +161,16 @@ class Coordinator:
             self.has_role,
             frozenset((restore.topic_id, restore.is_finished) for restore in restores),
         )
-        if triggers != self._seen:
-            self._seen = triggers
+        if triggers != self._last_triggers:
+            self._last_triggers = triggers
             self._uploads.hurry.set()
-            self._woken.set()
+            self._wakeup.set()
 
     async def run(self) -> None:
         """Commit manifests at intervals while this broker has the role, until cancelled."""
         backoff = Backoff(RETRY_MS_MIN, max_ms=60_000)
         while True:
-            self._woken.clear()
+            self._wakeup.clear()
             interval_ms = self._settings.lag_ms_max // 2
             began_ms = self._clock.now_ms()
             if not self.has_role:
@@ -180,18 +182,18 @@ class Coordinator:
             left_ms = began_ms + interval_ms - self._clock.now_ms()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(max(left_ms, 10) / 1000):
-                    await self._woken.wait()
+                    await self._wakeup.wait()
 
     # ---- for operators
 
     async def create_point(self, name: str) -> RestorePoint:
         """Make a restore point with all records that were acknowledged before the call."""
         if not (0 < len(name) <= NAME_CHARACTERS_MAX and name.isprintable()):
-            raise invalid(
+            raise invalid_request(
                 f"the name of a point has 1 to {NAME_CHARACTERS_MAX} printable characters"
             )
         if self.sweeper.missing:
-            raise invalid(
+            raise invalid_request(
                 f"the archive lacks {named('object', self.sweeper.missing)}. First bring them "
                 "back, from a copy or from the bucket's earlier versions. Then run 'ottla backup "
                 "repair', which checks again; add --execute only if they are lost for good"
@@ -201,7 +203,7 @@ class Coordinator:
             if manifest.points and manifest.points[-1].name == name:
                 return manifest.points[-1]
             await asyncio.sleep(RETRY_MS_MIN / 1000)
-        raise invalid(f"no restore point can be made now: {self.obstacle}")
+        raise invalid_request(f"no restore point can be made now: {self.obstacle}")
 
     async def flush(self) -> None:
         """Make a restore point for a broker that stops.
@@ -209,11 +211,11 @@ class Coordinator:
         Brokers that stop together share one point.
         """
         requested_ms = self._clock.now_ms()
-        async with self._flushing:
+        async with self._flush_lock:
             if self._flushed_ms < requested_ms:
                 began_ms = self._clock.now_ms()
                 if not await self._try_advance(is_last=True):
-                    raise invalid(str(self.error or self.obstacle))
+                    raise invalid_request(str(self.error or self.obstacle))
                 self._flushed_ms = began_ms
 
     async def current(self) -> KeyedManifest:
@@ -224,7 +226,7 @@ class Coordinator:
         await self.check_owner()  # outside the lock, so a slow listing delays no manifest
         async with self.writing:
             await self.check_role()
-            return await self._committed(is_routine=True)
+            return await self._load_committed(is_routine=True)
 
     async def replace(self, history_id: str, manifest: Manifest) -> None:
         """Commit a manifest that is not made from the committed one. The caller holds `writing`."""
@@ -234,7 +236,7 @@ class Coordinator:
         await self._commit(key, manifest)
         self._note_outcome(None, None)
         self._history_suffix = ""
-        self._woken.set()
+        self._wakeup.set()
         self.maintenance_due.set()
 
     # ---- one manifest
@@ -293,18 +295,18 @@ class Coordinator:
         if is_routine:
             self._uploads.hurry.clear()
         else:
-            self._hurries += 1
+            self._urgent_request_count += 1
             self._uploads.hurry.set()
         async with self.writing:
-            if not (is_routine and self.has_role and self._own_manifest() is not None):
+            if not (is_routine and self.has_role and self._manifest_published_here() is not None):
                 await self.check_role()
-            previous_key, committed = await self._committed(is_routine=is_routine)
+            previous_key, committed = await self._load_committed(is_routine=is_routine)
             if repacks and self.repacker.has_work:
-                committed = await self._repacked(committed)
-            draft = Draft(committed, self._store)
+                committed = await self._repack(committed)
+            draft = ManifestDraft(committed, self._store)
             draft.manifest.previous_key = previous_key
             if name:
-                check_name(draft.manifest, name)
+                check_point_name(draft.manifest, name)
             if change is not None:
                 change(draft.manifest)
             for _ in range(CUT_ATTEMPTS):
@@ -313,23 +315,23 @@ class Coordinator:
                     break
             # The metadata is current: the cut has waited for it.
             self._require_role()
-            state, topics = self._cluster.state(), await Work(self._topics)
+            state, topics = self._cluster.state(), await Work(self._archived_topics)
             settings = await Work(partial(cluster_settings.snapshot, state))
             defaults = TopicDefaults(values=self._cluster.topic_defaults())
             draft.manifest.topic_defaults.CopyFrom(defaults)
             uploads = await draft.begin(state, topics, cut, self._cluster.log_config)
             await self._uploads.upload_all(draft, uploads, cut, is_routine=is_routine)
             self.lag, lacking = await Work(partial(draft.finish, cut, self._clock))
-            obstacle = cut.obstacle or lacking or _restoring(state)
+            obstacle = cut.obstacle or lacking or _restore_obstacle(state)
             manifest, history_id = draft.manifest, committed.cluster_id or self._cluster.cluster_id
             if (
                 obstacle is None
                 and name
                 and not any(topic.is_backed_up for topic in manifest.topics)
             ):
-                raise invalid("no topic is backed up, so there is nothing to restore")
+                raise invalid_request("no topic is backed up, so there is nothing to restore")
             key = self._new_manifest_key(history_id, manifest, previous_key)
-            await Work(partial(_mark_topics, manifest, committed, cut))
+            await Work(partial(_mark_partial_topics, manifest, committed, cut))
             if manifest.topics and (obstacle is None or self._is_partial_due(manifest, is_last)):
                 manifest.points.add(
                     generation=manifest.generation,
@@ -343,7 +345,7 @@ class Coordinator:
             await self._commit(key, manifest, is_hurried=is_hurried)
             self._note_outcome(obstacle or draft.error, None)
             if draft.has_progressed and self.lag:
-                self._woken.set()
+                self._wakeup.set()
             return manifest
 
     def _is_partial_due(self, manifest: Manifest, is_last: bool) -> bool:
@@ -353,29 +355,29 @@ class Coordinator:
         release 0.3.0 would treat them as complete.
         """
         state, since_ms, now_ms = self._cluster.state(), self.failing_since_ms, self._clock.now_ms()
-        if rules_of(state) < Level.ARCHIVE_FORMAT_2 or _restoring(state):
+        if finalized_level(state) < Level.ARCHIVE_FORMAT_2 or _restore_obstacle(state):
             return False
         pause_ms = self._settings.lag_ms_max // 4
         last_ms = expiry.created_ms(manifest.points[-1]) if manifest.points else 0
-        age_ms = manifest.expiry_timestamp_ms + now_ms - self._aged_ms - last_ms
+        age_ms = manifest.expiry_timestamp_ms + now_ms - self._ages_computed_ms - last_ms
         return is_last or (since_ms is not None and min(now_ms - since_ms, age_ms) >= pause_ms)
 
-    async def _repacked(self, committed: Manifest) -> Manifest:
-        ends_ms = self._clock.now_ms() + self._settings.lag_ms_max // SLOW_SHARE
-        hurries = self._hurries
-        return await self.repacker.repacked(
+    async def _repack(self, committed: Manifest) -> Manifest:
+        ends_ms = self._clock.now_ms() + self._settings.lag_ms_max // SLOW_UPLOAD_DIVISOR
+        hurries = self._urgent_request_count
+        return await self.repacker.repack(
             committed,
             partial(self.new_data_key, committed.generation + 1),
-            lambda: self._clock.now_ms() < ends_ms and self._hurries == hurries,
+            lambda: self._clock.now_ms() < ends_ms and self._urgent_request_count == hurries,
         )
 
     async def take_cut(self) -> Cut:
-        return await self._cutter.take(self.timestamp_ms(), self._chance.getrandbits(63))
+        return await self._cutter.take(self.timestamp_ms(), self._rng.getrandbits(63))
 
     async def check_owner(self, *, is_routine: bool = False) -> bool:
         """Call `membership.check_owner`, and raise its refusal only if the metadata is current."""
         head = self._cluster.state().archive_head
-        if is_routine and head is not None and await membership.is_highest(self._store, head):
+        if is_routine and head is not None and await membership.is_highest_head(self._store, head):
             return True
         try:
             return await membership.check_owner(self._store, self._cluster.cluster_id, head)
@@ -396,11 +398,11 @@ class Coordinator:
         if (
             fault := level_fault(self._cluster.state(), Level.ARCHIVE, "an archive needs")
         ) is not None:
-            raise invalid(fault)
+            raise invalid_request(fault)
         if not self.has_role:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, "another broker maintains the archive")
 
-    def _own_manifest(self) -> Manifest | None:
+    def _manifest_published_here(self) -> Manifest | None:
         """Return the manifest that the metadata names, or None unless this process has committed
         and published it.
         """
@@ -408,8 +410,8 @@ class Coordinator:
         is_own = head is not None and head.manifest_key == self._own_key == self._view.key
         return self._view.manifest if is_own else None
 
-    async def _committed(self, *, is_routine: bool) -> KeyedManifest:
-        head, manifest = self._cluster.state().archive_head, self._own_manifest()
+    async def _load_committed(self, *, is_routine: bool) -> KeyedManifest:
+        head, manifest = self._cluster.state().archive_head, self._manifest_published_here()
         is_published = await self.check_owner(is_routine=is_routine and manifest is not None)
         if self._cluster.state().archive_head != head:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, "another broker maintains the archive")
@@ -429,8 +431,10 @@ class Coordinator:
             before = manifest.cluster_settings
             if not before.key or (before.size, before.crc32c) != (len(settings), crc32c(settings)):
                 manifest.cluster_settings.CopyFrom(await packer.add(settings))
-            for partition in await Work(partial(planning.long_partitions, manifest)):
-                await move_to_pages(partition, packer, kept=planning.open_extents(partition))
+            for partition in await Work(partial(planning.partitions_due_for_paging, manifest)):
+                await move_to_pages(
+                    partition, packer, kept=planning.count_mergeable_extents(partition)
+                )
                 await asyncio.sleep(0)
             await packer.finish()
         finally:
@@ -438,13 +442,13 @@ class Coordinator:
 
     async def _commit(self, key: str, manifest: Manifest, *, is_hurried: bool = False) -> None:
         manifest.cluster_id, manifest.timestamp_ms = layout.owner_of(key), self.timestamp_ms()
-        if rules_of(self._cluster.state()) >= Level.ARCHIVE_FORMAT_2:
+        if finalized_level(self._cluster.state()) >= Level.ARCHIVE_FORMAT_2:
             manifest.format = 2
         now_ms = self._clock.now_ms()
-        expiry.advance(
+        expiry.advance_expiry(
             manifest,
             expiry.policy_of(self._settings),
-            now_ms - self._aged_ms,
+            now_ms - self._ages_computed_ms,
             is_hurried=is_hurried,
             is_damaged=bool(self.sweeper.missing),
         )
@@ -456,7 +460,7 @@ class Coordinator:
             self._view.proposed = None
         await self._publish(key, manifest, is_published=False)
         if self._view.key == key:
-            self._aged_ms = now_ms
+            self._ages_computed_ms = now_ms
         if manifest.generation % SWEEP_GENERATIONS == 0:
             self.maintenance_due.set()
 
@@ -475,10 +479,10 @@ class Coordinator:
 
     def new_data_key(self, generation: int) -> str:
         history_id = membership.history_id(self._cluster.state())
-        return layout.data_key(history_id, generation, self._unique())
+        return layout.data_key(history_id, generation, self._new_key_suffix())
 
     def _new_manifest_key(self, history_id: str, manifest: Manifest, committed_key: str) -> str:
-        unique = self._ancestry.extend(manifest, committed_key, self._unique())
+        unique = self._ancestry.extend(manifest, committed_key, self._new_key_suffix())
         return layout.manifest_key(history_id, manifest.generation, unique)
 
     def new_history_id(self) -> str:
@@ -487,16 +491,16 @@ class Coordinator:
         The id stays the same until it is used, so that failed attempts leave only one id in the
         archive.
         """
-        self._history_suffix = self._history_suffix or f"{self._chance.getrandbits(32):08x}"
+        self._history_suffix = self._history_suffix or f"{self._rng.getrandbits(32):08x}"
         return f"{self._cluster.cluster_id}.{self._history_suffix}"
 
-    def _unique(self) -> str:
-        return f"{self._cluster.node_id}-{self._chance.getrandbits(64):016x}"
+    def _new_key_suffix(self) -> str:
+        return f"{self._cluster.node_id}-{self._rng.getrandbits(64):016x}"
 
     def timestamp_ms(self) -> int:
         return client_timestamp_ms(self._clock)
 
-    def _topics(self) -> list[TopicMetadata]:
+    def _archived_topics(self) -> list[TopicMetadata]:
         """Return the topics that belong in the archive."""
         return selection.archived_topics(self._cluster.state(), self._cluster.log_config)
 
@@ -509,7 +513,7 @@ def coordinator_id(state: ClusterState) -> int | None:
     return min((i for i, broker in state.brokers.items() if broker.active), default=None)
 
 
-def _mark_topics(manifest: Manifest, previous: Manifest, cut: Cut) -> None:
+def _mark_partial_topics(manifest: Manifest, previous: Manifest, cut: Cut) -> None:
     """Mark the topics that do not reach the cut as partial. If a topic has left the backup, mark
     the last point as preceding a deletion.
     """
@@ -519,14 +523,14 @@ def _mark_topics(manifest: Manifest, previous: Manifest, cut: Cut) -> None:
             removed_ids.discard(topic.topic_id)
         topic.is_partial = not all(
             (position := cut.positions.get((topic.topic_id, index)))
-            and planning.is_at(partition, position)
+            and planning.is_caught_up(partition, position)
             for index, partition in enumerate(paced(topic.partitions))
         )
     if removed_ids and manifest.points:
         manifest.points[-1].precedes_deletion = True
 
 
-def _restoring(state: ClusterState) -> str | None:
+def _restore_obstacle(state: ClusterState) -> str | None:
     """Return an obstacle while an internal topic is being restored, or else None.
 
     A point without the offsets of the groups would be worse than no point.
@@ -538,13 +542,15 @@ def _restoring(state: ClusterState) -> str | None:
     return None
 
 
-def check_name(manifest: Manifest, name: str) -> None:
+def check_point_name(manifest: Manifest, name: str) -> None:
     names = [point.name for point in manifest.points if point.name]
     if name in names:
-        raise invalid(f"a restore point has the name '{name}' already")
+        raise invalid_request(f"a restore point has the name '{name}' already")
     if len(names) >= NAMED_POINTS_MAX:
-        raise invalid(f"{len(names)} points have names: forget one with 'ottla backup forget'")
+        raise invalid_request(
+            f"{len(names)} points have names: forget one with 'ottla backup forget'"
+        )
 
 
-def invalid(message: str) -> ProtocolError:
+def invalid_request(message: str) -> ProtocolError:
     return ProtocolError(ErrorCode.INVALID_REQUEST, message)

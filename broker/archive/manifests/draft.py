@@ -8,10 +8,10 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from broker.archive import selection
-from broker.archive.cuts import TRANSACTION_TOPIC, Cut, Position
+from broker.archive.cuts import TRANSACTION_TOPIC, Cut, LeaderOffsets
 from broker.archive.uploads import planning
 from broker.generated.archiving_pb2 import Range, RangeResult
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import TOPIC, ClusterState, TopicMetadata
 from ottla.core.clock import Clock, expiry_timestamp_ms, node_timestamp_ms
 from ottla.core.health.problems import named
@@ -25,13 +25,13 @@ from storage.process.slicing import Work, paced
 
 logger = logging.getLogger(__name__)
 
-CUT: Final = -1
+TRUNCATED_EPOCH: Final = -1
 """The `compared_leader_epoch` of a partition whose diverged history is already kept by a restore
 point. Finding the common prefix can take several cuts.
 """
 
 
-class Wanted(NamedTuple):
+class PendingUpload(NamedTuple):
     """A range of offsets that a partition's leader has to upload."""
 
     name: str
@@ -50,11 +50,11 @@ class Shortfall(NamedTuple):
     """Why the manifest is not a restore point, or None if it is one."""
 
 
-class Draft:
+class ManifestDraft:
     """A changed copy of the committed manifest. Call `begin`, then `add`, then `finish`."""
 
     def __init__(self, committed: Manifest, store: Store) -> None:
-        self.manifest = planning.successor(committed)
+        self.manifest = planning.next_manifest(committed)
         if committed.HasField("cluster_settings"):
             self.manifest.cluster_settings.CopyFrom(committed.cluster_settings)
         self.error: str | None = None
@@ -62,7 +62,7 @@ class Draft:
         self.has_progressed = False
         self._store = store
         self._committed = committed
-        self._before = {topic.topic_id: topic for topic in committed.topics}
+        self._previous_topics = {topic.topic_id: topic for topic in committed.topics}
         self._configs: dict[bytes, LogConfig] = {}
         """The settings of the topics whose retention the coordinator applies, by topic id."""
         self._timestamp_ms = 0
@@ -74,28 +74,30 @@ class Draft:
         topics: Sequence[TopicMetadata],
         cut: Cut,
         log_config: Callable[[TopicMetadata], LogConfig],
-    ) -> list[Wanted]:
+    ) -> list[PendingUpload]:
         """List the topics, and return what their leaders have to upload."""
         self._timestamp_ms = cut.timestamp_ms
         # Release 0.3.0 treats partial points as complete.
-        self._allows_partial_points = rules_of(state) >= Level.ARCHIVE_FORMAT_2
+        self._allows_partial_points = finalized_level(state) >= Level.ARCHIVE_FORMAT_2
         self.manifest.next_producer_id = state.next_producer_id
-        waiting = await self._adopt(state, topics)
+        waiting = await self._adopt_restored_extents(state, topics)
 
-        def list_topics() -> list[Wanted]:
-            uploads: list[Wanted] = []
+        def list_topics() -> list[PendingUpload]:
+            uploads: list[PendingUpload] = []
             for topic in topics:
                 if topic.topic_id not in waiting:
-                    uploads += self._list(state, topic, log_config(topic), cut)
-            for previous in paced(self._before.values()):
-                if previous.is_tiered and _may_return(state, previous.topic_id):
+                    uploads += self._add_topic(state, topic, log_config(topic), cut)
+            for previous in paced(self._previous_topics.values()):
+                if previous.is_tiered and _may_be_undeleted(state, previous.topic_id):
                     self.manifest.topics.append(previous)
                     self.manifest.topics[-1].is_backed_up = False
             return uploads
 
         return await Work(list_topics)
 
-    async def _adopt(self, state: ClusterState, topics: Sequence[TopicMetadata]) -> set[bytes]:
+    async def _adopt_restored_extents(
+        self, state: ClusterState, topics: Sequence[TopicMetadata]
+    ) -> set[bytes]:
         """Start each restored topic with the extents of its source.
 
         Returns the ids of the topics that must wait because their source cannot be read.
@@ -104,7 +106,7 @@ class Draft:
         waiting = set()
         for topic in topics if state.restores else ():
             restore = state.restores.get(topic.topic_id)
-            if restore is None or restore.is_finished or topic.topic_id in self._before:
+            if restore is None or restore.is_finished or topic.topic_id in self._previous_topics:
                 continue
             try:
                 if restore.manifest_key not in sources:
@@ -119,15 +121,15 @@ class Draft:
                 self.error = f"{topic.name} cannot be restored: {error}"
                 waiting.add(topic.topic_id)
             else:
-                self._before[topic.topic_id] = Topic(
+                self._previous_topics[topic.topic_id] = Topic(
                     partitions=source_topic.partitions, is_tiered=True
                 )
         return waiting
 
-    def _list(
+    def _add_topic(
         self, state: ClusterState, topic: TopicMetadata, config: LogConfig, cut: Cut
-    ) -> list[Wanted]:
-        previous = self._before.pop(topic.topic_id, Topic())
+    ) -> list[PendingUpload]:
+        previous = self._previous_topics.pop(topic.topic_id, Topic())
         positions = [
             cut.positions.get((topic.topic_id, partition.index)) for partition in topic.partitions
         ]
@@ -153,38 +155,38 @@ class Draft:
             # The start offset from DeleteRecords may be newer than the cut.
             end_offset = partition.end_offset if position is None else position.high_watermark
             floor = min(state.archive_floors.get((topic.topic_id, index), 0), end_offset)
-            planning.raise_start(partition, floor)
+            planning.raise_start_offset(partition, floor)
             if position is None:
                 continue
             if not partition.extents and position.high_watermark < partition.end_offset:
                 partition.Clear()  # an unclean election has lowered the end
                 partition.truncated_generation = self.manifest.generation
             if not (previous.is_tiered and config.is_tiered and partition.extents):
-                self._follow_start(partition, position)
+                self._follow_log_start(partition, position)
             next_range = planning.next_range(
                 partition, position, compacts=config.compacts, timestamp_ms=cut.timestamp_ms
             )
             if next_range is not None:
                 next_range.topic_id, next_range.index = topic.topic_id, index
                 size = position.size if next_range.is_whole else 0
-                uploads.append(Wanted(f"{topic.name}-{index}", partition, next_range, size))
+                uploads.append(PendingUpload(f"{topic.name}-{index}", partition, next_range, size))
         return uploads
 
-    def _follow_start(self, partition: Partition, position: Position) -> None:
+    def _follow_log_start(self, partition: Partition, position: LeaderOffsets) -> None:
         """Drop the records that the leader has deleted, and keep those that it has only lost.
 
         If the leader has also lost records that were never uploaded, it cannot continue the
         archive. The partition then begins anew, and a named point keeps its earlier records.
         """
         if partition.extents and partition.start_offset < position.lost_below_offset:
-            self._set_aside("lost-segments")
-        planning.raise_start(partition, position.deleted_below)
+            self._keep_as_named_point("lost-segments")
+        planning.raise_start_offset(partition, position.deleted_below)
         if partition.end_offset < position.start_offset:
             if partition.extents:
-                self._set_aside("lost-segments")
-            planning.raise_start(partition, position.start_offset)
+                self._keep_as_named_point("lost-segments")
+            planning.raise_start_offset(partition, position.start_offset)
 
-    async def add(self, wanted: Sequence[Wanted], results: Sequence[RangeResult]) -> None:
+    async def add(self, wanted: Sequence[PendingUpload], results: Sequence[RangeResult]) -> None:
         """Add the results of one leader's upload to the manifest."""
         diverged = []
 
@@ -210,7 +212,7 @@ class Draft:
             except ArchiveError as error:
                 self.error = f"{upload.name} cannot follow its new leader: {error}"
 
-    async def _truncate(self, upload: Wanted, result: RangeResult) -> None:
+    async def _truncate(self, upload: PendingUpload, result: RangeResult) -> None:
         """Truncate the archived partition to follow a leader whose history has diverged.
 
         A named restore point keeps the history that the archive had.
@@ -222,23 +224,28 @@ class Draft:
             partition.Clear()
             self.has_progressed = True
             return
-        lost_offset, is_kept = partition.end_offset, partition.compared_leader_epoch == CUT
-        await cut_at(self._store, partition, result.diverged_offset)
+        lost_offset, is_kept = (
+            partition.end_offset,
+            partition.compared_leader_epoch == TRUNCATED_EPOCH,
+        )
+        await truncate_archived_at(self._store, partition, result.diverged_offset)
         open_producer_ids = {transaction.producer_id for transaction in partition.open_transactions}
         for opened in Partition.FromString(result.partition).open_transactions:
             if opened.producer_id not in open_producer_ids:  # its COMMIT marker is cut off
                 partition.open_transactions.append(opened)
-        partition.compared_leader_epoch, self.has_progressed = CUT, True
+        partition.compared_leader_epoch, self.has_progressed = TRUNCATED_EPOCH, True
         partition.truncated_generation = self.manifest.generation
         logger.warning(
             "%s: its leader lacks the archived offsets %d to %d, which %s keeps",
             upload.name,
             partition.end_offset,
             lost_offset - 1,
-            "an earlier restore point" if is_kept else self._set_aside("unclean-election"),
+            "an earlier restore point"
+            if is_kept
+            else self._keep_as_named_point("unclean-election"),
         )
 
-    def _set_aside(self, event: str) -> str:
+    def _keep_as_named_point(self, event: str) -> str:
         """Keep the committed manifest as a named point, or else give the last point a name.
 
         Returns a phrase that names the point in the node's log.
@@ -269,7 +276,9 @@ class Draft:
                 position = cut.positions.get((topic.topic_id, index))
                 if position is not None:
                     lag += max(position.high_watermark - partition.end_offset, 0)
-                if topic.is_backed_up and not (position and planning.is_at(partition, position)):
+                if topic.is_backed_up and not (
+                    position and planning.is_caught_up(partition, position)
+                ):
                     lacking.append(f"{topic.name}-{index}")
                 if config is not None:
                     planning.apply_retention(partition, config, expiry_ms, node_time)
@@ -279,7 +288,7 @@ class Draft:
         return Shortfall(lag, reason)
 
 
-async def cut_at(store: Store, partition: Partition, offset: int) -> None:
+async def truncate_archived_at(store: Store, partition: Partition, offset: int) -> None:
     """End the partition at `offset`, or at the batch boundary below it.
 
     Raises ArchiveError, and then leaves the partition unchanged.
@@ -299,7 +308,7 @@ async def cut_at(store: Store, partition: Partition, offset: int) -> None:
     planning.truncate(partition, tail, offset, rest)
 
 
-def _may_return(state: ClusterState, topic_id: bytes) -> bool:
+def _may_be_undeleted(state: ClusterState, topic_id: bytes) -> bool:
     """Return whether the topic can be undeleted, or is unknown to the metadata."""
     if topic_id in state.topics:
         return False

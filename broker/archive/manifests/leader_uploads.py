@@ -7,20 +7,20 @@ import contextlib
 from collections import defaultdict
 from typing import Final
 
-from broker.archive.cuts import CALL_MS_MAX, Call, Cut
-from broker.archive.manifests.draft import Draft, Wanted
+from broker.archive.cuts import CALL_MS_MAX, BrokerCall, Cut
+from broker.archive.manifests.draft import ManifestDraft, PendingUpload
 from broker.generated import archiving_pb2 as pb
 from broker.settings.archive import ArchiveSettings
 from ottla.core.errors import ProtocolError
 
 UPLOAD_MS_MIN: Final = 5_000
 """Leaders upload for the interval between manifests, but at least this long."""
-SLOW_SHARE: Final = 6
+SLOW_UPLOAD_DIVISOR: Final = 6
 """A routine upload is slow for the lag limit divided by this number. The interval between manifests
 takes half of the limit, which leaves a third for the rest of the upload.
 """
 UPLOAD_SLACK_MS: Final = 180_000
-WHOLE_BYTES_PER_MS_MIN: Final = 1_000
+COMPACTED_UPLOAD_BYTES_PER_MS_MIN: Final = 1_000
 """The upload rate that the time-out assumes for compacted logs, which are uploaded whole. A leader
 also gets UPLOAD_SLACK_MS for its last objects. After the time-out, the manifest continues without
 that leader.
@@ -34,34 +34,34 @@ class LeaderUploads:
     set.
     """
 
-    def __init__(self, call: Call, settings: ArchiveSettings) -> None:
+    def __init__(self, call: BrokerCall, settings: ArchiveSettings) -> None:
         self.hurry = asyncio.Event()
         """Set once a caller waits for the end of a routine manifest."""
         self._call = call
         self._settings = settings
 
     async def upload_all(
-        self, draft: Draft, wanted: list[Wanted], cut: Cut, *, is_routine: bool
+        self, draft: ManifestDraft, wanted: list[PendingUpload], cut: Cut, *, is_routine: bool
     ) -> None:
         """Return when each leader has responded or failed. A failure sets `draft.error`."""
-        by_leader = _by_leader(wanted, cut)
-        slow_ms = self._settings.lag_ms_max // SLOW_SHARE if is_routine else 0
+        by_leader = _group_by_leader(wanted, cut)
+        slow_ms = self._settings.lag_ms_max // SLOW_UPLOAD_DIVISOR if is_routine else 0
         uploads = asyncio.gather(*(self._upload(draft, *item, slow_ms) for item in by_leader))
         slow = [leader_id for leader_id, _ in by_leader if slow_ms]
-        hurrying = [asyncio.create_task(self._hurry_when_asked(leader_id)) for leader_id in slow]
+        hurrying = [asyncio.create_task(self._forward_hurry(leader_id)) for leader_id in slow]
         try:
             await uploads
         finally:
             for task in hurrying:
                 task.cancel()
 
-    async def _hurry_when_asked(self, leader_id: int) -> None:
+    async def _forward_hurry(self, leader_id: int) -> None:
         await self.hurry.wait()
         with contextlib.suppress(ProtocolError):
             await self._call(leader_id, pb.Request(hurry=True), CALL_MS_MAX)
 
     async def _upload(
-        self, draft: Draft, leader_id: int, uploads: list[Wanted], slow_ms: int
+        self, draft: ManifestDraft, leader_id: int, uploads: list[PendingUpload], slow_ms: int
     ) -> None:
         upload = pb.Upload(
             generation=draft.manifest.generation,
@@ -69,7 +69,9 @@ class LeaderUploads:
             ranges=[pending.range for pending in uploads],
             slow_ms=slow_ms,
         )
-        whole_ms = sum(pending.whole_bytes for pending in uploads) // WHOLE_BYTES_PER_MS_MIN
+        whole_ms = (
+            sum(pending.whole_bytes for pending in uploads) // COMPACTED_UPLOAD_BYTES_PER_MS_MIN
+        )
         timeout_ms = upload.duration_ms_max + UPLOAD_SLACK_MS + whole_ms
         try:
             response = await self._call(leader_id, pb.Request(upload=upload), timeout_ms)
@@ -79,7 +81,9 @@ class LeaderUploads:
             await draft.add(uploads, pb.Uploaded.FromString(response).results)
 
 
-def _by_leader(uploads: list[Wanted], cut: Cut) -> list[tuple[int, list[Wanted]]]:
+def _group_by_leader(
+    uploads: list[PendingUpload], cut: Cut
+) -> list[tuple[int, list[PendingUpload]]]:
     """Group the ranges by leader.
 
     Topics with little to upload come first, so that a large topic delays only itself.
@@ -87,7 +91,7 @@ def _by_leader(uploads: list[Wanted], cut: Cut) -> list[tuple[int, list[Wanted]]
     lags: defaultdict[bytes, int] = defaultdict(int)
     for pending in uploads:
         lags[pending.range.topic_id] += pending.range.to_offset - pending.range.archived_offset
-    by_leader: defaultdict[int, list[Wanted]] = defaultdict(list)
+    by_leader: defaultdict[int, list[PendingUpload]] = defaultdict(list)
     for pending in sorted(
         uploads, key=lambda pending: (lags[pending.range.topic_id], pending.range.topic_id)
     ):

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from broker.archive.notes import listed
+from broker.archive.notes import join_names
 from broker.archive.points.point_choice import time_text
 from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.errors import DecodeError
@@ -22,7 +22,7 @@ COMPARED_BYTES_MAX: Final = 1 << 30
 NAMES_MAX: Final = 100
 
 
-def of_take_over(latest: Manifest) -> str:
+def describe_take_over(latest: Manifest) -> str:
     """Describe what a take-over leaves behind.
 
     `latest` is the last manifest of a history that has continued without this cluster.
@@ -34,40 +34,42 @@ def of_take_over(latest: Manifest) -> str:
     )
 
 
-async def of_retirement(store: Store, own: Manifest, cluster_id: str) -> list[str]:
+async def describe_retirement(store: Store, own: Manifest, cluster_id: str) -> list[str]:
     """Describe what is lost if the cluster `cluster_id` is retired. Raises ArchiveError."""
     if (found := await latest_manifest(store, cluster_id)) is None:
         return [f"The archive has no manifest of cluster {cluster_id}."]
     _, latest = found
     sentences = [f"Cluster {cluster_id} last wrote to the archive at {time_text(latest)}."]
     if names := [f"'{point.name}'" for point in latest.points if point.name]:
-        sentences.append(f"Its points with names: {in_full(names)}.")
+        sentences.append(f"Its points with names: {join_many_names(names)}.")
     by_name = {topic.name: topic for topic in own.topics}
     by_id = {topic.topic_id: topic for topic in own.topics}
-    absent, comparison = set(), _Comparison(store)
-    for topic in await _last_states(store, latest):
+    absent, comparison = set(), _HistoryComparison(store)
+    for topic in await _read_all_topics(store, latest):
         if (own_topic := by_id.get(topic.topic_id) or by_name.get(topic.name)) is None:
             absent.add(topic.name)
         else:
             await comparison.add(topic, own_topic)
     if absent:
-        sentences.append(f"This cluster's backup lacks its topics {in_full(sorted(absent))}.")
+        sentences.append(
+            f"This cluster's backup lacks its topics {join_many_names(sorted(absent))}."
+        )
     if comparison.lacking:
         sentences.append(
-            f"This cluster's backup lacks its records of {in_full(comparison.lacking)}."
+            f"This cluster's backup lacks its records of {join_many_names(comparison.lacking)}."
         )
     if comparison.unknown:
-        sentences.append(f"The records of {listed(comparison.unknown)} are not compared.")
+        sentences.append(f"The records of {join_names(comparison.unknown)} are not compared.")
     return sentences
 
 
-def in_full(names: Sequence[str]) -> str:
+def join_many_names(names: Sequence[str]) -> str:
     """Join up to NAMES_MAX names. Before a deletion, a few examples are not enough."""
     more = len(names) - NAMES_MAX
     return ", ".join(names[:NAMES_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
-async def _last_states(store: Store, latest: Manifest) -> list[Topic]:
+async def _read_all_topics(store: Store, latest: Manifest) -> list[Topic]:
     """Return the users' topics of a history, including those that only its restore points have."""
     topics = {topic.topic_id: topic for topic in latest.topics}
     marked = [point for point in latest.points[1:] if point.name or point.precedes_deletion]
@@ -86,7 +88,7 @@ class _BatchContent(NamedTuple):
     records: bytes
 
 
-class _Comparison:
+class _HistoryComparison:
     """Compares the start and the end of each partition in two histories.
 
     After a rollback, two histories have different records at the same offsets and leader epochs, so
@@ -111,7 +113,7 @@ class _Comparison:
                 None,
             )
             with contextlib.suppress(DamagedObject, DecodeError):
-                has_last = await self._is_shared(other_partition, own_part, last_offset)
+                has_last = await self._has_same_batch(other_partition, own_part, last_offset)
             if has_last is None:
                 self.unknown.append(name)
             elif not has_last:
@@ -123,7 +125,7 @@ class _Comparison:
                     f"{name} (offsets {other_partition.start_offset} to {end_offset - 1})"
                 )
 
-    async def _is_shared(
+    async def _has_same_batch(
         self, other_partition: Partition, own_partition: Partition, offset: int
     ) -> bool | None:
         other_extent, own_extent = [

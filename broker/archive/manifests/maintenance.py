@@ -11,15 +11,20 @@ from typing import Final, NamedTuple
 
 from broker.archive import membership
 from broker.archive.manifests import losses, retiring
-from broker.archive.manifests.coordinator import Cluster, Coordinator, check_name, invalid
-from broker.archive.manifests.repairing import Repair
-from broker.archive.manifests.sweeping import GRACE_GENERATIONS, Pruned
-from broker.archive.manifests.takeover import find_sources, inherit
+from broker.archive.manifests.coordinator import (
+    ArchiveCoordinator,
+    ClusterAccess,
+    check_point_name,
+    invalid_request,
+)
+from broker.archive.manifests.repairing import ManifestRepair
+from broker.archive.manifests.sweeping import GRACE_GENERATIONS, PruneResult
+from broker.archive.manifests.takeover import find_sources, plan_inheritance
 from broker.archive.membership import ForeignArchive, OlderArchive
 from broker.archive.points import expiry
 from broker.archive.uploads import planning
 from broker.archive.view import ArchiveView
-from controller.metadata.rules import level_fault, rules_of
+from controller.metadata.rules import finalized_level, level_fault
 from ottla.core.clock import Clock
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -55,15 +60,19 @@ class _RepairedManifest(NamedTuple):
 class Maintenance:
     """Sweeps the archive, and runs the operators' commands on it.
 
-    Its methods raise the same errors as those of `Coordinator`.
+    Its methods raise the same errors as those of `ArchiveCoordinator`.
     """
 
     def __init__(
-        self, cluster: Cluster, coordinator: Coordinator, view: ArchiveView, clock: Clock
+        self,
+        cluster: ClusterAccess,
+        coordinator: ArchiveCoordinator,
+        view: ArchiveView,
+        clock: Clock,
     ) -> None:
         self._sweep_errors: list[str] = []
         """The errors of the last two sweeps. A successful sweep clears the list."""
-        self._swept = Pruned(0, 0)
+        self._pruned_total = PruneResult(0, 0)
         """The number and size of the objects that all sweeps of this process have deleted."""
         self._cluster = cluster
         self._coordinator = coordinator
@@ -71,11 +80,11 @@ class Maintenance:
         self._store = view.store
         self._clock = clock
         self._lock = asyncio.Lock()
-        self._surveyed_ms: int | None = None
+        self._last_repack_scan_ms: int | None = None
         self._unused_pins: dict[str, int] = {}
         self._seen_heads: dict[str, _SeenHead] = {}
         """The latest head of each history, by the history's id."""
-        self._silent_at_ms: dict[str, int] = {}
+        self._pins_freeable_at_ms: dict[str, int] = {}
         """For each retired history whose pins the last prune has kept, the time from which a prune
         can free them.
         """
@@ -98,7 +107,7 @@ class Maintenance:
                     logger.error("a copy of this cluster has written to its archive")
                     await self.take_over(is_trial=False)
                 await self._sweep()
-                await self._survey_if_due()
+                await self._scan_for_repacking_if_due()
             except (ArchiveError, ProtocolError) as error:
                 logger.warning("the archive was not swept: %s", error)
                 if is_displaced:  # each failed check makes the next attempt due
@@ -126,7 +135,7 @@ class Maintenance:
                 (await coordinator.current()).manifest if is_trial else await coordinator.advance()
             )
             state = self._cluster.state()
-            planned = await retiring.plan(
+            planned = await retiring.plan_retirement(
                 self._store, state, own_manifest, cluster_id, self._age_ms
             )
             if planned is not None and not is_trial:
@@ -135,23 +144,25 @@ class Maintenance:
 
     async def retirement_losses(self, cluster_id: str) -> list[str]:
         _, own_manifest = await self._coordinator.current()
-        return await losses.of_retirement(self._store, own_manifest, cluster_id)
+        return await losses.describe_retirement(self._store, own_manifest, cluster_id)
 
     def pin_wait_ms(self, cluster_id: str) -> int:
         """Return the time until `prune` can free the pins that it has kept for a
         retired cluster.
         """
         now_ms = self._clock.now_ms()
-        return max(self._silent_at_ms.get(cluster_id, now_ms) - now_ms, 0)
+        return max(self._pins_freeable_at_ms.get(cluster_id, now_ms) - now_ms, 0)
 
     def _age_ms(self, latest: Manifest) -> int:
         """Return the age of a history's latest manifest.
 
         A manifest with a future timestamp ages from the time at which this process first saw it.
         """
-        return max(self._coordinator.timestamp_ms() - latest.timestamp_ms, self._seen_ms(latest))
+        return max(
+            self._coordinator.timestamp_ms() - latest.timestamp_ms, self._head_unchanged_ms(latest)
+        )
 
-    def _seen_ms(self, latest: Manifest) -> int:
+    def _head_unchanged_ms(self, latest: Manifest) -> int:
         now_ms, seen = self._clock.now_ms(), self._seen_heads.get(latest.cluster_id)
         if seen is None or seen.generation != latest.generation:
             seen = self._seen_heads[latest.cluster_id] = _SeenHead(latest.generation, now_ms)
@@ -169,7 +180,7 @@ class Maintenance:
             nonlocal sentence
             for retirement in manifest.deletions.retirements:
                 if retirement.cluster_ids[0] == subject:
-                    retiring.end(manifest, retirement, is_cancelled=True)
+                    retiring.end_retirement(manifest, retirement, is_cancelled=True)
                     sentence = f"The restore points of cluster {subject} are kept."
                     return
             points = [*manifest.deletions.expired_points, *manifest.points]
@@ -185,12 +196,12 @@ class Maintenance:
             generation, name = matches[-1].generation, matches[-1].forgotten_name
             if not name or any(point.name == name for point in points):
                 name = f"undeleted-{generation}"
-            check_name(manifest, name)
+            check_point_name(manifest, name)
             expiry.undelete(manifest, generation, name)
             sentence = f"The restore point {generation} is kept, with the name '{name}'."
 
         if is_trial:
-            change(planning.successor((await self._coordinator.current()).manifest))
+            change(planning.next_manifest((await self._coordinator.current()).manifest))
         else:
             await self._coordinator.advance(change=change)
         if subject in await cluster_ids(self._store):
@@ -200,23 +211,25 @@ class Maintenance:
                 sentence += f" But they lack {named('object', missing)}: 'prune' frees its pins."
         return sentence
 
-    async def prune(self, *, is_hurried: bool = False) -> Pruned:
+    async def prune(self, *, is_hurried: bool = False) -> PruneResult:
         """Delete the objects that are due. With `is_hurried`, also delete what could still be
         undeleted.
 
         The result includes the routine sweeps that run meanwhile, because the manifests of this
         call can make a sweep due.
         """
-        coordinator, before = self._coordinator, self._swept
+        coordinator, before = self._coordinator, self._pruned_total
         async with self._lock:
-            await self._settle_retirements(is_hurried=is_hurried)
-        await self._survey(await coordinator.advance(is_hurried=is_hurried))
+            await self._complete_due_retirements(is_hurried=is_hurried)
+        await self._scan_for_repacking(await coordinator.advance(is_hurried=is_hurried))
         while coordinator.repacker.has_work:
             await coordinator.advance(repacks=True)
         for _ in range(GRACE_GENERATIONS + 1):
             await coordinator.advance(is_hurried=is_hurried)
         await self._sweep(await self._silent_retirements())
-        pruned = Pruned(self._swept.objects - before.objects, self._swept.size - before.size)
+        pruned = PruneResult(
+            self._pruned_total.objects - before.objects, self._pruned_total.size - before.size
+        )
         if (error := coordinator.repacker.error) is not None:
             raise ArchiveError(f"{pruned.objects} objects are deleted, but others stay: {error}")
         return pruned
@@ -227,15 +240,17 @@ class Maintenance:
 
         Timestamps are not enough: with a wrong wall clock, a running cluster also seems silent.
         """
-        silent, wait_ms, left_ms, self._silent_at_ms = [], 0, 0, {}
+        silent, wait_ms, left_ms, self._pins_freeable_at_ms = [], 0, 0, {}
         for retirement in (self._view.manifest or Manifest()).deletions.retirements:
             found = await latest_manifest(self._store, retirement.cluster_ids[0])
             _, latest = found or ("", Manifest())
             # A cluster that was retired earlier may read through the pins of later ones.
-            left_ms = max(left_ms, retiring.silence_ms_min(latest) - self._seen_ms(latest))
+            left_ms = max(
+                left_ms, retiring.silence_ms_min(latest) - self._head_unchanged_ms(latest)
+            )
             if left_ms > SILENCE_WAIT_MS_MAX:
                 due_ms = self._clock.now_ms() + left_ms
-                self._silent_at_ms |= dict.fromkeys(retirement.cluster_ids, due_ms)
+                self._pins_freeable_at_ms |= dict.fromkeys(retirement.cluster_ids, due_ms)
             else:
                 silent.append(retirement)
                 wait_ms = left_ms
@@ -249,7 +264,7 @@ class Maintenance:
         """
         async with self._lock:
             try:
-                await self._settle_retirements(is_hurried=False)
+                await self._complete_due_retirements(is_hurried=False)
                 key, manifest = await self._coordinator.current()
                 restores = self._cluster.state().restores.values()
                 sources = [restore.manifest_key for restore in restores if not restore.is_finished]
@@ -264,8 +279,10 @@ class Maintenance:
                     cluster_id for retirement in waiting for cluster_id in retirement.cluster_ids
                 ]
                 pruned = await self._coordinator.sweeper.sweep(key, manifest, sources, stopped_ids)
-                total = self._swept
-                self._swept = Pruned(total.objects + pruned.objects, total.size + pruned.size)
+                total = self._pruned_total
+                self._pruned_total = PruneResult(
+                    total.objects + pruned.objects, total.size + pruned.size
+                )
                 await self._release_pins(manifest, is_restoring=bool(sources))
             except ArchiveError as error:
                 self._sweep_errors = [*self._sweep_errors[-1:], str(error)]
@@ -274,7 +291,7 @@ class Maintenance:
         if pruned.objects:
             logger.info("removed %d objects with %d bytes from the archive", *pruned)
 
-    async def _settle_retirements(self, *, is_hurried: bool) -> None:
+    async def _complete_due_retirements(self, *, is_hurried: bool) -> None:
         """Complete the retirements that are due, and cancel those of histories still in use.
 
         Retirements complete in order, because an earlier cluster may read the objects of a later
@@ -283,7 +300,7 @@ class Maintenance:
         manifest, has_waiting = self._view.manifest or Manifest(), False
         for retirement in [*manifest.deletions.retirements]:
             state = self._cluster.state()
-            reason = await retiring.objection(self._store, state, manifest, retirement)
+            reason = await retiring.reason_still_in_use(self._store, state, manifest, retirement)
             if reason is not None:
                 logger.warning("a retirement is cancelled: %s", reason)
             elif has_waiting or not (
@@ -291,7 +308,9 @@ class Maintenance:
             ):
                 has_waiting = True
                 continue
-            end = partial(retiring.end, retirement=retirement, is_cancelled=reason is not None)
+            end = partial(
+                retiring.end_retirement, retirement=retirement, is_cancelled=reason is not None
+            )
             manifest = await self._coordinator.advance(change=end)
 
     async def _release_pins(self, manifest: Manifest, *, is_restoring: bool) -> None:
@@ -307,26 +326,26 @@ class Maintenance:
             for pin in pins
             if pin.reader(own_ids_manifest)
             and not is_restoring
-            and (pin.name.endswith(membership.SEEDING) or not reads_others)
+            and (pin.name.endswith(membership.SEEDING_PIN_SUFFIX) or not reads_others)
         }
         if due := [key for key, ms in self._unused_pins.items() if now_ms - ms >= UNUSED_PIN_MS]:
             with contextlib.suppress(ArchiveError):  # still locked; the status shows the pins
                 await self._store.delete(due)
 
-    async def _survey_if_due(self) -> None:
+    async def _scan_for_repacking_if_due(self) -> None:
         if (manifest := self._view.manifest) is not None:
             period_ms = min(manifest.deletions.policy.delete_delay_ms, expiry.DAY_MS)
             if (
-                self._surveyed_ms is None
+                self._last_repack_scan_ms is None
                 or self._coordinator.repacker.error
-                or self._clock.now_ms() - self._surveyed_ms >= period_ms
+                or self._clock.now_ms() - self._last_repack_scan_ms >= period_ms
             ):
-                await self._survey(manifest)
+                await self._scan_for_repacking(manifest)
 
-    async def _survey(self, manifest: Manifest) -> None:
+    async def _scan_for_repacking(self, manifest: Manifest) -> None:
         async with self._lock:  # a sweep would delete its pages
             await self._coordinator.repacker.survey(self._view.manifest or manifest)
-        self._surveyed_ms = self._clock.now_ms()
+        self._last_repack_scan_ms = self._clock.now_ms()
 
     # ---- histories
 
@@ -349,7 +368,7 @@ class Maintenance:
             except ForeignArchive:
                 if self._cluster.state().archive_head is not None:
                     raise
-                if await membership.is_used(self._store, cluster_id):
+                if await membership.is_history_id_used(self._store, cluster_id):
                     self._check_level("a restore with the old cluster.id needs")
                     await self._begin_history(coordinator.new_history_id(), [])
                 else:
@@ -376,9 +395,9 @@ class Maintenance:
             if (head := state.archive_head) is not None:
                 own_manifest = sources.get(head.manifest_key, own_manifest)
             if not is_trial:  # pin the sources before reading which objects they name
-                await self._pin_only([*sources], new_id)
+                await self._replace_pins([*sources], new_id)
             tiered = [t for t in state.topics.values() if self._cluster.log_config(t).is_tiered]
-            inheritance = await inherit(store, state, tiered, cut, own_manifest, sources)
+            inheritance = await plan_inheritance(store, state, tiered, cut, own_manifest, sources)
             sentences = [
                 f"This cluster backs up as {'a new cluster' if is_trial else new_id}, and uploads "
                 "its brokers' records anew.",
@@ -386,14 +405,14 @@ class Maintenance:
             ]
             if is_behind and sources:
                 first_source = next(iter(sources.values()))
-                sentences.append(losses.of_take_over(first_source))
+                sentences.append(losses.describe_take_over(first_source))
             sentences.extend(inheritance.sentences)
             if not is_trial:
                 await self._begin_history(new_id, inheritance.topics)
                 logger.warning("%s", " ".join(sentences))
             return sentences
 
-    async def _pin_only(self, keys: list[str], reader_id: str) -> None:
+    async def _replace_pins(self, keys: list[str], reader_id: str) -> None:
         """Pin these manifests, and delete the pins that a failed attempt has left."""
         store, old_id = self._store, membership.history_id(self._cluster.state())
         await membership.join(store, reader_id, self._coordinator.timestamp_ms())
@@ -414,7 +433,7 @@ class Maintenance:
         if (
             fault := level_fault(self._cluster.state(), Level.ARCHIVE_FORMAT_2, subject)
         ) is not None:
-            raise invalid(fault)
+            raise invalid_request(fault)
 
     # ---- repairing
 
@@ -430,29 +449,29 @@ class Maintenance:
         return sentences if is_trial else sentences + await self._repair(is_trial=False)
 
     async def _repair(self, *, is_trial: bool) -> list[str]:
-        coordinator, repair = self._coordinator, Repair(self._store)
+        coordinator, repair = self._coordinator, ManifestRepair(self._store)
         async with self._lock:
             # This pass reads all objects, so it runs without the lock that delays manifests.
-            _, sentences = await self._repaired(repair)
+            _, sentences = await self._build_repaired_manifest(repair)
             if not sentences:
                 coordinator.sweeper.missing = []  # the objects are back
             if is_trial or not sentences:
                 return sentences
             async with coordinator.writing:
-                manifest, sentences = await self._repaired(repair)
+                manifest, sentences = await self._build_repaired_manifest(repair)
                 own_id = membership.history_id(self._cluster.state())
                 await membership.join(self._store, own_id, coordinator.timestamp_ms())
                 await coordinator.replace(own_id, manifest)
         logger.warning("the archive is repaired. %s", " ".join(sentences))
         return sentences
 
-    async def _repaired(self, repair: Repair) -> _RepairedManifest:
+    async def _build_repaired_manifest(self, repair: ManifestRepair) -> _RepairedManifest:
         await self._coordinator.check_role()
         state, previous, sentences = self._cluster.state(), self._view.manifest, []
         try:
             await self._coordinator.check_owner()
         except DamagedObject as error:
-            if isinstance(error, OlderArchive) and rules_of(state) >= Level.ARCHIVE_FORMAT_2:
+            if isinstance(error, OlderArchive) and finalized_level(state) >= Level.ARCHIVE_FORMAT_2:
                 raise
         if (head := self._cluster.state().archive_head) is None:
             return _RepairedManifest(Manifest(), [])
@@ -465,7 +484,7 @@ class Maintenance:
                 _, previous = latest or ("", Manifest())
             if not previous.generation:
                 sentences.append("Tiered topics lose all records that the brokers do not have.")
-        manifest = planning.successor(previous)
+        manifest = planning.next_manifest(previous)
         manifest.generation = head.generation + 1
         manifest.topics.extend(previous.topics)
         changes = await repair.apply(manifest, await self._coordinator.take_cut())

@@ -30,14 +30,14 @@ class Repacker:
         self.error: str | None = None
         """Why an object of the last survey was not copied."""
         self._store = store
-        self._objects: set[str] = set()
+        self._partly_deleted_keys: set[str] = set()
         """The keys of the objects that contain deleted bytes."""
         self._finished_pages: set[ExtentAddress] = set()
-        """The pages that name no object in `_objects`."""
+        """The pages that name no object in `_partly_deleted_keys`."""
 
     @property
     def has_work(self) -> bool:
-        return bool(self._objects)
+        return bool(self._partly_deleted_keys)
 
     async def survey(self, manifest: Manifest) -> None:
         """Find the objects of which the manifest names only a part.
@@ -48,9 +48,9 @@ class Repacker:
         pages: dict[ExtentAddress, set[str]] = {}
         for partition in (partition for topic in manifest.topics for partition in topic.partitions):
             for entry in partition.extents:
-                extents = await self._extents(entry)
+                extents = await self._read_extents(entry)
                 if entry.is_page:
-                    pages[_place(entry)] = {extent.location.key for extent in extents}
+                    pages[_address_of(entry)] = {extent.location.key for extent in extents}
                 for extent in extents:
                     is_kept, location = (
                         extent.base_offset >= partition.start_offset,
@@ -71,16 +71,16 @@ class Repacker:
                 finished.add(place)
 
         await for_each(pages, check_page)
-        self._objects, self._finished_pages, self.error = objects, finished, None
+        self._partly_deleted_keys, self._finished_pages, self.error = objects, finished, None
 
-    async def repacked(
+    async def repack(
         self, committed: Manifest, new_key: Callable[[], str], has_time: Callable[[], bool]
     ) -> Manifest:
         """Return a repacked copy of `committed`, from which the next manifest is made.
 
         `new_key` returns keys for the objects of the next manifest.
         """
-        manifest, surveyed, is_changed = Manifest(), self._objects, False
+        manifest, surveyed, is_changed = Manifest(), self._partly_deleted_keys, False
         manifest.CopyFrom(committed)
         records, pages = Packer(self._store, new_key), Packer(self._store, new_key)
         try:
@@ -91,7 +91,9 @@ class Repacker:
                     for entry in partition.extents:
                         if self._may_move(entry) and (not is_changed or has_time()):
                             start_offset = partition.start_offset
-                            is_changed |= await self._move(entry, start_offset, records, pages)
+                            is_changed |= await self._repack_entry(
+                                entry, start_offset, records, pages
+                            )
                     await asyncio.sleep(0)
                 await records.end_object()
             await records.finish()
@@ -101,25 +103,29 @@ class Repacker:
         finally:
             records.close()
             pages.close()
-        if not is_changed and surveyed is self._objects:
-            self._objects, self._finished_pages = set(), set()
+        if not is_changed and surveyed is self._partly_deleted_keys:
+            self._partly_deleted_keys, self._finished_pages = set(), set()
         return manifest
 
     def _may_move(self, entry: Extent) -> bool:
         if entry.is_page:
-            return _place(entry) not in self._finished_pages
-        return entry.location.key in self._objects
+            return _address_of(entry) not in self._finished_pages
+        return entry.location.key in self._partly_deleted_keys
 
-    async def _move(self, entry: Extent, start_offset: int, records: Packer, pages: Packer) -> bool:
+    async def _repack_entry(
+        self, entry: Extent, start_offset: int, records: Packer, pages: Packer
+    ) -> bool:
         """Copy an entry's records out of the surveyed objects. Return whether the entry has
         changed.
         """
         try:
-            extents = await self._extents(entry)
-            is_moved = any(extent.location.key in self._objects for extent in (entry, *extents))
+            extents = await self._read_extents(entry)
+            is_moved = any(
+                extent.location.key in self._partly_deleted_keys for extent in (entry, *extents)
+            )
             kept = [extent for extent in extents if extent.end_offset > start_offset]
             for extent in kept:
-                if extent.location.key in self._objects:
+                if extent.location.key in self._partly_deleted_keys:
                     data = await read_location(self._store, extent.location)
                     data = await Work(partial(without_deleted, extent, data, start_offset))
                     extent.location.CopyFrom(await records.add(data))
@@ -127,15 +133,15 @@ class Repacker:
                 entry.CopyFrom(await page_entry(kept, pages))
         except DamagedObject as error:
             self.error = f"{error}, see 'ottla backup repair'"
-            self._objects.discard(error.key)
+            self._partly_deleted_keys.discard(error.key)
             is_moved = False
         if entry.is_page:
-            self._finished_pages.add(_place(entry))
+            self._finished_pages.add(_address_of(entry))
         return is_moved
 
-    async def _extents(self, entry: Extent) -> Sequence[Extent]:
+    async def _read_extents(self, entry: Extent) -> Sequence[Extent]:
         return (await read_page(self._store, entry)).extents if entry.is_page else [entry]
 
 
-def _place(entry: Extent) -> ExtentAddress:
+def _address_of(entry: Extent) -> ExtentAddress:
     return ExtentAddress(entry.location.key, entry.location.position)

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 from broker.archive.cuts import Cut
 from broker.archive.manifests.extent_address import ExtentAddress
-from broker.archive.manifests.losses import in_full
+from broker.archive.manifests.losses import join_many_names
 from broker.archive.uploads import planning
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.archive.manifests import read_location, read_message, read_page
@@ -23,11 +23,11 @@ from storage.archive.packing import note_first_aborted
 from storage.archive.store import DamagedObject, Store
 from storage.generated.archive_pb2 import Extent, Location, Manifest, Page, Partition, RestorePoint
 
-_Topics = frozenset[tuple[bytes, str]]
+_TopicSet = frozenset[tuple[bytes, str]]
 """A set of topics, each as its id and its name."""
 
 
-class Repair:
+class ManifestRepair:
     """Repairs manifests. It reads each extent once, however many manifests name the extent.
 
     Its methods raise StoreError.
@@ -35,12 +35,12 @@ class Repair:
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._extents: dict[ExtentAddress, bool] = {}
-        self._pages: dict[ExtentAddress, bool] = {}
-        self._points: dict[str, bool] = {}
-        self._topics: dict[str, _Topics] = {}
+        self._intact_by_extent: dict[ExtentAddress, bool] = {}
+        self._intact_by_page: dict[ExtentAddress, bool] = {}
+        self._intact_by_point: dict[str, bool] = {}
+        self._topics: dict[str, _TopicSet] = {}
         """The backed-up topics of each point whose manifest can be read, by the manifest's key."""
-        self._shared: dict[_Topics, _Topics] = {}
+        self._interned_topic_sets: dict[_TopicSet, _TopicSet] = {}
         """One instance of each set of topics, since most points have the same topics."""
 
     async def apply(self, manifest: Manifest, cut: Cut) -> list[str]:
@@ -51,7 +51,7 @@ class Repair:
         sentences = []
         for topic in manifest.topics:
             for index, partition in enumerate(topic.partitions):
-                if await self._are_whole(partition.extents):
+                if await self._are_intact(partition.extents):
                     continue
                 name, position = f"{topic.name}-{index}", cut.positions.get((topic.topic_id, index))
                 # its refill may wait for this manifest
@@ -67,26 +67,30 @@ class Repair:
                     partition.Clear()
                     sentences.append(f"{name} is uploaded anew.")
                 else:
-                    changes = await self._mend(partition, position.start_offset, topic.is_tiered)
+                    changes = await self._repair_partition(
+                        partition, position.start_offset, topic.is_tiered
+                    )
                     sentences += [f"{name} {change}." for change in changes]
         dropped = []
         for points in (manifest.points, manifest.deletions.expired_points):
             for number, point in reversed([*enumerate(points)]):
-                if not await self._is_point_whole(point.manifest_key):
+                if not await self._is_point_intact(point.manifest_key):
                     dropped.append(RestorePoint.FromString(point.SerializeToString()))
                     del points[number]
         if dropped:
             names = ", ".join(f"'{point.name}'" for point in dropped if point.name)
             among = f", among them {names}" if names else ""
             sentences.append(f"Restore points that are dropped: {len(dropped)}{among}.")
-        return sentences + self._lost_topics(manifest, dropped)
+        return sentences + self._describe_lost_topics(manifest, dropped)
 
-    def _lost_topics(self, manifest: Manifest, dropped: Sequence[RestorePoint]) -> list[str]:
+    def _describe_lost_topics(
+        self, manifest: Manifest, dropped: Sequence[RestorePoint]
+    ) -> list[str]:
         """Return sentences that name each topic that only dropped points have, with the first such
         point.
         """
         seen = {
-            _backed_up(manifest),
+            _backed_up_topics(manifest),
             *(self._topics[point.manifest_key] for point in manifest.points),
         }
         known = {topic_id for topics in seen for topic_id, _ in topics}
@@ -101,14 +105,16 @@ class Repair:
         if lost:
             sentences.append(
                 "These topics are deleted or not backed up, and lose their last backup with those "
-                f"points: {in_full(sorted(lost.values()))}. Before the repair, 'ottla restore "
+                f"points: {join_many_names(sorted(lost.values()))}. Before the repair, 'ottla restore "
                 "--topic NAME --allow-partial' with that point saves what is left."
             )
         if any(point.manifest_key not in self._topics for point in dropped):
             sentences.append("Some of those points cannot be read, and may have deleted topics.")
         return sentences
 
-    async def _mend(self, partition: Partition, local_start: int, is_tiered: bool) -> list[str]:
+    async def _repair_partition(
+        self, partition: Partition, local_start: int, is_tiered: bool
+    ) -> list[str]:
         page = Page()
         for entry in partition.extents:
             try:
@@ -122,7 +128,7 @@ class Repair:
         for number, extent in enumerate(page.extents):
             if extent.end_offset <= start_offset:
                 continue
-            if await self._are_whole([extent]):
+            if await self._are_intact([extent]):
                 partition.extents.append(extent)
                 continue
             first, end = max(extent.base_offset, start_offset), min(extent.end_offset, local_start)
@@ -142,46 +148,46 @@ class Repair:
                 partition.start_offset = extent.end_offset
         return changes
 
-    async def _is_point_whole(self, key: str) -> bool:
-        if key not in self._points:
-            self._points[key] = False
+    async def _is_point_intact(self, key: str) -> bool:
+        if key not in self._intact_by_point:
+            self._intact_by_point[key] = False
             with contextlib.suppress(DamagedObject):
                 manifest = await read_message(self._store, Manifest, key)
-                topics = _backed_up(manifest)
-                self._topics[key] = self._shared.setdefault(topics, topics)
+                topics = _backed_up_topics(manifest)
+                self._topics[key] = self._interned_topic_sets.setdefault(topics, topics)
                 verdicts = [
-                    await self._are_whole(partition.extents)
+                    await self._are_intact(partition.extents)
                     for topic in manifest.topics
                     for partition in (topic.partitions if topic.is_backed_up else ())
                 ]
                 settings = manifest.cluster_settings
-                self._points[key] = all(verdicts) and await self._is_whole(settings)
-        return self._points[key]
+                self._intact_by_point[key] = all(verdicts) and await self._is_intact(settings)
+        return self._intact_by_point[key]
 
-    async def _are_whole(self, entries: Sequence[Extent]) -> bool:
+    async def _are_intact(self, entries: Sequence[Extent]) -> bool:
         await asyncio.sleep(0)
         for entry in entries:
             address = ExtentAddress(entry.location.key, entry.location.position)
-            if not await self._is_whole(entry.location):
+            if not await self._is_intact(entry.location):
                 return False
-            if entry.is_page and address not in self._pages:
+            if entry.is_page and address not in self._intact_by_page:
                 page = await read_page(self._store, entry)
-                self._pages[address] = await self._are_whole(page.extents)
-            if not self._pages.get(address, True):
+                self._intact_by_page[address] = await self._are_intact(page.extents)
+            if not self._intact_by_page.get(address, True):
                 return False
         return True
 
-    async def _is_whole(self, location: Location) -> bool:
+    async def _is_intact(self, location: Location) -> bool:
         address = ExtentAddress(location.key, location.position)
-        if address not in self._extents:
-            self._extents[address] = False
+        if address not in self._intact_by_extent:
+            self._intact_by_extent[address] = False
             with contextlib.suppress(DamagedObject):
                 await read_location(self._store, location)
-                self._extents[address] = True
-        return self._extents[address]
+                self._intact_by_extent[address] = True
+        return self._intact_by_extent[address]
 
 
-def _backed_up(manifest: Manifest) -> _Topics:
+def _backed_up_topics(manifest: Manifest) -> _TopicSet:
     return frozenset(
         (topic.topic_id, topic.name) for topic in manifest.topics if topic.is_backed_up
     )

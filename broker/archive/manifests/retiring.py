@@ -24,7 +24,7 @@ from storage.archive.store import Store
 from storage.generated.archive_pb2 import Manifest, Policy, Retirement
 
 
-async def plan(
+async def plan_retirement(
     store: Store,
     state: ClusterState,
     own: Manifest,
@@ -38,14 +38,16 @@ async def plan(
     if cluster_id in retired_ids(own):
         return None
     if cluster_id == (own.cluster_id or state.cluster_id):
-        raise _refused(f"{cluster_id} is this cluster; name the one that it was restored from")
+        raise _invalid_request(
+            f"{cluster_id} is this cluster; name the one that it was restored from"
+        )
     if cluster_id not in await cluster_ids(store):
-        raise _refused(f"the archive has no cluster '{shown(cluster_id)}'")
+        raise _invalid_request(f"the archive has no cluster '{shown(cluster_id)}'")
     generation = await highest_head(store, cluster_id)
     _, latest = await latest_manifest(store, cluster_id) or ("", Manifest())
-    policy, silence_ms = _policy(latest), silence_ms_min(latest)
+    policy, silence_ms = _deletion_policy(latest), silence_ms_min(latest)
     if age_ms(latest) < silence_ms:
-        raise _refused(
+        raise _invalid_request(
             f"cluster {cluster_id} has just written to the archive; stop it for good, and try "
             f"again after {time_text(silence_ms / 1000)}, twice its ottla.archive.lag.max.ms"
         )
@@ -59,12 +61,12 @@ async def plan(
         generation=generation,
         due_ms=own.expiry_timestamp_ms + max(policy.delete_delay_ms, silence_ms),
     )
-    if (reason := await objection(store, state, own, retirement)) is not None:
-        raise _refused(reason)
+    if (reason := await reason_still_in_use(store, state, own, retirement)) is not None:
+        raise _invalid_request(reason)
     return retirement
 
 
-async def objection(
+async def reason_still_in_use(
     store: Store, state: ClusterState, own: Manifest, retirement: Retirement
 ) -> str | None:
     """Return why the history is still in use, or None if it is not."""
@@ -86,7 +88,7 @@ async def objection(
 
 def silence_ms_min(latest: Manifest) -> int:
     """Return how long a cluster must write no manifest to count as gone."""
-    return 2 * _policy(latest).lag_ms_max
+    return 2 * _deletion_policy(latest).lag_ms_max
 
 
 def retired_ids(own: Manifest) -> list[str]:
@@ -99,7 +101,7 @@ def retired_ids(own: Manifest) -> list[str]:
     return [*own.retired_cluster_ids, *waiting]
 
 
-def end(manifest: Manifest, retirement: Retirement, *, is_cancelled: bool) -> None:
+def end_retirement(manifest: Manifest, retirement: Retirement, *, is_cancelled: bool) -> None:
     """Make a waiting retirement final, or cancel it."""
     if retirement in manifest.deletions.retirements:
         manifest.deletions.retirements.remove(retirement)
@@ -107,7 +109,7 @@ def end(manifest: Manifest, retirement: Retirement, *, is_cancelled: bool) -> No
             manifest.retired_cluster_ids.extend(retirement.cluster_ids)
 
 
-def _policy(latest: Manifest) -> Policy:
+def _deletion_policy(latest: Manifest) -> Policy:
     """Return the deletion policy of a manifest.
 
     A manifest of release 0.3.0 has no policy, so its lag limit is estimated from the intervals
@@ -123,5 +125,5 @@ def _policy(latest: Manifest) -> Policy:
     return policy
 
 
-def _refused(message: str) -> ProtocolError:
+def _invalid_request(message: str) -> ProtocolError:
     return ProtocolError(ErrorCode.INVALID_REQUEST, message)

@@ -33,14 +33,14 @@ GRACE_GENERATIONS: Final = 2
 """An object stays for this many generations after the last manifest that names it, because brokers
 may still read an older manifest.
 """
-DELETED_AT_ONCE: Final = 1_000
-REFUSALS_MAX: Final = 3
+DELETE_BATCH_KEYS: Final = 1_000
+FAILED_DELETES_MAX: Final = 3
 """A sweep stops deleting after this many refused requests. It continues after the first, because
 only some objects may be locked.
 """
 
 
-class Pruned(NamedTuple):
+class PruneResult(NamedTuple):
     objects: int
     size: int
 
@@ -61,7 +61,7 @@ class _NeededKeys(NamedTuple):
     """The required objects, and those that are kept but may be missing."""
 
 
-class _Uses:
+class _ObjectReferences:
     """Records, for each object, the last generation whose manifest refers to it."""
 
     def __init__(self) -> None:
@@ -98,32 +98,32 @@ class Sweeper:
         self.missing: list[str] = []
         """The objects that the last sweep needed, and found missing or damaged."""
         self._store = store
-        self._backed_up = _Uses()
+        self._backup_references = _ObjectReferences()
         """The objects used by backed-up topics. Every restore point keeps these objects."""
-        self._tiered = _Uses()
+        self._tiered_references = _ObjectReferences()
         """The objects used by the other topics. A point keeps these objects only for the delay, or
         while it is pinned.
         """
-        self._noted: set[str] = set()
+        self._scanned_manifest_keys: set[str] = set()
 
     async def note(self, key: str, manifest: Manifest) -> None:
         """Remember which objects a committed manifest names."""
-        await Work(partial(self._note, key, manifest))
+        await Work(partial(self._record_references, key, manifest))
 
-    def _note(self, key: str, manifest: Manifest) -> None:
+    def _record_references(self, key: str, manifest: Manifest) -> None:
         generation = manifest.generation
-        self._backed_up.note(key, generation)
+        self._backup_references.note(key, generation)
         if manifest.HasField("cluster_settings"):
-            self._backed_up.note(manifest.cluster_settings.key, generation)
+            self._backup_references.note(manifest.cluster_settings.key, generation)
         for topic in manifest.topics:
-            uses = self._backed_up if topic.is_backed_up else self._tiered
+            uses = self._backup_references if topic.is_backed_up else self._tiered_references
             for partition in paced(topic.partitions):
                 uses.note_extents(partition.extents, generation)
-        self._noted.add(key)
+        self._scanned_manifest_keys.add(key)
 
     async def sweep(
         self, key: str, manifest: Manifest, sources: Iterable[str], gone: Iterable[str] = ()
-    ) -> Pruned:
+    ) -> PruneResult:
         """Delete the objects that are not needed.
 
         `manifest` is committed and published under `key`. `sources` are the manifest keys of
@@ -147,11 +147,11 @@ class Sweeper:
                 else:
                     target = (await read_message(self._store, Pin, pin.key)).manifest_key
                     try:
-                        await self._note_unread({target})
+                        await self._scan_new_manifests({target})
                         pinned.add(target)
                     except DamagedObject:
                         lost_generation = max(lost_generation, _generation(target))
-            required, needed = await self._named(manifest, pinned, recent)
+            required, needed = await self._find_needed_keys(manifest, pinned, recent)
         except DamagedObject as error:
             self.missing = [error.key]
             raise
@@ -187,24 +187,28 @@ class Sweeper:
         if members := retired.intersection(archived_ids):
             # Delete the members first, so that no restore from them begins.
             await self._store.delete([*map(layout.member_key, sorted(members))])
-        await self._delete(unneeded, REFUSALS_MAX)
+        await self._delete(unneeded, FAILED_DELETES_MAX)
         with contextlib.suppress(StoreError):  # a bucket may lock objects for the delay
             await self._delete(young, 1)
             unneeded += young
-        return Pruned(objects=len(unneeded), size=sum(listed.get(name, 0) for name in unneeded))
+        return PruneResult(
+            objects=len(unneeded), size=sum(listed.get(name, 0) for name in unneeded)
+        )
 
     async def _delete(self, keys: list[str], refusals_max: int) -> None:
         errors: list[StoreError] = []
-        for first in range(0, len(keys), DELETED_AT_ONCE):
+        for first in range(0, len(keys), DELETE_BATCH_KEYS):
             if len(errors) < refusals_max:
                 try:
-                    await self._store.delete(keys[first : first + DELETED_AT_ONCE])
+                    await self._store.delete(keys[first : first + DELETE_BATCH_KEYS])
                 except StoreError as error:
                     errors.append(error)
         if errors:
             raise errors[0]
 
-    async def _named(self, manifest: Manifest, pinned: set[str], recent: range) -> _NeededKeys:
+    async def _find_needed_keys(
+        self, manifest: Manifest, pinned: set[str], recent: range
+    ) -> _NeededKeys:
         """Return the keys of the objects that must exist, and the keys of all objects that are
         kept.
         """
@@ -215,20 +219,30 @@ class Sweeper:
             p.manifest_key for p in points if p.keeps_tiered or p.generation >= settled
         }
         kept = kept_with_tiered.union(point.manifest_key for point in points)
-        await self._note_unread(kept)
-        self._noted = {key for key in self._noted if key in kept or _generation(key) >= recent.stop}
+        await self._scan_new_manifests(kept)
+        self._scanned_manifest_keys = {
+            key
+            for key in self._scanned_manifest_keys
+            if key in kept or _generation(key) >= recent.stop
+        }
         listed = {manifest.generation, *(point.generation for point in points)}
-        backed_up = await self._needed(self._backed_up, listed, {*recent, *map(_generation, kept)})
-        tiered = await self._needed(
-            self._tiered, {manifest.generation}, {*recent, *map(_generation, kept_with_tiered)}
+        backed_up = await self._filter_references(
+            self._backup_references, listed, {*recent, *map(_generation, kept)}
+        )
+        tiered = await self._filter_references(
+            self._tiered_references,
+            {manifest.generation},
+            {*recent, *map(_generation, kept_with_tiered)},
         )
         return _NeededKeys(backed_up.required | tiered.required, backed_up.kept | tiered.kept)
 
-    async def _note_unread(self, keys: set[str]) -> None:
-        for key in sorted(keys - self._noted):
+    async def _scan_new_manifests(self, keys: set[str]) -> None:
+        for key in sorted(keys - self._scanned_manifest_keys):
             await self.note(key, await read_message(self._store, Manifest, key))
 
-    async def _needed(self, uses: _Uses, required: set[int], kept: set[int]) -> _NeededKeys:
+    async def _filter_references(
+        self, uses: _ObjectReferences, required: set[int], kept: set[int]
+    ) -> _NeededKeys:
         """Return the objects that the `required` generations may name, and the objects that those
         or the `kept` generations may name. Forget all other objects.
 

@@ -24,9 +24,9 @@ from typing import NamedTuple
 
 from broker.archive.cuts import Cut
 from broker.archive.manifests.ancestry import shared_generation
-from broker.archive.manifests.draft import cut_at
+from broker.archive.manifests.draft import truncate_archived_at
 from broker.archive.membership import history_id
-from broker.archive.notes import listed
+from broker.archive.notes import join_names
 from controller.metadata.state import ClusterState, TopicMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.archive import layout
@@ -52,7 +52,7 @@ class _Source(NamedTuple):
     continues_head: bool
 
 
-class _Choice(NamedTuple):
+class _ChosenVersion(NamedTuple):
     """The version of a partition that the new history inherits."""
 
     partition: Partition
@@ -82,7 +82,7 @@ async def find_sources(store: Store, state: ClusterState) -> dict[str, Manifest]
     return sources
 
 
-async def inherit(
+async def plan_inheritance(
     store: Store,
     state: ClusterState,
     tiered: Sequence[TopicMetadata],
@@ -95,7 +95,10 @@ async def inherit(
     `own` is the committed manifest, or is empty if that is unknown. Raises INVALID_REQUEST if the
     cut lacks a leader that is needed.
     """
-    own_topics, sources = _tiered(own), [_source(state, own, *item) for item in manifests.items()]
+    own_topics, sources = (
+        _tiered_topics(own),
+        [_build_source(state, own, *item) for item in manifests.items()],
+    )
     result, inventory, unknown, unproven = Inheritance(), Inventory(store), [], []
     result.topics += [
         topic for topic in own_topics.values() if topic.topic_id in state.deleted_partitions
@@ -110,7 +113,7 @@ async def inherit(
         for index in range(len(topic_metadata.partitions)):
             name, partition_key = f"{topic_metadata.name}-{index}", (topic_id, index)
             own_partition, position = (
-                _partition(own_topics.get(topic_id), index),
+                _copy_partition(own_topics.get(topic_id), index),
                 cut.positions.get(partition_key),
             )
             local_start = position.start_offset if position else cut.refilling.get(partition_key)
@@ -127,7 +130,7 @@ async def inherit(
                     f"{name} has tiered records and no leader; start its brokers, elect a leader "
                     "as 'ottla doctor' advises, delete the topic, or restore into an empty cluster",
                 )
-            best, refused_end = await _best(
+            best, refused_end = await _choose_partition_version(
                 store, inventory, sources, partition_key, local_start, is_refilling=position is None
             )
             topic.partitions.append(best)
@@ -143,27 +146,27 @@ async def inherit(
             ]
     if unknown:
         result.sentences.append(
-            f"Earlier records have expired or are lost, so these begin later: {listed(unknown)}."
+            f"Earlier records have expired or are lost, so these begin later: {join_names(unknown)}."
         )
-    result.sentences += _left_behind(state, cut, result.topics, unproven)
+    result.sentences += _describe_left_behind(state, cut, result.topics, unproven)
     for latest in [*manifests.values()][:1]:
         if absent_names := [
             topic.name for topic in latest.topics if topic.topic_id not in state.topics
         ]:
             result.sentences.append(
-                f"Only {latest.cluster_id} has the topics {listed(absent_names)}."
+                f"Only {latest.cluster_id} has the topics {join_names(absent_names)}."
             )
     return result
 
 
-def _left_behind(
+def _describe_left_behind(
     state: ClusterState, cut: Cut, inherited: Sequence[Topic], unproven: list[str]
 ) -> list[str]:
     """Return sentences about the records that only the old history keeps."""
     sentences, others = [], state.topics.keys() - {topic.topic_id for topic in inherited}
     if unproven:
         sentences.append(
-            f"The archive has records of {listed(unproven)} that may be another cluster's. They "
+            f"The archive has records of {join_names(unproven)} that may be another cluster's. They "
             "are neither served nor deleted."
         )
     waiting = [
@@ -174,7 +177,7 @@ def _left_behind(
     if waiting:
         sentences.append(
             "These stop waiting for archived records, and continue with those that their leaders "
-            f"have: {listed(waiting)}."
+            f"have: {join_names(waiting)}."
         )
     if sentences:
         sentences.append(
@@ -184,25 +187,25 @@ def _left_behind(
     return sentences
 
 
-def _tiered(manifest: Manifest) -> dict[bytes, Topic]:
+def _tiered_topics(manifest: Manifest) -> dict[bytes, Topic]:
     return {topic.topic_id: topic for topic in manifest.topics if topic.is_tiered}
 
 
-def _source(state: ClusterState, own: Manifest, key: str, manifest: Manifest) -> _Source:
+def _build_source(state: ClusterState, own: Manifest, key: str, manifest: Manifest) -> _Source:
     head = state.archive_head
     shared = shared_generation(head.manifest_key, own, key, manifest) if head else 0
     continues_head = head is not None and shared == head.generation
-    return _Source(manifest, _tiered(manifest), shared, continues_head)
+    return _Source(manifest, _tiered_topics(manifest), shared, continues_head)
 
 
-def _partition(topic: Topic | None, index: int) -> Partition:
+def _copy_partition(topic: Topic | None, index: int) -> Partition:
     copy = Partition()
     if topic is not None and index < len(topic.partitions):
         copy.CopyFrom(topic.partitions[index])
     return copy
 
 
-async def _best(
+async def _choose_partition_version(
     store: Store,
     inventory: Inventory,
     sources: Sequence[_Source],
@@ -210,7 +213,7 @@ async def _best(
     local_start: int,
     *,
     is_refilling: bool,
-) -> _Choice:
+) -> _ChosenVersion:
     """Return the sources' version of a partition that has the most proven offsets that the leader
     may lack. A version with all its objects is preferred.
     """
@@ -218,7 +221,7 @@ async def _best(
     refused_end = 0
     topic_id, index = partition_key
     for source in sources:
-        candidate = _partition(source.tiered.get(topic_id), index)
+        candidate = _copy_partition(source.tiered.get(topic_id), index)
         wanted_end = (
             candidate.end_offset if is_refilling else min(candidate.end_offset, local_start)
         )
@@ -227,7 +230,7 @@ async def _best(
             if max(candidate.start_offset, end_offset) < wanted_end:
                 refused_end = max(refused_end, wanted_end)
             if candidate.start_offset < end_offset:
-                await cut_at(store, candidate, end_offset)
+                await truncate_archived_at(store, candidate, end_offset)
                 rank = (
                     not await inventory.missing([candidate]),
                     candidate.end_offset - candidate.start_offset,
@@ -235,7 +238,7 @@ async def _best(
                 if rank > best_rank:
                     best, best_rank = candidate, rank
     best.compared_leader_epoch, best.truncated_generation = -1, 0
-    return _Choice(best, refused_end)
+    return _ChosenVersion(best, refused_end)
 
 
 async def _proven_end(store: Store, source: _Source, candidate: Partition, local_start: int) -> int:

@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from broker.archive.notes import Notes
-from broker.archive.points.topic_defaults import BUILT_IN
-from broker.control.commands import in_parts
+from broker.archive.points.topic_defaults import BUILT_IN_DEFAULTS
+from broker.control.commands import split_for_commands
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import FORMAT_VERSION, decode_snapshot, record_message
 from controller.metadata.state import (
@@ -53,7 +53,7 @@ TIMEOUT_MS: Final = 15_000
 COMMANDS_MAX: Final = 32
 """The most commands that are in flight at once. Each account needs its own command."""
 _BYTES_AS_TEXT: Final = "latin-1"
-_LIMITS_OF_ADDRESSES: Final = "max.connections.per.ip"
+_MAX_CONNECTIONS_PER_IP: Final = "max.connections.per.ip"
 
 
 def snapshot(state: ClusterState) -> bytes:
@@ -61,7 +61,7 @@ def snapshot(state: ClusterState) -> bytes:
 
     The function pauses when it runs inside `storage.process.slicing.Work`.
     """
-    return encode(_records(state))
+    return encode(_settings_records(state))
 
 
 def encode(records: Iterable[Record]) -> bytes:
@@ -77,7 +77,7 @@ def encode(records: Iterable[Record]) -> bytes:
     return version + "".join(paced_sorted(parts)).encode(_BYTES_AS_TEXT)
 
 
-def _records(state: ClusterState) -> Iterator[Record]:
+def _settings_records(state: ClusterState) -> Iterator[Record]:
     configs, quotas = state.configs.copy(), state.quotas.copy()
     credentials, acls = state.scram_credentials.copy(), state.acls.copy()
     accounts = state.accounts.copy()
@@ -106,13 +106,13 @@ def decode(key: str, data: bytes) -> ClusterState:
     return state
 
 
-async def known_defaults(store: Store, manifest: Manifest) -> dict[str, str]:
+async def read_topic_defaults(store: Store, manifest: Manifest) -> dict[str, str]:
     """Return the defaults of a restore point's topics.
 
     A point from release 0.3.0 or from Kafka has only the defaults that were set at run time.
     """
     if manifest.HasField("topic_defaults"):
-        return {**BUILT_IN, **manifest.topic_defaults.values}
+        return {**BUILT_IN_DEFAULTS, **manifest.topic_defaults.values}
     if (location := manifest.cluster_settings).key:
         with contextlib.suppress(DamagedObject):
             data = await read_location(store, location)
@@ -121,7 +121,7 @@ async def known_defaults(store: Store, manifest: Manifest) -> dict[str, str]:
     return {}
 
 
-def missing(
+def missing_settings(
     old: ClusterState,
     state: ClusterState,
     broker_count: int,
@@ -143,7 +143,7 @@ def missing(
     new = ClusterState()
     for resource, values in paced(old.configs.items()):
         if resource == (BROKER, ALL_BROKERS):
-            values = _fitted(values, broker_count, notes)
+            values = _fit_to_cluster(values, broker_count, notes)
         new.replay(ConfigsChanged(*resource, lacking(values, state.configs.get(resource, {}))))
     for entity, limits in old.quotas.items():
         new.replay(QuotasChanged(entity, lacking(limits, state.quotas.get(entity, {}))))
@@ -170,14 +170,16 @@ def missing(
     return new
 
 
-def _fitted(values: Mapping[str, str], broker_count: int, notes: Notes) -> dict[str, str]:
+def _fit_to_cluster(values: Mapping[str, str], broker_count: int, notes: Notes) -> dict[str, str]:
     fitted = dict(values)
     if int(fitted.get(MIN_INSYNC_REPLICAS, 1)) > max(broker_count, 1):
         fitted[MIN_INSYNC_REPLICAS] = str(broker_count)
         notes.add(f"The default of {MIN_INSYNC_REPLICAS} is lowered to {broker_count}.")
-    if fitted.get(_LIMITS_OF_ADDRESSES) == "0":
-        del fitted[_LIMITS_OF_ADDRESSES]
-        notes.add(f"{_LIMITS_OF_ADDRESSES}=0 is left out, since it could refuse your connections.")
+    if fitted.get(_MAX_CONNECTIONS_PER_IP) == "0":
+        del fitted[_MAX_CONNECTIONS_PER_IP]
+        notes.add(
+            f"{_MAX_CONNECTIONS_PER_IP}=0 is left out, since it could refuse your connections."
+        )
     return fitted
 
 
@@ -211,27 +213,29 @@ async def apply(new: ClusterState, controller: ControllerClient) -> None:
     """Add the settings to the cluster. Raises the ProtocolError of the first refused setting."""
     # Rights first: no restored user may act before the entries that deny it something exist.
     acls = sorted(new.acls, key=lambda acl: acl.permission)  # denials first
-    _check(
+    _raise_first_error(
         (result.code, result.message) for result in await controller.acls.create(acls, TIMEOUT_MS)
     )
-    for accounts in _batches([*new.accounts.values()]):
+    for accounts in _account_batches([*new.accounts.values()]):
         await asyncio.gather(*(_add_account(account, controller) for account in accounts))
     for (kind, name), values in new.configs.items():
         changes = [ConfigChange(key, ConfigOperation.SET, value) for key, value in values.items()]
         await controller.configs.alter(kind, name, changes, timeout_ms=TIMEOUT_MS)
-    for quotas in in_parts([*new.quotas.items()]):
-        _check(await controller.quotas.alter(quotas, validate_only=False, timeout_ms=TIMEOUT_MS))
+    for quotas in split_for_commands([*new.quotas.items()]):
+        _raise_first_error(
+            await controller.quotas.alter(quotas, validate_only=False, timeout_ms=TIMEOUT_MS)
+        )
     for mechanism in ScramMechanism:  # a command changes each user only once
         credentials = [
             (user, kind, credential)
             for (user, kind), credential in new.scram_credentials.items()
             if kind == mechanism
         ]
-        for part in in_parts(credentials):
-            _check((await controller.users.alter(part, TIMEOUT_MS)).values())
+        for part in split_for_commands(credentials):
+            _raise_first_error((await controller.users.alter(part, TIMEOUT_MS)).values())
 
 
-def _batches(accounts: Sequence[Account]) -> Iterator[Sequence[Account]]:
+def _account_batches(accounts: Sequence[Account]) -> Iterator[Sequence[Account]]:
     return (accounts[at : at + COMMANDS_MAX] for at in range(0, len(accounts), COMMANDS_MAX))
 
 
@@ -245,7 +249,7 @@ async def _add_account(account: Account, controller: ControllerClient) -> None:
     await controller.users.alter_account(change, TIMEOUT_MS)
 
 
-def _check(results: Iterable[tuple[ErrorCode, str | None]]) -> None:
+def _raise_first_error(results: Iterable[tuple[ErrorCode, str | None]]) -> None:
     for code, message in results:
         if code:
             raise ProtocolError(code, f"cannot restore the cluster's settings: {message}")

@@ -37,13 +37,13 @@ THINNING: Final = (
 """The rules for thinning, from old points to young. Each interval divides the longer ones."""
 POINTS_MAX: Final = 3_000
 """At most this many young points escape thinning, however short the interval between them."""
-NEWEST_POINTS: Final = 3
+NEWEST_POINTS_KEPT: Final = 3
 """This many of the newest complete points never expire."""
-BEFORE_DELETIONS_MAX: Final = 20
+PRE_DELETION_POINTS_MAX: Final = 20
 """This many of the points that were the last to contain a topic escape thinning."""
 DELAY_MS_MAX: Final = 1 << 60
 """The longest delay, chosen so that a time plus the delay fits into 64 bits."""
-STEP_MS_MAX: Final = 10 * MINUTE_MS
+AGE_STEP_MS_MAX: Final = 10 * MINUTE_MS
 """One manifest adds at most the lag limit plus this time to the ages."""
 
 
@@ -60,7 +60,7 @@ def created_ms(point: RestorePoint) -> int:
     return point.created_ms or point.timestamp_ms
 
 
-def advance(
+def advance_expiry(
     manifest: Manifest,
     wanted: Policy,
     elapsed_ms: int,
@@ -73,22 +73,22 @@ def advance(
     `is_hurried` ends all delays. `is_damaged` means that objects are missing. Old points may then
     be the only intact ones, so they do not expire.
     """
-    elapsed_ms = min(elapsed_ms, wanted.lag_ms_max + STEP_MS_MAX)
+    elapsed_ms = min(elapsed_ms, wanted.lag_ms_max + AGE_STEP_MS_MAX)
     before_ms, deletions = manifest.expiry_timestamp_ms, manifest.deletions
     now_ms = before_ms + elapsed_ms if before_ms else manifest.timestamp_ms
     manifest.expiry_timestamp_ms = now_ms
     for point in manifest.points:
         is_new = point.generation == manifest.generation
         point.created_ms = now_ms if is_new else min(created_ms(point), now_ms)
-    _follow(deletions, wanted, now_ms, is_hurried=is_hurried)
+    _apply_policy(deletions, wanted, now_ms, is_hurried=is_hurried)
     delay_ms = 0 if is_hurried else deletions.policy.delete_delay_ms
     retention_ms = now_ms if is_damaged else deletions.policy.retention_ms
-    kept, expired = _split(_thinned(manifest.points, now_ms), retention_ms)
+    kept, expired = _split_by_retention(_thin_points(manifest.points, now_ms), retention_ms)
     for point in expired:
         point.due_ms = now_ms + delay_ms
     expired = sorted([*deletions.expired_points, *expired], key=lambda point: point.generation)
     waiting = [] if is_hurried else [point for point in expired if point.due_ms > now_ms]
-    _set_points(manifest, kept, _thinned(waiting, now_ms))
+    _set_points(manifest, kept, _thin_points(waiting, now_ms))
     if not deletions.marked_generation or now_ms - deletions.marked_ms >= delay_ms:
         deletions.settled_generation = deletions.marked_generation
         deletions.marked_generation, deletions.marked_ms = manifest.generation, now_ms
@@ -105,7 +105,9 @@ def undelete(manifest: Manifest, generation: int, name: str) -> None:
     _set_points(manifest, kept, [point for point in expired if point.generation != generation])
 
 
-def _follow(deletions: Deletions, configured: Policy, now_ms: int, *, is_hurried: bool) -> None:
+def _apply_policy(
+    deletions: Deletions, configured: Policy, now_ms: int, *, is_hurried: bool
+) -> None:
     """Apply the configured policy. Higher limits apply at once, and lower ones after the delay."""
     policy = deletions.policy
     policy.lag_ms_max = configured.lag_ms_max
@@ -120,18 +122,18 @@ def _follow(deletions: Deletions, configured: Policy, now_ms: int, *, is_hurried
         deletions.lower_policy_due_ms = 0
 
 
-def _newest(points: Sequence[RestorePoint]) -> set[int]:
+def _newest_generations(points: Sequence[RestorePoint]) -> set[int]:
     complete = [point for point in points if not point.lacks]
-    return {point.generation for point in (*complete[-NEWEST_POINTS:], *points[-1:])}
+    return {point.generation for point in (*complete[-NEWEST_POINTS_KEPT:], *points[-1:])}
 
 
-def _thinned(points: Sequence[RestorePoint], now_ms: int) -> list[RestorePoint]:
+def _thin_points(points: Sequence[RestorePoint], now_ms: int) -> list[RestorePoint]:
     """Return the points that remain after thinning.
 
     A partial point never replaces a complete one.
     """
     last_of_topics = [point.generation for point in points if point.precedes_deletion]
-    exempt = _newest(points).union(last_of_topics[-BEFORE_DELETIONS_MAX:])
+    exempt = _newest_generations(points).union(last_of_topics[-PRE_DELETION_POINTS_MAX:])
     kept = []
     last_ms: dict[bool, int] = {}
     for number, point in enumerate(points, 1):
@@ -154,12 +156,12 @@ class _KeptAndExpired(NamedTuple):
     expired: list[RestorePoint]
 
 
-def _split(points: Sequence[RestorePoint], retention_ms: int) -> _KeptAndExpired:
+def _split_by_retention(points: Sequence[RestorePoint], retention_ms: int) -> _KeptAndExpired:
     """Return the kept points and the expired points.
 
     Ages count from the newest point, so no point expires while no new points can be made.
     """
-    newest = _newest(points)
+    newest = _newest_generations(points)
     kept: list[RestorePoint] = []
     expired: list[RestorePoint] = []
     for point in points:

@@ -20,11 +20,11 @@ from storage.archive.points import Inventory, check_complete, incomplete_histori
 from storage.archive.store import DamagedObject, Store
 from storage.generated.archive_pb2 import Manifest, RestorePoint, Topic
 
-SEARCHED_POINTS: Final = 60
+SEARCHED_POINTS_MAX: Final = 60
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class RestoreSource:
     point: RestorePoint
     manifest: Manifest
     notes: tuple[str, ...] = ()
@@ -45,14 +45,14 @@ class _Candidates(NamedTuple):
     notes: list[str]
 
 
-async def read_source(store: Store, key: str) -> Source:
+async def read_source(store: Store, key: str) -> RestoreSource:
     """Read the restore point that a restore has begun with, by the key of its manifest."""
     manifest = await read_message(store, Manifest, key)
     point = RestorePoint(
         generation=manifest.generation, timestamp_ms=manifest.timestamp_ms, manifest_key=key
     )
     is_listed = manifest.points and manifest.points[-1].manifest_key == key
-    return Source(manifest.points[-1] if is_listed else point, manifest)
+    return RestoreSource(manifest.points[-1] if is_listed else point, manifest)
 
 
 async def points_of(
@@ -69,7 +69,7 @@ async def points_of(
     return max(manifests, key=lambda manifest: manifest.generation).points if manifests else ()
 
 
-async def choose(view: ArchiveView, own_id: str, request: RestoreRequest) -> Source:
+async def choose_point(view: ArchiveView, own_id: str, request: RestoreRequest) -> RestoreSource:
     """Choose the restore point for a request.
 
     By default, a single topic comes from this cluster, and a whole cluster comes from the only
@@ -89,7 +89,7 @@ async def choose(view: ArchiveView, own_id: str, request: RestoreRequest) -> Sou
     faults: list[DamagedObject] = []
     for member in sorted(members, key=lambda member: member != own_id):
         kept[member] = await points_of(view, member, faults)
-        if points := _fitting(kept[member], request):
+        if points := _matching_points(kept[member], request):
             matching[member] = points
             if member == own_id:
                 break
@@ -99,7 +99,9 @@ async def choose(view: ArchiveView, own_id: str, request: RestoreRequest) -> Sou
         await check_complete(store, request.cluster_id)
     if not matching:
         whose = " of another cluster" if request.topic is request.cluster_id is None else ""
-        raise _not_found(f"the archive {store.url} has no restore point{whose}{_wanted(request)}")
+        raise _not_found(
+            f"the archive {store.url} has no restore point{whose}{_describe_criteria(request)}"
+        )
     if len(matching) > 1:
         found = (f"{i} (would restore {time_text(points[-1])})" for i, points in matching.items())
         raise ProtocolError(
@@ -110,8 +112,10 @@ async def choose(view: ArchiveView, own_id: str, request: RestoreRequest) -> Sou
     ((member, points),) = matching.items()
     clock_notes: list[str] = []
     if request.point_name is None and request.timestamp_ms is not None:
-        points, clock_notes = _surely_before(kept[member], points[-1], request.timestamp_ms)
-    points, notes = await _without_partial(store, points, request)
+        points, clock_notes = _points_certainly_before(
+            kept[member], points[-1], request.timestamp_ms
+        )
+    points, notes = await _exclude_partial_points(store, points, request)
     notes += clock_notes
     if request.cluster_id is None and member != own_id:
         faults += await incomplete_histories(store)
@@ -119,23 +123,23 @@ async def choose(view: ArchiveView, own_id: str, request: RestoreRequest) -> Sou
         notes.append(f"Newer restore points may be lost, since {faults[0]}.")
     inventory = Inventory(store)
     try:
-        source = await _newest(store, points, request)
+        source = await _read_newest_point(store, points, request)
     except DamagedObject as error:
-        raise await _damaged(store, inventory, points, request, str(error)) from error
+        raise await _damaged_point_error(store, inventory, points, request, str(error)) from error
     if source.point.lacks:
         notes.append(
             f"This point is partial: {source.point.lacks}. Its last transactions may not be whole, "
             "and groups may be ahead of those partitions."
         )
-    if missing := await _missing(inventory, source, request):
+    if missing := await _find_missing_objects(inventory, source, request):
         lacks = f"the point of {time_text(source.point)} lacks {named('object', missing)}"
         if not request.allows_partial:
-            raise await _damaged(store, inventory, points, request, lacks)
+            raise await _damaged_point_error(store, inventory, points, request, lacks)
         notes.append(f"Consumers stop where {lacks}, until 'ottla backup repair' gives them up.")
     return replace(source, notes=tuple(notes))
 
 
-def _surely_before(
+def _points_certainly_before(
     points: Sequence[RestorePoint], claimed: RestorePoint, timestamp_ms: int
 ) -> _Candidates:
     """Return the points up to `timestamp_ms`, without those whose times run backwards, and notes.
@@ -171,7 +175,7 @@ def _surely_before(
     )
 
 
-async def _without_partial(
+async def _exclude_partial_points(
     store: Store, points: list[RestorePoint], request: RestoreRequest
 ) -> _Candidates:
     """Return the points that the request permits, and a note if the newest point is not among them.
@@ -182,7 +186,7 @@ async def _without_partial(
         return _Candidates(points, [])
     complete, newest = [point for point in points if not point.lacks], points[-1]
     if request.topic is not None and len(complete) < len(points):
-        source = await _newest(store, points, request)
+        source = await _read_newest_point(store, points, request)
         newest = source.point
         if not (source.topic(request.topic) or Topic()).is_partial:
             return _Candidates(
@@ -199,7 +203,9 @@ async def _without_partial(
     return _Candidates(complete, [f"This is the newest complete point. The newer {note}."])
 
 
-async def _missing(inventory: Inventory, source: Source, request: RestoreRequest) -> list[str]:
+async def _find_missing_objects(
+    inventory: Inventory, source: RestoreSource, request: RestoreRequest
+) -> list[str]:
     manifest = source.manifest
     if request.topic is not None:
         return await inventory.missing((source.topic(request.topic) or Topic()).partitions)
@@ -208,7 +214,7 @@ async def _missing(inventory: Inventory, source: Source, request: RestoreRequest
     return await inventory.missing(partitions, manifest.cluster_settings)
 
 
-async def _damaged(
+async def _damaged_point_error(
     store: Store,
     inventory: Inventory,
     points: list[RestorePoint],
@@ -216,11 +222,11 @@ async def _damaged(
     cause: str,
 ) -> ProtocolError:
     advice = "'ottla backup verify' shows which points are whole"
-    for point in reversed(points[-SEARCHED_POINTS:]):
+    for point in reversed(points[-SEARCHED_POINTS_MAX:]):
         with contextlib.suppress(DamagedObject):
-            source = await _read(store, point)
+            source = await _read_point(store, point)
             has_topic = request.topic is None or source.topic(request.topic) is not None
-            if has_topic and not await _missing(inventory, source, request):
+            if has_topic and not await _find_missing_objects(inventory, source, request):
                 advice = f"--point {point.generation} of {time_text(point)} has all its objects"
                 break
     return ProtocolError(
@@ -230,12 +236,17 @@ async def _damaged(
     )
 
 
-async def _newest(store: Store, points: list[RestorePoint], request: RestoreRequest) -> Source:
-    source = await _read(store, points[-1])
+async def _read_newest_point(
+    store: Store, points: list[RestorePoint], request: RestoreRequest
+) -> RestoreSource:
+    source = await _read_point(store, points[-1])
     name = request.topic
     if name is None or source.topic(name) is not None:
         return source
-    if not _wanted(request) and (earlier := await _last_with(store, points, name)) is not None:
+    if (
+        not _describe_criteria(request)
+        and (earlier := await _find_last_point_with_topic(store, points, name)) is not None
+    ):
         return earlier
     raise _not_found(
         f"the restore point of {time_text(source.point)} has no topic '{shown(name)}'. Check the "
@@ -244,29 +255,31 @@ async def _newest(store: Store, points: list[RestorePoint], request: RestoreRequ
     )
 
 
-async def _last_with(store: Store, points: list[RestorePoint], name: str) -> Source | None:
+async def _find_last_point_with_topic(
+    store: Store, points: list[RestorePoint], name: str
+) -> RestoreSource | None:
     """Return the last point that has a topic which the newest point lacks, or None.
 
-    Beyond the last `SEARCHED_POINTS` points, the search reads few manifests, and so may miss a
+    Beyond the last `SEARCHED_POINTS_MAX` points, the search reads few manifests, and so may miss a
     topic that existed only briefly.
     """
     low, high, step = 0, len(points) - 1, 1
     found = None
     while low < high:
         middle = max(high - step, low) if found is None else (low + high) // 2
-        source = await _read(store, points[middle])
+        source = await _read_point(store, points[middle])
         if source.topic(name) is None:
-            high, step = middle, 1 if len(points) - middle < SEARCHED_POINTS else 2 * step
+            high, step = middle, 1 if len(points) - middle < SEARCHED_POINTS_MAX else 2 * step
         else:
             low, found = middle + 1, source
     return found
 
 
-async def _read(store: Store, point: RestorePoint) -> Source:
-    return Source(point, await read_message(store, Manifest, point.manifest_key))
+async def _read_point(store: Store, point: RestorePoint) -> RestoreSource:
+    return RestoreSource(point, await read_message(store, Manifest, point.manifest_key))
 
 
-def _fitting(points: Sequence[RestorePoint], request: RestoreRequest) -> list[RestorePoint]:
+def _matching_points(points: Sequence[RestorePoint], request: RestoreRequest) -> list[RestorePoint]:
     if (name := request.point_name) is not None:
         found = [point for point in points if name and point.name == name]
         return found or [point for point in points if str(point.generation) == name]
@@ -274,7 +287,7 @@ def _fitting(points: Sequence[RestorePoint], request: RestoreRequest) -> list[Re
     return [point for point in points if latest_ms is None or point.timestamp_ms <= latest_ms]
 
 
-def _wanted(request: RestoreRequest) -> str:
+def _describe_criteria(request: RestoreRequest) -> str:
     if request.point_name is not None:
         return f" with the name '{shown(request.point_name)}'"
     return "" if request.timestamp_ms is None else " at or before that time"

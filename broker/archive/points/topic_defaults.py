@@ -23,17 +23,17 @@ from storage.generated.archive_pb2 import Topic
 _POLICY: Final = "cleanup.policy"
 _MIN_ISR: Final = "min.insync.replicas"
 _RETENTION: Final = ("retention.ms", "retention.bytes")
-_KEPT: Final = frozenset(
+_KEEP_OLD_DEFAULT_SETTINGS: Final = frozenset(
     name
     for name, setting in TOPIC_SETTINGS.items()
     if setting.restore is OnRestore.KEEP_OLD_DEFAULT
 )
-BUILT_IN: Final = {
+BUILT_IN_DEFAULTS: Final = {
     name: setting.default for name, setting in TOPIC_CONFIGS.items() if setting.broker_setting
 }
 
 
-def kept_settings(
+def restored_topic_settings(
     source: Topic,
     *,
     name: str,
@@ -46,17 +46,17 @@ def kept_settings(
 
     `old` and `new` are the defaults of the two clusters. `old` lacks the defaults that are unknown.
     """
-    configs, new = dict(source.settings), {**BUILT_IN, **new}
+    configs, new = dict(source.settings), {**BUILT_IN_DEFAULTS, **new}
     policies = split_list(old.get(_POLICY, "compact" if source.is_compacted else "delete"))
     if source.is_compacted != ("compact" in policies):  # a tiered topic ignores that default
         policies = ["compact"] if source.is_compacted else [*set(policies) - {"compact"}]
     old = {**old, _POLICY: ",".join(policies)}
     deletes = "delete" in split_list(configs.get(_POLICY, old[_POLICY]))
-    for key in sorted(BUILT_IN.keys() - configs.keys()):
+    for key in sorted(BUILT_IN_DEFAULTS.keys() - configs.keys()):
         value = old.get(key, "-1" if deletes and key in _RETENTION else new[key])
         if sorted(split_list(value)) == sorted(split_list(new[key])):
             continue
-        is_kept = key in _KEPT or (
+        is_kept = key in _KEEP_OLD_DEFAULT_SETTINGS or (
             key == _MIN_ISR and has_all_replicas and int(value) > int(new[key])
         )
         if key in _RETENTION and is_tiered(configs) and topic_configs_fault(configs | {key: value}):
@@ -67,7 +67,7 @@ def kept_settings(
         configs[key] = value
         reason = "the default differs here" if key in old else "its old value is unknown"
         notes.add(f"{key} is set to {value or 'none'}, since {reason}: {{}}.", name)
-    if not old.keys() >= BUILT_IN.keys():
+    if not old.keys() >= BUILT_IN_DEFAULTS.keys():
         notes.add(
             "The point lacks the defaults of the old settings files. Check the retention and "
             "max.message.bytes of the topics, and change them with 'ottla config set'."

@@ -94,15 +94,15 @@ class RefillCopy:
         `first_offset`, because those records are deleted or tiered.
         """
         log, replica = self._log, self._replica
-        await self._until_written()
+        await self._wait_until_written()
         if shared_offset < first_offset or await self._is_outdated(shared_offset):
             log.rewrites.note_clean_offset(0)
             log.reset_to(first_offset)
             log.advance_log_start(first_offset)
         else:
             log.truncate_to(shared_offset)
-        replica.truncated()
-        async for extent, data in self._extents(log.log_end_offset):
+        replica.on_truncated()
+        async for extent, data in self._download_extents(log.log_end_offset):
             if data is None:
                 loss = (
                     f"{log.topic}-{log.partition} continues without the offsets "
@@ -120,16 +120,16 @@ class RefillCopy:
 
     async def _append(self, data: bytes, end_offset: int) -> None:
         log = self._log
-        for batches in filter(None, await Work(partial(self._pieces, data, end_offset))):
+        for batches in filter(None, await Work(partial(self._split_for_append, data, end_offset))):
             # Check each batch: older releases may have uploaded a damaged batch in an extent whose
             # CRC is correct.
             log.append_as_follower(memoryview(batches))
             appended_offset = log.log_end_offset
             await asyncio.sleep(0)
-            self._check_kept(appended_offset)
+            self._check_not_dropped(appended_offset)
             if log.directory.writer.unwritten_bytes > UNWRITTEN_BYTES_MAX:
-                await self._until_written()
-        await self._until_written()
+                await self._wait_until_written()
+        await self._wait_until_written()
 
     async def _is_outdated(self, shared_offset: int) -> bool:
         """Return whether the archive may lack a tombstone or a marker for the log's records."""
@@ -137,14 +137,14 @@ class RefillCopy:
             return False
         # Leader epochs cannot prove that uncommitted records in a gap belong to the history.
         shared_offset = min(shared_offset, self._replica.high_watermark)
-        async for extent, data in self._extents(shared_offset):
+        async for extent, data in self._download_extents(shared_offset):
             if data is not None and await Work(partial(_has_gap, extent, data, shared_offset)):
                 # The log is dropped only if the archive can replace it.
-                everything = self._extents(self._archived.start_offset)
+                everything = self._download_extents(self._archived.start_offset)
                 return all([found is not None async for _, found in everything])
         return False
 
-    async def _extents(self, offset: int) -> AsyncIterator[_DownloadedExtent]:
+    async def _download_extents(self, offset: int) -> AsyncIterator[_DownloadedExtent]:
         """Download and yield the extents that end above `offset`."""
         waiting = [*reversed(self._archived.extents)]
         while waiting:
@@ -161,7 +161,7 @@ class RefillCopy:
                 data = None
             yield _DownloadedExtent(entry, data)
 
-    def _pieces(self, data: bytes, end_offset: int) -> list[bytearray]:
+    def _split_for_append(self, data: bytes, end_offset: int) -> list[bytearray]:
         """Return the batches that extend the log at least to `end_offset`, in pieces to append.
 
         Empty batches cover the gaps.
@@ -175,13 +175,13 @@ class RefillCopy:
             if len(pieces[-1]) >= APPEND_BYTES:
                 pieces.append(bytearray())
             if not log.config.compacts:
-                pieces[-1] += self._fillers(offset, run.base_offset)
+                pieces[-1] += self._empty_batches(offset, run.base_offset)
             pieces[-1] += memoryview(data)[run.position : run.end_position]
             offset = run.end_offset
-        pieces[-1] += self._fillers(offset, end_offset)
+        pieces[-1] += self._empty_batches(offset, end_offset)
         return pieces
 
-    def _fillers(self, offset: int, end_offset: int) -> bytes:
+    def _empty_batches(self, offset: int, end_offset: int) -> bytes:
         batches = b""
         while offset < end_offset:
             later = (start for _, start in self._epochs.entries if start > offset)
@@ -193,13 +193,13 @@ class RefillCopy:
     def _epoch_at(self, offset: int) -> int:
         return max(self._epochs.epoch_at(offset) or 0, self._log.last_epoch or 0)
 
-    async def _until_written(self) -> None:
+    async def _wait_until_written(self) -> None:
         log, end_offset = self._log, self._log.log_end_offset
         while log.written_end_offset < end_offset:
             await asyncio.sleep(WRITE_POLL_MS / 1000)
-            self._check_kept(end_offset)
+            self._check_not_dropped(end_offset)
 
-    def _check_kept(self, end_offset: int) -> None:
+    def _check_not_dropped(self, end_offset: int) -> None:
         """Raise KAFKA_STORAGE_ERROR if the log has lost batches below `end_offset`, or its disk
         fails.
 

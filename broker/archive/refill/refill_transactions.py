@@ -13,7 +13,7 @@ import logging
 from collections.abc import Awaitable, Callable, Container, Sequence
 from typing import TYPE_CHECKING, Final, Protocol
 
-from broker.archive.cuts import CALL_MS_MAX, TRANSACTION_TOPIC, Call
+from broker.archive.cuts import CALL_MS_MAX, TRANSACTION_TOPIC, BrokerCall
 from broker.generated import archiving_pb2 as pb
 from ottla.core.clock import client_timestamp_ms, node_timestamp_ms
 from ottla.core.errors import ProtocolError
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-ASK_MS_MAX: Final = 10_000
+QUERY_TIMEOUT_MS: Final = 10_000
 """A coordinator that does not respond for this long counts as having no transaction."""
 RETRY_MS: Final = 250
 
@@ -75,12 +75,12 @@ async def list_unfinished(
     return response.SerializeToString()
 
 
-async def abort_finished(
+async def abort_orphaned_transactions(
     replica: Partition,
     manifest: Manifest,
     archived: ArchivedPartition,
     state: Callable[[], ClusterState],
-    call: Call,
+    call: BrokerCall,
 ) -> None:
     """Abort the open transactions of a refilled log that no coordinator reports as unfinished.
 
@@ -100,7 +100,9 @@ async def abort_finished(
         producer_ids=opened,
         timestamp_ms=node_timestamp_ms(log.clock, _uploaded_ms(manifest, archived)),
     )
-    for producer_id in sorted(opened.keys() - await _ask_all(question, state, call)):
+    for producer_id in sorted(
+        opened.keys() - await _query_unfinished_producers(question, state, call)
+    ):
         producer = opened[producer_id]
         loss = (
             f"{replica.topic}-{replica.index}: aborting the transaction at offset "
@@ -132,8 +134,8 @@ def _uploaded_ms(manifest: Manifest, archived: ArchivedPartition) -> int:
     return next(later, manifest.timestamp_ms)
 
 
-async def _ask_all(
-    question: pb.UnfinishedQuestion, state: Callable[[], ClusterState], call: Call
+async def _query_unfinished_producers(
+    question: pb.UnfinishedQuestion, state: Callable[[], ClusterState], call: BrokerCall
 ) -> set[int]:
     unfinished_ids: set[int] = set()
 
@@ -146,7 +148,7 @@ async def _ask_all(
         return False
 
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(ASK_MS_MAX / 1000):
+        async with asyncio.timeout(QUERY_TIMEOUT_MS / 1000):
             while topic := state().topic_named(TRANSACTION_TOPIC):
                 await asyncio.sleep(RETRY_MS / 1000)  # the coordinators may be newly elected too
                 leaders = dict.fromkeys(partition.leader_id for partition in topic.partitions)

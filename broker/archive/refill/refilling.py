@@ -5,7 +5,7 @@ copy is out of date, the replica's past decides how long it waits for the commit
 
     in sync or eligible                      not at all
     the same, but its process has crashed    for the first attempt, at most CRASH_WAIT_MS
-    its machine has lost power               `POWER_WAIT_MS`
+    its machine has lost power               `POWER_LOSS_WAIT_MS`
     stale, on a new disk, or half refilled   until the store responds
 
 If that manifest is lost, a take-over or a repair ends the wait with a new one. Neither may wait for
@@ -30,8 +30,8 @@ from typing import TYPE_CHECKING, Final
 from broker.archive.cuts import TRANSACTION_TOPIC
 from broker.archive.membership import MembershipError
 from broker.archive.refill.refill_copy import RefillCopy, epochs_of, tail_offset
-from broker.archive.refill.refill_transactions import abort_finished
-from broker.archive.remedies import GIVE_UP_OBJECTS
+from broker.archive.refill.refill_transactions import abort_orphaned_transactions
+from broker.archive.remedies import ABANDON_OBJECTS_STEPS
 from broker.archive.selection import wants_backup
 from broker.archive.uploads.continuity import first_difference
 from broker.replication.state.partition_machine import Role
@@ -44,7 +44,7 @@ from storage.config import NEVER
 from storage.directories.directory import StopState
 
 if TYPE_CHECKING:
-    from broker.archive.cuts import Call
+    from broker.archive.cuts import BrokerCall
     from broker.archive.remote import RemoteTier
     from broker.replication.leader.cold_reads import SliceReader
     from broker.replication.partition import Partition
@@ -56,10 +56,10 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 CRASH_WAIT_MS: Final = 2_000
-POWER_WAIT_MS: Final = 30_000
-LOST_WAIT_MS: Final = 60_000
+POWER_LOSS_WAIT_MS: Final = 30_000
+LOST_OBJECT_WAIT_MS: Final = 60_000
 """An operator has this long to put a lost object back. The log then continues with a gap."""
-LOST_WAITS_MAX: Final = 5
+LOST_OBJECT_WAITS_MAX: Final = 5
 """A refill waits for this many lost objects, and skips further ones at once."""
 COPIES_MAX: Final = 4
 """The most copies that run at once for users' topics. As many run for internal topics. Each copy
@@ -89,7 +89,7 @@ class Refills:
         tier: RemoteTier,
         reader: SliceReader,
         clock: Clock,
-        call: Call,
+        call: BrokerCall,
         resume: Callable[[Partition], None],
     ) -> None:
         self._tier = tier
@@ -101,14 +101,14 @@ class Refills:
         self._resume = resume
         self._refills: dict[Partition, _Refill] = {}
         self._slots = {internal: asyncio.Semaphore(COPIES_MAX) for internal in (True, False)}
-        self._has_new = asyncio.Event()
+        self._refill_added = asyncio.Event()
 
     async def run(self) -> None:
         """Start a task for each new refill, until cancelled."""
         async with asyncio.TaskGroup() as group:
             while True:
-                await self._has_new.wait()
-                self._has_new.clear()
+                await self._refill_added.wait()
+                self._refill_added.clear()
                 for replica, refill in self._refills.items():
                     refill.task = refill.task or group.create_task(self._refill(replica, refill))
 
@@ -130,9 +130,11 @@ class Refills:
             if node_id in info.isr:
                 log.facts.note_refilling(False)
             return False
-        if (refill is None and info.leader_epoch <= replica.leader_epoch) or not self._covers(log):
+        if (
+            refill is None and info.leader_epoch <= replica.leader_epoch
+        ) or not self._may_be_refilled(log):
             return False
-        wait_ms = refill.wait_ms if refill else self._wait_ms(replica, log, info)
+        wait_ms = refill.wait_ms if refill else self._manifest_wait_ms(replica, log, info)
         may_truncate = not (replica.is_unmatched or log.facts.is_refilling)
         refill = _Refill(info.leader_epoch, self._clock.now_ms(), wait_ms, may_truncate)
         if log.facts.is_refilling or self._shared_offset(replica, refill) is not None:
@@ -142,7 +144,7 @@ class Refills:
         self._begin(replica, refill)
         return True
 
-    def begin_late(self, replica: Partition) -> bool:
+    def begin_late_refill(self, replica: Partition) -> bool:
         """Begin a refill after an upload has found that a leader lacks archived records.
 
         Returns False if the leader's history has diverged, or if its topic is never refilled.
@@ -169,9 +171,9 @@ class Refills:
         if stalled:
             text = (
                 "repair the store or the disk, or put the objects back (a lost object with records "
-                f"is skipped after {LOST_WAIT_MS // 1000} s)"
+                f"is skipped after {LOST_OBJECT_WAIT_MS // 1000} s)"
             )
-            steps = [manual_step(Action.REPAIR_ARCHIVE, text), *GIVE_UP_OBJECTS]
+            steps = [manual_step(Action.REPAIR_ARCHIVE, text), *ABANDON_OBJECTS_STEPS]
             if isinstance(refusal := self._view.refusal, MembershipError):
                 steps = [*refusal.steps]  # a repair is refused
             text = "restart this broker without ottla.archive.url"
@@ -186,7 +188,7 @@ class Refills:
 
     # ---- deciding
 
-    def _covers(self, log: Log) -> bool:
+    def _may_be_refilled(self, log: Log) -> bool:
         """Return whether the archive may have records to refill the log with.
 
         The result is False during a restore, which builds its logs itself.
@@ -199,7 +201,7 @@ class Refills:
             return False
         return log.config.is_tiered or wants_backup(state, log.topic, log.config)
 
-    def _wait_ms(self, replica: Partition, log: Log, info: PartitionMetadata) -> int:
+    def _manifest_wait_ms(self, replica: Partition, log: Log, info: PartitionMetadata) -> int:
         previous, node_id = replica.metadata, replica.machine.node_id
         if len(info.isr) > 1 or not info.leader_epoch:
             return 0
@@ -212,7 +214,7 @@ class Refills:
             return CRASH_WAIT_MS if has_crashed and self._view.manifest is None else 0
         # The longest log wins this election, even if its broker is no last-known member.
         has_its_disk = bool(previous.last_known_elr) and not replica.is_unmatched
-        return POWER_WAIT_MS if has_its_disk else NEVER
+        return POWER_LOSS_WAIT_MS if has_its_disk else NEVER
 
     def _awaits_manifest(self, refill: _Refill) -> bool:
         if self._view.is_current or (self._view.error and refill.wait_ms <= CRASH_WAIT_MS):
@@ -266,11 +268,13 @@ class Refills:
         if refill.wait_ms == NEVER and replica.log is not None:
             replica.log.facts.note_refilling(True)
         self._refills[replica] = refill
-        self._has_new.set()
+        self._refill_added.set()
 
     async def _refill(self, replica: Partition, refill: _Refill) -> None:
         backoff = Backoff(first_ms=20, max_ms=2_000)
-        while replica.machine.role is not Role.OFFLINE and self._covers(replica.usable_log):
+        while replica.machine.role is not Role.OFFLINE and self._may_be_refilled(
+            replica.usable_log
+        ):
             error: Exception | None = self._view.error
             try:
                 if self._view.is_current:
@@ -329,14 +333,14 @@ class Refills:
         if (
             log.facts.is_refilling and info and not info.elr
         ):  # an eligible replica may have the markers
-            await abort_finished(
+            await abort_orphaned_transactions(
                 replica, manifest, archived, lambda: self._metadata.state, self._call
             )
 
     async def _on_lost(self, refill: _Refill, error: DamagedObject) -> None:
         since_ms = refill.lost_since_ms.pop(error.key, self._clock.now_ms())
         await self._view.store.get(self._view.key or "", 0, 1)  # the folder may not be mounted
-        if len(refill.lost_since_ms) < LOST_WAITS_MAX:
+        if len(refill.lost_since_ms) < LOST_OBJECT_WAITS_MAX:
             refill.lost_since_ms[error.key] = since_ms
-            if self._clock.now_ms() - since_ms < LOST_WAIT_MS:
+            if self._clock.now_ms() - since_ms < LOST_OBJECT_WAIT_MS:
                 raise error

@@ -27,7 +27,7 @@ class _ResourceKind(NamedTuple):
     find_fault: Callable[[dict[str, str]], str | None]
 
 
-_KINDS: Final[dict[int, _ResourceKind]] = {
+_RESOURCE_KINDS: Final[dict[int, _ResourceKind]] = {
     kafka.BROKER: _ResourceKind(
         state.BROKER, lambda values: broker_configs_fault(values, of_one_broker=False)
     ),
@@ -47,16 +47,18 @@ async def convert(
         directories,
         store,
         timestamp_ms=time.time_ns() // 1_000_000,
-        encode_settings=lambda metadata, notes: cluster_settings.encode(_records(metadata, notes)),
+        encode_settings=lambda metadata, notes: cluster_settings.encode(
+            _settings_records(metadata, notes)
+        ),
         on_progress=on_progress,
     )
 
 
-def _records(metadata: kafka.Metadata, notes: list[str]) -> Iterator[state.Record]:
+def _settings_records(metadata: kafka.Metadata, notes: list[str]) -> Iterator[state.Record]:
     for (number, name), values in metadata.configs.items():
-        if number not in _KINDS:
+        if number not in _RESOURCE_KINDS:
             continue
-        kind, fault = _KINDS[number]
+        kind, fault = _RESOURCE_KINDS[number]
         is_of_one_broker = number == kafka.BROKER and name != state.ALL_BROKERS
         kept = {} if is_of_one_broker else values
         if fault(kept):

@@ -10,7 +10,7 @@ from typing import Protocol
 from broker.archive.cuts import TRANSACTION_TOPIC
 from broker.archive.notes import Notes
 from broker.control.metadata_cache import MetadataCache
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ProtocolError
 from ottla.core.levels import Level
@@ -32,16 +32,16 @@ class Coordinators(Protocol):
 
     async def create_transaction_topic(self) -> None: ...
 
-    def lacking_outcomes(self, manifest_key: str) -> list[int]:
+    def partitions_lacking_outcomes(self, manifest_key: str) -> list[int]:
         """Return the partitions of __transaction_state that this broker leads and that lack
         outcomes.
         """
 
     async def add_outcomes(self, store: Store, manifest_key: str) -> None:
-        """Add the outcomes to the partitions of `lacking_outcomes` that are loaded."""
+        """Add the outcomes to the partitions of `partitions_lacking_outcomes` that are loaded."""
 
 
-class Outcomes:
+class TransactionOutcomes:
     """Adds the outcomes of restored transactions to this broker's coordinators.
 
     It follows the metadata until the restore is released, so a new leader continues the work.
@@ -61,7 +61,7 @@ class Outcomes:
 
         A restore waits until the back-off reaches its limit, which takes about 30 s.
         """
-        return not self._backoff.is_at_max and self._lacking_key() is not None
+        return not self._backoff.is_at_max and self._pending_manifest_key() is not None
 
     async def prepare(self, manifest: Manifest, notes: Notes, *, is_dry_run: bool) -> None:
         """Create the transaction topic if the restore needs it, and add notes about transactional
@@ -70,7 +70,7 @@ class Outcomes:
         Call this method before the restored topics are created.
         """
         has_ids = any(topic.name == TRANSACTION_TOPIC for topic in manifest.topics)
-        if rules_of(self._metadata.state) < Level.ARCHIVE_FORMAT_2:
+        if finalized_level(self._metadata.state) < Level.ARCHIVE_FORMAT_2:
             notes.add("Transactional ids are left out, since they need metadata.version 28.")
         elif has_ids or not manifest.HasField("topic_defaults"):  # 0.3.0 stored neither
             notes.add("Transactional producers of the old cluster are fenced: start them again.")
@@ -83,7 +83,7 @@ class Outcomes:
         while True:
             self._changed.clear()
             self._backoff.reset()
-            while (key := self._lacking_key()) is not None:
+            while (key := self._pending_manifest_key()) is not None:
                 try:
                     await self.coordinators.add_outcomes(self._store, key)
                 except (ArchiveError, ProtocolError) as error:
@@ -92,7 +92,7 @@ class Outcomes:
                 self._backoff.next_ms()  # after the sleep, so that a restore waits for it too
             await self._changed.wait()
 
-    def _lacking_key(self) -> str | None:
+    def _pending_manifest_key(self) -> str | None:
         state = self._metadata.state
         cluster_restores = (
             restore
@@ -102,8 +102,8 @@ class Outcomes:
         key = max((restore.manifest_key for restore in cluster_restores), default=None)
         if (
             key is None
-            or rules_of(state) < Level.ARCHIVE_FORMAT_2
-            or not self.coordinators.lacking_outcomes(key)
+            or finalized_level(state) < Level.ARCHIVE_FORMAT_2
+            or not self.coordinators.partitions_lacking_outcomes(key)
         ):
             return None
         return key

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from broker.archive.cuts import TRANSACTION_TOPIC
 from broker.archive.notes import Notes
-from broker.archive.points.cluster_settings import known_defaults
-from broker.archive.points.point_choice import choose
+from broker.archive.points.cluster_settings import read_topic_defaults
+from broker.archive.points.point_choice import choose_point
 from broker.archive.restore.restore_plan import plan_topic
 from broker.archive.restore.seeding import records_bytes
 from broker.archive.view import ArchiveView
@@ -17,12 +17,12 @@ from storage.archive.store import Store
 async def preview(store: Store, request: RestoreRequest, broker_count: int) -> RestorePlan:
     """Return the plan of a restore: the point, and its topics with default settings.
 
-    Raises the same errors as `choose`.
+    Raises the same errors as `choose_point`.
     """
     await chosen_clusters(store, request.cluster_id)  # reports a wrong id in more detail
-    source = await choose(ArchiveView(store, lambda: None), "", request)
+    source = await choose_point(ArchiveView(store, lambda: None), "", request)
     notes, topics = Notes(), []
-    old_defaults = await known_defaults(store, source.manifest)
+    old_defaults = await read_topic_defaults(store, source.manifest)
     for topic in source.manifest.topics:
         is_part = topic.is_backed_up and topic.name != TRANSACTION_TOPIC
         if topic.name == request.topic or (request.topic is None and is_part):

@@ -9,12 +9,12 @@ from broker.replication.manager import ReplicaManager
 from controller.metadata.state import TopicMetadata
 from ottla.core.clock import node_timestamp_ms
 from ottla.protocol.calls.backup import Expired
-from storage.log.expiry import time_of
-from storage.log.retention import SegmentAge, decide_deletable
+from storage.log.expiry import age_start_ms
+from storage.log.retention import SegmentAge, count_deletable_segments
 from storage.process.slicing import paced
 
 
-def expired_of(
+def preview_retention(
     topic: TopicMetadata, node_id: int, replicas: ReplicaManager, view: ArchiveView
 ) -> Expired:
     """Compute what retention would delete in the topic's partitions that this broker leads.
@@ -44,11 +44,13 @@ def expired_of(
             start_offset = log.log_start_offset
             ages = [
                 SegmentAge(
-                    segment.size, segment.next_offset, time_of(log, segment, segment.max_timestamp)
+                    segment.size,
+                    segment.next_offset,
+                    age_start_ms(log, segment, segment.max_timestamp),
                 )
                 for segment in log.segments
             ]
-        count = decide_deletable(
+        count = count_deletable_segments(
             ages,
             replace(config, is_tiered=False),  # the total retention, not the local one
             timestamp_ms=clock.timestamp_ms(),

@@ -17,8 +17,8 @@ from typing import Final
 
 from broker.control.client import ControllerClient
 from broker.control.metadata_cache import MetadataCache
-from broker.control.producer_ranges import draw_after_history
-from controller.metadata.rules import rules_of
+from broker.control.producer_ranges import range_start_after_restore
+from controller.metadata.rules import finalized_level
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -31,9 +31,9 @@ from storage.generated.archive_pb2 import Manifest
 
 logger = logging.getLogger(__name__)
 
-BLIND_MS_MAX: Final = 30_000
+RESERVE_ALL_MS_MAX: Final = 30_000
 """For this long after its start, a broker that cannot read the archive reserves everything."""
-JOINED_MS_MAX: Final = 10_000
+RESERVE_AFTER_JOIN_MS: Final = 10_000
 """How long names stay reserved after the first manifest, which may precede a restore's topics."""
 WAIT_MS_MAX: Final = 1_000
 """How long a request waits until the broker has read the archive."""
@@ -52,12 +52,12 @@ class Reservations:
         self._metadata = metadata
         self._controller = controller
         self._clock = clock
-        self._blind_until_ms = clock.now_ms() + BLIND_MS_MAX
+        self._reserve_all_until_ms = clock.now_ms() + RESERVE_ALL_MS_MAX
         self._joined_ms: int | None = None
-        self._looked = asyncio.Event()
+        self._archive_read = asyncio.Event()
         self._names: set[str] = set()
         self._topic_ids: set[bytes] = set()
-        self._refused: set[str] = set()
+        self._refused_names: set[str] = set()
         metadata.subscribe(self._on_metadata)
 
     @property
@@ -69,22 +69,24 @@ class Reservations:
 
     async def names_among(self, names: Collection[str]) -> Collection[str]:
         """Return the topics among `names` that must not be created on first use."""
-        if await self._is_blind():
+        if await self._must_reserve_all():
             return names
-        reserved = self._reserved().intersection(names)
-        self._refused |= reserved
+        reserved = self._reserved_names().intersection(names)
+        self._refused_names |= reserved
         return reserved
 
     async def check_producer_ids(self) -> None:
         """Raise a retriable error if the cluster's first block of producer ids has to wait."""
-        if not self._metadata.state.next_producer_id and await self._is_blind():
+        if not self._metadata.state.next_producer_id and await self._must_reserve_all():
             raise ProtocolError(
                 ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "the archive is not read yet"
             )
 
     def problems(self) -> Iterator[Problem]:
         known = self._metadata.state.topic_ids
-        if names := sorted(name for name in self._refused & self._reserved() if name not in known):
+        if names := sorted(
+            name for name in self._refused_names & self._reserved_names() if name not in known
+        ):
             yield Problem.with_steps(
                 ProblemKind.ARCHIVE_FOREIGN,
                 f"clients wait for {named('topic', names)}: a topic is not created automatically "
@@ -100,14 +102,14 @@ class Reservations:
         backoff = Backoff(first_ms=200, max_ms=5_000)
         while self._metadata.state.archive_head is None:
             try:
-                await self._look()
+                await self._read_other_histories()
                 break
             except (ArchiveError, ProtocolError) as error:
                 logger.debug("cannot look for other clusters in the archive: %s", error)
             await asyncio.sleep(backoff.next_seconds())
-        self._looked.set()
+        self._archive_read.set()
 
-    async def _look(self) -> None:
+    async def _read_other_histories(self) -> None:
         names: dict[bytes, str] = {}
         next_producer_id = 0
         for cluster_id in await cluster_ids(self._store):
@@ -118,21 +120,23 @@ class Reservations:
             return
         await self._controller.catch_up.wait(CATCH_UP_MS)  # the manifest may be this cluster's
         state = self._metadata.state
-        if state.archive_head is None and rules_of(state) >= Level.ARCHIVE:
+        if state.archive_head is None and finalized_level(state) >= Level.ARCHIVE:
             self._names, self._topic_ids = set(names.values()), set(names)
             self._on_metadata(None)
-            await self._controller.archive.restore_topics([], draw_after_history(next_producer_id))
+            await self._controller.archive.restore_topics(
+                [], range_start_after_restore(next_producer_id)
+            )
 
-    async def _is_blind(self) -> bool:
-        if self._metadata.state.archive_head or self._clock.now_ms() >= self._blind_until_ms:
+    async def _must_reserve_all(self) -> bool:
+        if self._metadata.state.archive_head or self._clock.now_ms() >= self._reserve_all_until_ms:
             return False
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(WAIT_MS_MAX / 1000):
-                await self._looked.wait()
-        return not self._looked.is_set()
+                await self._archive_read.wait()
+        return not self._archive_read.is_set()
 
     def _on_metadata(self, _delta: object) -> None:
-        if not self._reserved():
+        if not self._reserved_names():
             return
         state = self._metadata.state
         if self._joined_ms is None and state.archive_head is not None:
@@ -141,7 +145,10 @@ class Reservations:
         if is_restored and all(restore.is_finished for restore in state.restores.values()):
             self._names.clear()
 
-    def _reserved(self) -> set[str]:
-        if self._joined_ms is not None and self._clock.now_ms() > self._joined_ms + JOINED_MS_MAX:
+    def _reserved_names(self) -> set[str]:
+        if (
+            self._joined_ms is not None
+            and self._clock.now_ms() > self._joined_ms + RESERVE_AFTER_JOIN_MS
+        ):
             self._names.clear()
         return self._names

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from broker.archive.notes import Notes
-from broker.archive.points.topic_defaults import BUILT_IN, kept_settings
+from broker.archive.points.topic_defaults import BUILT_IN_DEFAULTS, restored_topic_settings
 from broker.control.requests import RestoredTopic
 from controller.metadata.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS
 from ottla.core.configs.topic_configs import (
@@ -22,7 +22,7 @@ LEADER_EPOCH_MARGIN: Final = 1_000
 """How far a restore raises the leader epoch. Clients that outlive the old cluster may have seen
 later epochs than the restore point has.
 """
-_OF_TIERING: Final = ("local.retention.", "remote.log.")
+_TIERING_SETTING_PREFIXES: Final = ("local.retention.", "remote.log.")
 
 
 def plan_topic(
@@ -35,7 +35,7 @@ def plan_topic(
     broker_count: int,
     defaults: Mapping[str, str],
     notes: Notes,
-    old_defaults: Mapping[str, str] = BUILT_IN,
+    old_defaults: Mapping[str, str] = BUILT_IN_DEFAULTS,
 ) -> RestoredTopic:
     """Plan one restored topic, fitted to this cluster.
 
@@ -44,7 +44,7 @@ def plan_topic(
     """
     configs = dict(source.settings)
     if name not in INTERNAL_TOPICS:  # their coordinators set what they need
-        configs = kept_settings(
+        configs = restored_topic_settings(
             source,
             name=name,
             old=old_defaults,
@@ -70,7 +70,11 @@ def plan_topic(
     is_empty = not any(partition.extents for partition in source.partitions)
     is_download = is_download or is_empty or source.is_compacted or source.name in INTERNAL_TOPICS
     if not is_download and not is_tiered(configs):
-        configs = {key: value for key, value in configs.items() if not key.startswith(_OF_TIERING)}
+        configs = {
+            key: value
+            for key, value in configs.items()
+            if not key.startswith(_TIERING_SETTING_PREFIXES)
+        }
         configs[REMOTE_STORAGE_ENABLE] = "true"
         notes.add("Old records stay in the archive, so these topics become tiered: {}.", name)
     return RestoredTopic(

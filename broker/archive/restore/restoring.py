@@ -27,25 +27,31 @@ from typing import Final
 
 from broker.archive.cuts import TRANSACTION_TOPIC
 from broker.archive.manifests.maintenance import Maintenance
-from broker.archive.membership import SEEDING, history_id, pin, pin_key
-from broker.archive.notes import Notes, listed
+from broker.archive.membership import SEEDING_PIN_SUFFIX, history_id, pin, pin_key
+from broker.archive.notes import Notes, join_names
 from broker.archive.points import cluster_settings
-from broker.archive.points.point_choice import Source, choose, points_of, read_source, time_text
+from broker.archive.points.point_choice import (
+    RestoreSource,
+    choose_point,
+    points_of,
+    read_source,
+    time_text,
+)
 from broker.archive.restore.empty_topics import remove_empty
-from broker.archive.restore.outcomes import Coordinators, Outcomes
-from broker.archive.restore.releasing import expired_of
+from broker.archive.restore.outcomes import Coordinators, TransactionOutcomes
+from broker.archive.restore.releasing import preview_retention
 from broker.archive.restore.reservations import Reservations
 from broker.archive.restore.restore_plan import plan_topic
-from broker.archive.restore.seeding import Seeder, records_bytes
+from broker.archive.restore.seeding import RestoredLogBuilder, records_bytes
 from broker.archive.view import ArchiveView
 from broker.control.client import ControllerClient
 from broker.control.metadata_cache import MetadataCache
-from broker.control.producer_ranges import draw_after_history
+from broker.control.producer_ranges import range_start_after_restore
 from broker.control.requests import RestoredTopic
 from broker.generated.archiving_pb2 import Request, Restoring, RestoringQuestion
 from broker.replication.manager import ReplicaManager
 from broker.rpc.links import Transport
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import (
     ALL_BROKERS,
     BROKER,
@@ -116,7 +122,7 @@ class Restorer:
         self._replicas = replicas
         self._links = links
         self._host = host
-        self._seeder = Seeder(
+        self._seeder = RestoredLogBuilder(
             view.store,
             metadata,
             replicas.replica_logs,
@@ -128,7 +134,9 @@ class Restorer:
         self._changed = asyncio.Event()
         self.reservations = Reservations(view.store, metadata, controller, replicas.clock)
         self._outcomes = (
-            None if host.coordinators is None else Outcomes(view.store, metadata, host.coordinators)
+            None
+            if host.coordinators is None
+            else TransactionOutcomes(view.store, metadata, host.coordinators)
         )
         metadata.subscribe(self._on_metadata)
 
@@ -163,7 +171,7 @@ class Restorer:
                         downloaded_bytes=sum(replica.downloaded_bytes for replica in replicas),
                         total_bytes=sum(replica.total_bytes for replica in replicas),
                         error=next(errors, None),
-                        expired=expired_of(topic, self._node_id, self._replicas, self._view)
+                        expired=preview_retention(topic, self._node_id, self._replicas, self._view)
                         if restore.is_finished
                         else None,
                     )
@@ -180,35 +188,39 @@ class Restorer:
         _check_request(request)
         async with self._lock:
             await self._controller.catch_up.wait(CATCH_UP_MS)
-            source = await self._source_of(request)
+            source = await self._choose_source(request)
             notes = Notes()
             for sentence in source.notes:
                 notes.add(sentence)
             state = self._metadata.state.copy()
-            sources = await Work(partial(self._select, state, source, request, notes))
+            sources = await Work(partial(self._select_topics, state, source, request, notes))
             new = {
-                name: topic for name, topic in sources.items() if not _is_from(state, name, source)
+                name: topic
+                for name, topic in sources.items()
+                if not _is_restored_from(state, name, source)
             }
             if sources and not new:
                 notes = Notes()
                 notes.add("This restore was begun before, and is not repeated.")
                 if request.is_joining and not request.is_dry_run:  # a drill becomes a real restore
                     await self._maintenance.join()
-                return await Work(partial(_plan_of, state, source, sources, [], notes))
+                return await Work(partial(_build_plan_report, state, source, sources, [], notes))
             settings = ClusterState()
             empty = [topic for topic in map(state.topic_named, new) if topic and not topic.internal]
             if request.topic is None:
                 await self._check_empty(empty)
                 await self._check_no_groups(sources)
-                settings = await self._new_settings(source, request, notes)
-            old = await cluster_settings.known_defaults(self._store, source.manifest)
-            topics = await Work(partial(self._plan, source, new, settings, old, request, notes))
+                settings = await self._settings_to_add(source, request, notes)
+            old = await cluster_settings.read_topic_defaults(self._store, source.manifest)
+            topics = await Work(
+                partial(self._plan_topics, source, new, settings, old, request, notes)
+            )
             admin, taken = self._controller.archive, {topic.name for topic in empty}
             next_producer_id = source.manifest.next_producer_id
             free = [topic for topic in topics if topic.name not in taken]
             await admin.restore_topics(free, next_producer_id, validate_only=True)
             if request.topic is None or next_producer_id > state.next_producer_id:
-                next_producer_id = draw_after_history(next_producer_id)
+                next_producer_id = range_start_after_restore(next_producer_id)
             if request.topic is None and self._outcomes is not None:
                 await self._outcomes.prepare(source.manifest, notes, is_dry_run=request.is_dry_run)
             is_download = all(topic.is_download for topic in topics)
@@ -226,9 +238,9 @@ class Restorer:
                 )
                 await admin.restore_topics(topics, next_producer_id)
                 logger.info("restoring %d topics from %s", len(topics), source.key)
-            return await Work(partial(_plan_of, state, source, sources, topics, notes))
+            return await Work(partial(_build_plan_report, state, source, sources, topics, notes))
 
-    async def _source_of(self, request: RestoreRequest) -> Source:
+    async def _choose_source(self, request: RestoreRequest) -> RestoreSource:
         """Return the point to restore from.
 
         A restore that has begun keeps its point, because the latest point may have changed since.
@@ -248,10 +260,12 @@ class Restorer:
                 source = await read_source(self._store, restore.manifest_key)
                 if request.cluster_id in (None, source.manifest.cluster_id):
                     return source
-        return await choose(self._view, history_id(state) if state.archive_head else "", request)
+        return await choose_point(
+            self._view, history_id(state) if state.archive_head else "", request
+        )
 
-    def _select(
-        self, state: ClusterState, source: Source, request: RestoreRequest, notes: Notes
+    def _select_topics(
+        self, state: ClusterState, source: RestoreSource, request: RestoreRequest, notes: Notes
     ) -> dict[str, Topic]:
         """Return the topics to restore, by their new names. Raises TOPIC_ALREADY_EXISTS."""
         if request.topic is not None:
@@ -262,9 +276,10 @@ class Restorer:
                 is_running and topic and restore and restore.source_topic_id == topic.topic_id
             )
             if topic is None or (
-                name in state.topic_ids and not (is_repeated and _is_from(state, name, source))
+                name in state.topic_ids
+                and not (is_repeated and _is_restored_from(state, name, source))
             ):
-                raise _topic_exists(name, is_restored=restore is not None)
+                raise _topic_exists_error(name, is_restored=restore is not None)
             if not topic.is_backed_up:
                 notes.add("{} was not backed up, so its last transactions may not be whole.", name)
             return {name: topic}
@@ -282,7 +297,10 @@ class Restorer:
                 selected[topic.name] = topic
         conflicts = []
         for existing in paced(state.topics.values()):
-            if _is_from(state, existing.name, source) or existing.name == self._host.audit_topic:
+            if (
+                _is_restored_from(state, existing.name, source)
+                or existing.name == self._host.audit_topic
+            ):
                 continue
             if existing.topic_id in state.restores:
                 conflicts.append(existing.name)
@@ -294,7 +312,7 @@ class Restorer:
                     "These topics are not in the point, and stay as they are: {}.", existing.name
                 )
         if conflicts:
-            raise _not_empty("topics", conflicts)
+            raise _not_empty_error("topics", conflicts)
         return selected
 
     async def _check_empty(self, topics: Sequence[TopicMetadata]) -> None:
@@ -302,15 +320,15 @@ class Restorer:
         state = self._metadata.state
         empty = (
             {topic.topic_id for topic in topics}
-            if rules_of(state) >= Level.ARCHIVE_FORMAT_2
+            if finalized_level(state) >= Level.ARCHIVE_FORMAT_2
             else set()
         )
         question = RestoringQuestion(topic_ids=empty, asks_groups=True)
         for broker_id in [*state.brokers] if empty else ():
             if not state.brokers[broker_id].fenced:
-                empty.intersection_update((await self._ask(broker_id, question)).topic_ids)
+                empty.intersection_update((await self._query_broker(broker_id, question)).topic_ids)
         if names := [topic.name for topic in topics if topic.topic_id not in empty]:
-            raise _not_empty("topics", names)
+            raise _not_empty_error("topics", names)
 
     async def _check_no_groups(self, restored_topics: Iterable[str]) -> None:
         state = self._metadata.state
@@ -321,12 +339,12 @@ class Restorer:
             return  # no topic exists in which a group could have an offset
         broker_ids = [broker.broker_id for broker in state.brokers.values() if not broker.fenced]
         question = RestoringQuestion(asks_groups=True, restored_topics=[*restored_topics])
-        responses = [await self._ask(broker_id, question) for broker_id in broker_ids]
+        responses = [await self._query_broker(broker_id, question) for broker_id in broker_ids]
         if group_ids := [shown(name) for response in responses for name in response.group_ids]:
-            raise _not_empty("groups", group_ids)
+            raise _not_empty_error("groups", group_ids)
 
-    async def _new_settings(
-        self, source: Source, request: RestoreRequest, notes: Notes
+    async def _settings_to_add(
+        self, source: RestoreSource, request: RestoreRequest, notes: Notes
     ) -> ClusterState:
         if not source.manifest.HasField("cluster_settings"):
             return ClusterState()
@@ -334,7 +352,7 @@ class Restorer:
         data = await read_location(self._store, location)
         old = await asyncio.to_thread(cluster_settings.decode, location.key, data)
         state = self._metadata.state.copy()
-        missing = partial(cluster_settings.missing, operator=request.principal)
+        missing = partial(cluster_settings.missing_settings, operator=request.principal)
         new = await Work(partial(missing, old, state, _broker_count(state), notes))
         if self._host.access_rules is None:
             if new.acls:
@@ -347,9 +365,9 @@ class Restorer:
             )
         return new
 
-    def _plan(
+    def _plan_topics(
         self,
-        source: Source,
+        source: RestoreSource,
         topics: Mapping[str, Topic],
         settings: ClusterState,
         old_defaults: Mapping[str, str],
@@ -377,14 +395,14 @@ class Restorer:
             for name, topic in paced(topics.items())
         ]
 
-    async def _join_and_pin(self, source: Source, is_download: bool) -> None:
+    async def _join_and_pin(self, source: RestoreSource, is_download: bool) -> None:
         """Join the archive, and pin the point until the restore is finished.
 
         A second pin stays if this cluster's manifests will name the objects of another cluster.
         """
         await self._maintenance.join()
         own_id, source_id = history_id(self._metadata.state), source.manifest.cluster_id
-        await pin(self._store, source.key, own_id, SEEDING)
+        await pin(self._store, source.key, own_id, SEEDING_PIN_SUFFIX)
         # The point may have expired just before it was pinned.
         kept = {point.manifest_key for point in await points_of(self._view, source_id)}
         kept.update(restore.manifest_key for restore in self._metadata.state.restores.values())
@@ -401,7 +419,9 @@ class Restorer:
         """Delete the pins of a restore. If the store refuses, a later sweep deletes them."""
         own_id = history_id(self._metadata.state)
         with contextlib.suppress(ArchiveError):
-            await self._store.delete([pin_key(key, own_id, SEEDING) for key in manifest_keys])
+            await self._store.delete(
+                [pin_key(key, own_id, SEEDING_PIN_SUFFIX) for key in manifest_keys]
+            )
 
     # ---- calls between brokers
 
@@ -415,23 +435,29 @@ class Restorer:
         response = Restoring()
         if question.asks_groups and question.topic_ids:
             await self._controller.catch_up.wait(CATCH_UP_MS)
-            response.topic_ids.extend(await Work(partial(self._empty, question.topic_ids)))
+            response.topic_ids.extend(
+                await Work(partial(self._empty_topic_ids, question.topic_ids))
+            )
         elif question.asks_groups:
             group_ids = await self._host.group_ids({*question.restored_topics})
             response.group_ids.extend(group_ids[: 10 * NAMES_MAX])
         elif not (self._outcomes and self._outcomes.delays_restore):
-            response.topic_ids.extend(await Work(partial(self._with_logs, question.topic_ids)))
+            response.topic_ids.extend(
+                await Work(partial(self._topic_ids_with_logs, question.topic_ids))
+            )
         return response.SerializeToString()
 
-    def _empty(self, topic_ids: Iterable[Uuid]) -> list[Uuid]:
+    def _empty_topic_ids(self, topic_ids: Iterable[Uuid]) -> list[Uuid]:
         def is_empty(partition: PartitionMetadata) -> bool:
             log = self._replicas.log_manager.get_log(partition.topic_id, partition.index)
             return partition.leader_id is not None and (log is None or not log.log_end_offset)
 
-        topics = filter(None, map(self._metadata.state.topics.get, self._with_logs(topic_ids)))
+        topics = filter(
+            None, map(self._metadata.state.topics.get, self._topic_ids_with_logs(topic_ids))
+        )
         return [topic.topic_id for topic in topics if all(map(is_empty, paced(topic.partitions)))]
 
-    def _with_logs(self, topic_ids: Iterable[Uuid]) -> list[Uuid]:
+    def _topic_ids_with_logs(self, topic_ids: Iterable[Uuid]) -> list[Uuid]:
         """Return the topics among `topic_ids` whose electable replicas on this broker all have
         logs.
         """
@@ -440,13 +466,13 @@ class Restorer:
             topic.topic_id
             for topic in filter(None, map(topics.get, topic_ids))
             if all(
-                self._node_id not in _electable_of(partition)
+                self._node_id not in _electable_replicas(partition)
                 or logs.get_log(partition.topic_id, partition.index)
                 for partition in paced(topic.partitions)
             )
         ]
 
-    async def _ask(self, broker_id: int, question: RestoringQuestion) -> Restoring:
+    async def _query_broker(self, broker_id: int, question: RestoringQuestion) -> Restoring:
         request = Request(restoring=question).SerializeToString()
         try:
             async with asyncio.timeout(CALL_SECONDS_MAX):
@@ -472,7 +498,7 @@ class Restorer:
                 for topic_id in self._seeder.progress.keys() - self._metadata.state.restores.keys():
                     del self._seeder.progress[topic_id]
                 pause_ms, pause_ms_max = FINISH_PAUSE_MS
-                while restores := self._to_finish():
+                while restores := self._restores_to_finish():
                     try:
                         await self._finish(restores)
                     except (ProtocolError, ArchiveError) as error:
@@ -481,7 +507,7 @@ class Restorer:
                     pause_ms = min(pause_ms + pause_ms // 4, pause_ms_max)
                 await self._changed.wait()
 
-    def _to_finish(self) -> list[Restore]:
+    def _restores_to_finish(self) -> list[Restore]:
         state = self._metadata.state
         unfenced = (broker.broker_id for broker in state.brokers.values() if not broker.fenced)
         if min(unfenced, default=None) != self._node_id:
@@ -504,7 +530,7 @@ class Restorer:
             for restore in restores
             if restore.is_download or self._view.topic(restore.topic_id)
         ]
-        awaited = await Work(partial(_electable, state, adopted))
+        awaited = await Work(partial(_electable_topics_by_broker, state, adopted))
         ready = {topic_id for topic_ids in awaited.values() for topic_id in topic_ids}
         transactions = state.topic_named(TRANSACTION_TOPIC)
         cluster_restore_ids = ready.intersection(restore.source_topic_id for restore in restores)
@@ -515,7 +541,7 @@ class Restorer:
             built: Sequence[Uuid] = ()
             with contextlib.suppress(ProtocolError):
                 built = (
-                    await self._ask(broker_id, RestoringQuestion(topic_ids=topic_ids))
+                    await self._query_broker(broker_id, RestoringQuestion(topic_ids=topic_ids))
                 ).topic_ids
             ready -= topic_ids.difference(built)
         if not ready:
@@ -531,11 +557,13 @@ class Restorer:
             await self._unpin(keys)
 
 
-def _electable_of(partition: PartitionMetadata) -> tuple[int, ...]:
+def _electable_replicas(partition: PartitionMetadata) -> tuple[int, ...]:
     return (*partition.isr, *partition.elr, *partition.last_known_elr)
 
 
-def _electable(state: ClusterState, restores: list[Restore]) -> dict[int, set[Uuid]]:
+def _electable_topics_by_broker(
+    state: ClusterState, restores: list[Restore]
+) -> dict[int, set[Uuid]]:
     """Return, for each broker, the topics of which it has a replica that can be elected.
 
     Topics with a partition that has no leader are left out.
@@ -547,7 +575,7 @@ def _electable(state: ClusterState, restores: list[Restore]) -> dict[int, set[Uu
             partition.leader_id is not None for partition in topic.partitions
         ):
             for partition in paced(topic.partitions):
-                for broker_id in _electable_of(partition):
+                for broker_id in _electable_replicas(partition):
                     awaited.setdefault(broker_id, set()).add(topic.topic_id)
     return awaited
 
@@ -561,12 +589,12 @@ def _restore_of(state: ClusterState, name: str) -> Restore | None:
     return None if topic_id is None else state.restores.get(topic_id)
 
 
-def _is_from(state: ClusterState, name: str, source: Source) -> bool:
+def _is_restored_from(state: ClusterState, name: str, source: RestoreSource) -> bool:
     restore = _restore_of(state, name)
     return restore is not None and restore.manifest_key == source.key
 
 
-def _topic_exists(name: str, *, is_restored: bool) -> ProtocolError:
+def _topic_exists_error(name: str, *, is_restored: bool) -> ProtocolError:
     if is_restored:  # such as the repeat of a command that was interrupted
         message = (
             f"the topic '{name}' exists, and an earlier restore created it: see 'ottla backup "
@@ -594,18 +622,18 @@ def _check_request(request: RestoreRequest) -> None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, fault)
 
 
-def _not_empty(kind: str, names: list[str]) -> ProtocolError:
+def _not_empty_error(kind: str, names: list[str]) -> ProtocolError:
     return ProtocolError(
         ErrorCode.INVALID_REQUEST,
         f"a restore overwrites no records and no committed offsets, and this cluster has {kind}: "
-        f"{listed(sorted(names))}; stop their clients and delete them, start a new cluster, or "
+        f"{join_names(sorted(names))}; stop their clients and delete them, start a new cluster, or "
         "restore single topics with --topic",
     )
 
 
-def _plan_of(
+def _build_plan_report(
     state: ClusterState,
-    source: Source,
+    source: RestoreSource,
     sources: Mapping[str, Topic],
     new: list[RestoredTopic],
     notes: Notes,

@@ -39,7 +39,7 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 OFFSETS_TOPIC: Final = "__consumer_offsets"
-SEEDS_MAX: Final = 4
+CONCURRENT_SEEDS_MAX: Final = 4
 """The most logs of users' topics that are downloaded at once. As many other logs are built at once.
 Each has an extent and its copy in memory.
 """
@@ -76,7 +76,7 @@ class _SourceTopic(NamedTuple):
     topic: Topic
 
 
-class Seeder:
+class RestoredLogBuilder:
     """Builds the log of each restored replica in `ReplicaLogs.unseeded`, in a task of its own."""
 
     def __init__(
@@ -97,10 +97,12 @@ class Seeder:
         self._log_config = log_config
         self._clock = clock
         self._tasks: dict[PartitionKey, asyncio.Task[None]] = {}
-        self._slots = {is_large: asyncio.Semaphore(SEEDS_MAX) for is_large in (True, False)}
+        self._slots = {
+            is_large: asyncio.Semaphore(CONCURRENT_SEEDS_MAX) for is_large in (True, False)
+        }
         self._sources: dict[str, _IndexedManifest] = {}
         """The manifests that tasks use, by key."""
-        self._reading = asyncio.Lock()
+        self._manifest_read_lock = asyncio.Lock()
         replica_logs.on_unseeded = lambda _: None  # until `run`
 
     async def run(self) -> None:
@@ -163,7 +165,7 @@ class Seeder:
         del self._tasks[key]
         if not self._tasks:
             self._sources.clear()
-        self._replica_logs.seeded(key, is_empty=not is_built)
+        self._replica_logs.on_seeded(key, is_empty=not is_built)
 
     async def _build(
         self, topic: TopicMetadata, index: int, restore: Restore, progress: ReplicaProgress
@@ -171,7 +173,9 @@ class Seeder:
         """Build the replica's log. Return False if the partition never had a record, and so needs
         no folder.
         """
-        manifest, source = await self._retried(partial(self._source, restore), progress)
+        manifest, source = await self._retry_store_request(
+            partial(self._read_source_topic, restore), progress
+        )
         if index >= len(source.partitions) or not source.partitions[index].end_offset:
             return False
         partition, is_download = source.partitions[index], restore.is_download
@@ -196,12 +200,14 @@ class Seeder:
         async with self._slots[is_download and not topic.internal]:
             seed = Seed(self._logs, self._clock, topic.name, index, topic.topic_id)
             try:
-                await _in_thread(partial(seed.begin, config, start_offset, progress.total_bytes))
+                await _run_in_thread(
+                    partial(seed.begin, config, start_offset, progress.total_bytes)
+                )
                 if is_download:
                     await self._download(seed, partition, progress)
-                await _in_thread(partial(finish, seed))
+                await _run_in_thread(partial(finish, seed))
             finally:
-                await _in_thread(seed.discard)
+                await _run_in_thread(seed.discard)
         if progress.total_bytes:
             logger.info("%s: restored %d bytes", progress.name, progress.total_bytes)
         return True
@@ -210,22 +216,24 @@ class Seeder:
         for entry in partition.extents:
             extents = [entry]
             if entry.is_page:
-                page = await self._retried(partial(read_page, self._store, entry), progress)
+                page = await self._retry_store_request(
+                    partial(read_page, self._store, entry), progress
+                )
                 extents = [*page.extents]
             for extent in extents:
                 if extent.end_offset > partition.start_offset and extent.location.size:
                     read = partial(read_location, self._store, extent.location)
-                    data = await self._retried(read, progress)
-                    await _in_thread(partial(seed.append, extent.location.key, data))
+                    data = await self._retry_store_request(read, progress)
+                    await _run_in_thread(partial(seed.append, extent.location.key, data))
                 if extent.aborted:
-                    await _in_thread(partial(seed.abort_lost, extent))
+                    await _run_in_thread(partial(seed.abort_lost, extent))
                 progress.downloaded_bytes += extent.records_bytes
                 if progress.downloaded_bytes > progress.stalled_bytes:
                     progress.error = None
 
-    async def _source(self, restore: Restore) -> _SourceTopic:
+    async def _read_source_topic(self, restore: Restore) -> _SourceTopic:
         key = restore.manifest_key
-        async with self._reading:
+        async with self._manifest_read_lock:
             if key not in self._sources:
                 manifest = await read_message(self._store, Manifest, key)
                 self._sources[key] = _IndexedManifest(
@@ -236,7 +244,9 @@ class Seeder:
             raise DamagedObject(key, "lacks the topic")
         return _SourceTopic(manifest, topics[restore.source_topic_id])
 
-    async def _retried(self, request: Callable[[], Awaitable[T]], progress: ReplicaProgress) -> T:
+    async def _retry_store_request(
+        self, request: Callable[[], Awaitable[T]], progress: ReplicaProgress
+    ) -> T:
         """Repeat a request while the store is down."""
         backoff = Backoff(*STORE_PAUSE_MS)
         previous_error = progress.error
@@ -262,7 +272,7 @@ def records_bytes(partition: Partition) -> int:
     return sum(extent.records_bytes for extent in partition.extents)
 
 
-async def _in_thread(work: Callable[[], None]) -> None:
+async def _run_in_thread(work: Callable[[], None]) -> None:
     """Run `work` in a thread.
 
     A cancellation waits for the thread, which must not write into a folder that is being removed.

@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
-from broker.archive.uploads.extent_copy import ExtentCopy, Pauses
+from broker.archive.uploads.extent_copy import ExtentCopy, UploadThrottle
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import BatchHeader, iter_headers
 from storage.archive.manifests import read_location, read_page
@@ -23,7 +23,7 @@ from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.damage.log_damage import NotRepaired
 from storage.errors import DamagedBatch
 from storage.generated.archive_pb2 import Extent, Partition
-from storage.lookups import when_cached
+from storage.lookups import run_lookup
 from storage.process.slicing import Work, paced
 
 if TYPE_CHECKING:
@@ -51,12 +51,12 @@ async def first_difference(
     and OSError.
     """
     try:
-        extent = _last_reached(entries, log)
+        extent = _last_overlapping_extent(entries, log)
         if extent is not None and extent.is_page:
-            extent = _last_reached((await read_page(store, extent)).extents, log)
+            extent = _last_overlapping_extent((await read_page(store, extent)).extents, log)
         if extent is None:
             return None
-        local, crc = await _read(reader, log, extent)
+        local, crc = await _read_local_batches(reader, log, extent)
         if not local or (len(local), crc) == (extent.location.size, extent.location.crc32c):
             return None
         archived = await read_location(store, extent.location)
@@ -64,7 +64,9 @@ async def first_difference(
         return None
 
     def compare() -> int | None:
-        local_headers = [header for _, header in paced(iter_headers(local)) if _is_original(header)]
+        local_headers = [
+            header for _, header in paced(iter_headers(local)) if _is_uncompacted(header)
+        ]
         for _, header in paced(iter_headers(archived)):
             index = bisect_right(
                 local_headers, header.base_offset, key=lambda batch: batch.next_offset
@@ -74,19 +76,19 @@ async def first_difference(
                     header.base_offset,
                     header.crc,
                 )
-                if _is_original(header) and not is_same:
+                if _is_uncompacted(header) and not is_same:
                     return min(header.base_offset, local_headers[index].base_offset)
         return None
 
     return await Work(compare)
 
 
-def _is_original(header: BatchHeader) -> bool:
+def _is_uncompacted(header: BatchHeader) -> bool:
     has_all_records = header.record_count == header.last_offset_delta + 1
     return has_all_records and header.delete_horizon_ms is None
 
 
-def _last_reached(entries: Iterable[Extent], log: Log) -> Extent | None:
+def _last_overlapping_extent(entries: Iterable[Extent], log: Log) -> Extent | None:
     start, end = log.log_start_offset, log.log_end_offset
     shared = [
         extent for extent in entries if max(extent.base_offset, start) < min(extent.end_offset, end)
@@ -94,7 +96,7 @@ def _last_reached(entries: Iterable[Extent], log: Log) -> Extent | None:
     return shared[-1] if shared else None
 
 
-async def _read(reader: SliceReader, log: Log, extent: Extent) -> _LocalBatches:
+async def _read_local_batches(reader: SliceReader, log: Log, extent: Extent) -> _LocalBatches:
     """Return the log's checked batches within the offsets of `extent`, and their CRC."""
     truncations = log.truncations
 
@@ -107,12 +109,12 @@ async def _read(reader: SliceReader, log: Log, extent: Extent) -> _LocalBatches:
     while offset < extent.end_offset and size < EXTENT_BYTES_MAX:
         within = partial(log.read, offset, EXTENT_BYTES_MAX, end_offset=extent.end_offset)
         across = partial(log.read, offset, 1, end_offset=log.log_end_offset)
-        if (log_slice := await when_cached(within, 0) or await when_cached(across, 0)) is None:
+        if (log_slice := await run_lookup(within, 0) or await run_lookup(across, 0)) is None:
             break
         slices.append(log_slice)
         offset, size = log_slice.end_offset, size + log_slice.size
     batches = memoryview(bytearray(size))
-    copy = ExtentCopy(slices, batches, reader, Pauses(log.clock, 0), check_unchanged)
+    copy = ExtentCopy(slices, batches, reader, UploadThrottle(log.clock, 0), check_unchanged)
     return _LocalBatches(batches, await Work(copy.run))
 
 
@@ -123,7 +125,7 @@ class _PendingComparison(NamedTuple):
     leader_epoch: int
 
 
-class Comparisons:
+class LogComparisons:
     """Compares logs in the background, for retention that cannot wait for the next manifest."""
 
     def __init__(self, store: Store, reader: SliceReader) -> None:

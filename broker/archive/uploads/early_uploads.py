@@ -14,7 +14,7 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from broker.archive.cuts import Position
+from broker.archive.cuts import LeaderOffsets
 from broker.archive.uploads import planning, uploader
 from broker.archive.view import ArchiveView
 from broker.generated import archiving_pb2 as pb
@@ -31,21 +31,21 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-BYTES_MIN: Final = 48 * 1024 * 1024
+EARLY_UPLOAD_BYTES_MIN: Final = 48 * 1024 * 1024
 """The smallest early upload. This size nearly fills an object of a bucket, and so adds few
 requests.
 """
-CHECK_MS: Final = 250
-READS_AT_ONCE: Final = 8
+CHECK_INTERVAL_MS: Final = 250
+CONCURRENT_READS_MAX: Final = 8
 UPLOAD_MS_MAX: Final = 2_000
 """The longest duration of an early upload, without its pauses. A request of the coordinator waits
 for an early upload.
 """
-SLOW_SHARE: Final = 3
+SLOW_UPLOAD_DIVISOR: Final = 3
 """An early upload is spread over the time in which its batches arrived, divided by this number."""
 
 
-class _Uploaded(NamedTuple):
+class _UploadedPrefix(NamedTuple):
     """The part of a partition that is uploaded before the coordinator's request."""
 
     first: pb.Range
@@ -56,7 +56,7 @@ class _Uploaded(NamedTuple):
 class _EarlyPlan(NamedTuple):
     """What an early upload would cover."""
 
-    starts: list[_Uploaded]
+    starts: list[_UploadedPrefix]
     """The uploaded part that each range continues."""
     estimated_bytes: int
 
@@ -97,7 +97,7 @@ class EarlyUploads:
         self._clock = clock
         self._lag_ms_max = lag_ms_max
         self._generation = 0
-        self._uploaded: dict[PartitionKey, _Uploaded] = {}
+        self._uploaded: dict[PartitionKey, _UploadedPrefix] = {}
         self._ends_ms: int | None = None
         """Until when early uploads may begin. None after a cut, or after a failure."""
         self._began_ms = clock.now_ms()
@@ -111,13 +111,13 @@ class EarlyUploads:
         """Upload early whenever enough new bytes have arrived, until cancelled."""
         checked_bytes = 0
         while True:
-            await asyncio.sleep(CHECK_MS / 1000)
+            await asyncio.sleep(CHECK_INTERVAL_MS / 1000)
             if self._ends_ms is None or self._clock.now_ms() > self._ends_ms:
                 continue
             if not self._view.is_owned:
                 continue
             received = sum(topic.bytes_in for topic in self._replicas.traffic.values())
-            if received - checked_bytes < BYTES_MIN // 4:
+            if received - checked_bytes < EARLY_UPLOAD_BYTES_MIN // 4:
                 continue
             checked_bytes = received
             self._idle.clear()
@@ -148,20 +148,23 @@ class EarlyUploads:
             return await self._uploader.serve(request)
         upload.slow_ms = min(upload.slow_ms, self._slow_ms)
         starts = await Work(
-            lambda: [_skip(upload_range, uploaded) for upload_range in paced(upload.ranges)]
+            lambda: [
+                _skip_uploaded_prefix(upload_range, uploaded)
+                for upload_range in paced(upload.ranges)
+            ]
         )
         response = await self._uploader.upload(upload)
 
         def join_all() -> None:
             for start, result in paced(zip(starts, response.results, strict=False)):
                 if start is not None and _has_succeeded(result):
-                    _extend(start, result)
+                    _extend_prefix(start, result)
                     result.partition = start.partition.SerializeToString()
 
         await Work(join_all)
         return response.SerializeToString()
 
-    async def _are_stored(self, uploaded: Iterable[_Uploaded]) -> bool:
+    async def _are_stored(self, uploaded: Iterable[_UploadedPrefix]) -> bool:
         """Return whether each object still exists, up to its last byte.
 
         An operator may have replaced the archive with a copy that has all restore points, but not
@@ -179,7 +182,7 @@ class EarlyUploads:
 
         await Work(note_sizes)
         reads = (self._view.store.get(key, size - 1, 1) for key, size in sizes.items())
-        while concurrent_reads := [*islice(reads, READS_AT_ONCE)]:
+        while concurrent_reads := [*islice(reads, CONCURRENT_READS_MAX)]:
             for last_byte in await asyncio.gather(*concurrent_reads, return_exceptions=True):
                 if not last_byte or isinstance(last_byte, BaseException):
                     logger.warning(
@@ -197,27 +200,27 @@ class EarlyUploads:
         # A new manifest replaces `self._uploaded`, and so discards what this call adds.
         upload, uploaded = pb.Upload(generation=self._generation), self._uploaded
         starts, size = await Work(partial(self._plan, upload, uploaded))
-        if size < BYTES_MIN or self._ends_ms is None:
+        if size < EARLY_UPLOAD_BYTES_MIN or self._ends_ms is None:
             return
         before_ms, self._began_ms = self._began_ms, self._clock.now_ms()
         arrival_ms = min(self._began_ms - before_ms, self._lag_ms_max // 2)
-        upload.slow_ms = self._slow_ms = arrival_ms // SLOW_SHARE
+        upload.slow_ms = self._slow_ms = arrival_ms // SLOW_UPLOAD_DIVISOR
         upload.duration_ms_max = upload.slow_ms + UPLOAD_MS_MAX
         response = await self._uploader.upload(upload, is_early=True)
         for start, result in zip(starts, response.results, strict=False):
             if _has_succeeded(result):
-                _extend(start, result)
+                _extend_prefix(start, result)
                 uploaded[start.first.topic_id, start.first.index] = start
 
-    def _plan(self, upload: pb.Upload, uploaded: dict[PartitionKey, _Uploaded]) -> _EarlyPlan:
+    def _plan(self, upload: pb.Upload, uploaded: dict[PartitionKey, _UploadedPrefix]) -> _EarlyPlan:
         """Add the ranges of busy partitions to `upload`."""
         starts, total = [], 0
         for partition in paced(self._replicas.partitions):
             with contextlib.suppress(ProtocolError):
-                if (upload_range := self._predict(partition)) is None:
+                if (upload_range := self._predict_range(partition)) is None:
                     continue
                 offset = upload_range.archived_offset
-                start = _skip(upload_range, uploaded) or _Uploaded(
+                start = _skip_uploaded_prefix(upload_range, uploaded) or _UploadedPrefix(
                     upload_range, ArchivedPartition(start_offset=offset, end_offset=offset)
                 )
                 size = uploader.estimate_bytes(partition.usable_log, upload_range)
@@ -227,7 +230,7 @@ class EarlyUploads:
                     total += size
         return _EarlyPlan(starts, total)
 
-    def _predict(self, partition: Partition) -> pb.Range | None:
+    def _predict_range(self, partition: Partition) -> pb.Range | None:
         """Return the range that the coordinator would request now.
 
         Returns None if the coordinator may request the whole log, or nothing.
@@ -244,7 +247,7 @@ class EarlyUploads:
             archived = topic.partitions[partition.index]
         if not log.log_start_offset <= archived.end_offset < partition.high_watermark:
             return None
-        position = Position(
+        position = LeaderOffsets(
             leader_id=partition.machine.node_id,
             leader_epoch=partition.leader_epoch,
             start_offset=log.log_start_offset,
@@ -258,13 +261,15 @@ class EarlyUploads:
         return upload_range
 
 
-def _skip(upload_range: pb.Range, uploaded: dict[PartitionKey, _Uploaded]) -> _Uploaded | None:
+def _skip_uploaded_prefix(
+    upload_range: pb.Range, uploaded: dict[PartitionKey, _UploadedPrefix]
+) -> _UploadedPrefix | None:
     """Return the uploaded start of `upload_range`, and shorten the range to the rest.
 
     Returns None if its start is not uploaded.
     """
     start = uploaded.get((upload_range.topic_id, upload_range.index))
-    if start is None or _premises(start.first) != _premises(upload_range):
+    if start is None or _range_inputs(start.first) != _range_inputs(upload_range):
         return None
     if not start.partition.extents or start.partition.end_offset > upload_range.to_offset:
         return None
@@ -275,7 +280,7 @@ def _skip(upload_range: pb.Range, uploaded: dict[PartitionKey, _Uploaded]) -> _U
     return start
 
 
-def _premises(upload_range: pb.Range) -> _RangeInputs:
+def _range_inputs(upload_range: pb.Range) -> _RangeInputs:
     compared = (
         upload_range.archived_leader_epoch
         if upload_range.HasField("archived_leader_epoch")
@@ -294,6 +299,6 @@ def _has_succeeded(result: pb.RangeResult) -> bool:
     return not (result.error or result.HasField("diverged_offset"))
 
 
-def _extend(start: _Uploaded, result: pb.RangeResult) -> None:
+def _extend_prefix(start: _UploadedPrefix, result: pb.RangeResult) -> None:
     rest = ArchivedPartition.FromString(result.partition)
     planning.add_uploaded(start.partition, start.first, rest, timestamp_ms=0)

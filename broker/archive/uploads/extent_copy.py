@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Final
 from crc32c import crc32c
 
 from ottla.core.clock import Clock
-from storage.process.slicing import FREE_STEPS, pause, wait
+from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, pause, wait
 from storage.segments.checking import SliceCheck
-from storage.segments.slices import LogSlice, TargetedSlice
+from storage.segments.slices import LogSlice, ReadIntoSlice
 from storage.vfs import read_cached_into
 
 if TYPE_CHECKING:
@@ -22,13 +22,13 @@ STEP_BYTES: Final = 128 * 1024
 """A slow upload pauses after this many bytes. Copying a whole extent at once would delay producers
 by 15 ms.
 """
-STEPS_AT_ONCE: Final = 4
+UNTHROTTLED_STEPS: Final = 4
 """How many steps an upload without pauses copies at once. They still fit into the CPU's cache."""
 PAUSE_MS_MIN: Final = 2
 PAUSE_MS_MAX: Final = 20
 
 
-class Pauses:
+class UploadThrottle:
     """Spreads the work of an upload over `slow_ms`.
 
     There are no pauses after that time, and none if a pause would be shorter than PAUSE_MS_MIN.
@@ -48,7 +48,7 @@ class Pauses:
             self.end()
 
     @property
-    def are_on(self) -> bool:
+    def is_throttling(self) -> bool:
         return self._clock.now_ms() < self._ends_ms
 
     def end(self) -> None:
@@ -58,7 +58,7 @@ class Pauses:
         """Return the seconds to pause after copying `size` more bytes. The result is usually 0."""
         before, self._bytes = self._bytes, self._bytes + size
         steps = self._bytes // STEP_BYTES - before // STEP_BYTES
-        return steps * self._pause_ms / 1000 if steps and self.are_on else 0
+        return steps * self._pause_ms / 1000 if steps and self.is_throttling else 0
 
 
 class ExtentCopy:
@@ -75,7 +75,7 @@ class ExtentCopy:
         slices: Iterable[LogSlice],
         target: memoryview,
         reader: SliceReader,
-        pauses: Pauses,
+        pauses: UploadThrottle,
         check_leader: Callable[[], object],
     ) -> None:
         self.offset = 0
@@ -101,7 +101,7 @@ class ExtentCopy:
     def _copy(self, log_slice: LogSlice, target: memoryview, crc: int) -> int:
         check, read_end, end = SliceCheck(log_slice), 0, 0
         while (start := end) < len(target):
-            end = start + STEP_BYTES * (1 if self._pauses.are_on else STEPS_AT_ONCE)
+            end = start + STEP_BYTES * (1 if self._pauses.is_throttling else UNTHROTTLED_STEPS)
             if start == read_end:
                 read_end += self._read(log_slice, target[start:], start, end - start)
                 self._check_leader()
@@ -109,11 +109,11 @@ class ExtentCopy:
             crc = crc32c(target[start:end], crc, gil_release_mode=0)
             while not check.is_done and check.checked_bytes + check.piece_bytes <= end:
                 check.add(target[check.checked_bytes :][: check.piece_bytes])
-                pause(FREE_STEPS)
+                pause(STEPS_BEFORE_FIRST_PAUSE)
             if seconds := self._pauses.after(end - start):
                 wait(asyncio.sleep(seconds))
             else:
-                pause(FREE_STEPS)
+                pause(STEPS_BEFORE_FIRST_PAUSE)
         return crc
 
     def _read(self, log_slice: LogSlice, rest: memoryview, start: int, size: int) -> int:
@@ -125,7 +125,7 @@ class ExtentCopy:
             if count := read_cached_into(log_slice.file, rest[:size], log_slice.position + start):
                 return count
         try:
-            wait(self._read_in_thread(TargetedSlice(log_slice, rest, start)))
+            wait(self._read_in_thread(ReadIntoSlice(log_slice, rest, start)))
         except OSError:
             wait(self._read_in_thread(log_slice))  # reports a short file or a bad sector as damage
             raise

@@ -13,13 +13,13 @@ from itertools import takewhile
 from operator import attrgetter
 from typing import Final
 
-from broker.archive.cuts import Position
+from broker.archive.cuts import LeaderOffsets
 from broker.archive.uploads.uploader import SMALL_EXTENT_BYTES
 from broker.generated.archiving_pb2 import Range
 from storage.archive.packing import PAGE_EXTENTS, note_first_aborted
 from storage.config import LogConfig
 from storage.generated.archive_pb2 import Extent, Manifest, Partition
-from storage.log.retention import SegmentAge, decide_deletable
+from storage.log.retention import SegmentAge, count_deletable_segments
 from storage.process.slicing import paced
 
 DAY_MS: Final = 86_400_000
@@ -30,7 +30,7 @@ REWRITE_SLACK_BYTES: Final = 1024 * 1024
 _END_OFFSET: Final = attrgetter("end_offset")
 
 
-def successor(manifest: Manifest) -> Manifest:
+def next_manifest(manifest: Manifest) -> Manifest:
     """Return the next manifest, with the same points and without topics."""
     return Manifest(
         generation=manifest.generation + 1,
@@ -42,7 +42,7 @@ def successor(manifest: Manifest) -> Manifest:
     )
 
 
-def raise_start(partition: Partition, offset: int) -> None:
+def raise_start_offset(partition: Partition, offset: int) -> None:
     """Drop the records below `offset`. An offset at or below the start changes nothing."""
     if offset <= partition.start_offset:
         return
@@ -70,7 +70,7 @@ def apply_retention(
     if not config.deletes or not partition.extents:
         return
     extents = partition.extents if config.retention_bytes is not None else partition.extents[:64]
-    count = decide_deletable(
+    count = count_deletable_segments(
         [
             SegmentAge(
                 extent.records_bytes, extent.end_offset, node_time(extent.retention_timestamp_ms)
@@ -83,28 +83,28 @@ def apply_retention(
         high_watermark=partition.end_offset,
     )
     if count:
-        raise_start(partition, extents[count - 1].end_offset)
+        raise_start_offset(partition, extents[count - 1].end_offset)
 
 
-def is_at(partition: Partition, position: Position) -> bool:
+def is_caught_up(partition: Partition, position: LeaderOffsets) -> bool:
     """Return whether the archive has exactly the leader's committed records."""
     is_compared = not partition.epochs or partition.compared_leader_epoch == position.leader_epoch
     return is_compared and partition.end_offset == position.high_watermark
 
 
 def next_range(
-    partition: Partition, position: Position, *, compacts: bool, timestamp_ms: int
+    partition: Partition, position: LeaderOffsets, *, compacts: bool, timestamp_ms: int
 ) -> Range | None:
     """Return the range that the leader has to upload, or None if there is nothing to upload.
 
     The caller sets the range's topic id and index.
     """
     is_whole = compacts and _is_rewrite_due(partition, position, timestamp_ms)
-    if is_at(partition, position) and not is_whole:
+    if is_caught_up(partition, position) and not is_whole:
         return None
     upload_range = Range(
         leader_epoch=position.leader_epoch,
-        from_offset=partition.start_offset if is_whole else _merged_from(partition),
+        from_offset=partition.start_offset if is_whole else _merge_start_offset(partition),
         to_offset=position.high_watermark,
         archived_offset=partition.end_offset,
         is_whole=is_whole,
@@ -119,7 +119,7 @@ def next_range(
     return upload_range
 
 
-def _is_rewrite_due(partition: Partition, position: Position, timestamp_ms: int) -> bool:
+def _is_rewrite_due(partition: Partition, position: LeaderOffsets, timestamp_ms: int) -> bool:
     """Return whether the log should be uploaded whole, so that the archive follows
     its compaction.
     """
@@ -133,7 +133,7 @@ def _is_rewrite_due(partition: Partition, position: Position, timestamp_ms: int)
     return size > 2 * position.size + REWRITE_SLACK_BYTES
 
 
-def _merged_from(partition: Partition) -> int:
+def _merge_start_offset(partition: Partition) -> int:
     """Return the offset from which small extents are uploaded again.
 
     An extent is merged only with at least as many newer bytes. A byte is therefore uploaded a few
@@ -151,7 +151,7 @@ def _merged_from(partition: Partition) -> int:
     return offset if count >= MERGED_EXTENTS_MIN else partition.end_offset
 
 
-def long_partitions(manifest: Manifest) -> list[Partition]:
+def partitions_due_for_paging(manifest: Manifest) -> list[Partition]:
     """Return the partitions that may have enough extents for a page."""
     return [
         partition
@@ -161,7 +161,7 @@ def long_partitions(manifest: Manifest) -> list[Partition]:
     ]
 
 
-def open_extents(partition: Partition) -> int:
+def count_mergeable_extents(partition: Partition) -> int:
     """Return how many extents at the end may still be merged, at most PAGE_EXTENTS."""
     last = reversed(partition.extents[-PAGE_EXTENTS:])
     return len([*takewhile(lambda extent: extent.records_bytes < SMALL_EXTENT_BYTES, last)])

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from broker.archive.cuts import REFILLING
 from broker.archive.uploads.continuity import first_difference
-from broker.archive.uploads.extent_copy import ExtentCopy, Pauses
+from broker.archive.uploads.extent_copy import ExtentCopy, UploadThrottle
 from broker.generated import archiving_pb2 as pb
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
@@ -26,7 +26,7 @@ from storage.errors import DamagedBatch
 from storage.failing_work import Task
 from storage.generated.archive_pb2 import Extent
 from storage.generated.archive_pb2 import Partition as ArchivedPartition
-from storage.lookups import when_cached
+from storage.lookups import run_lookup
 from storage.process.slicing import ITEMS_PER_TURN, Work, paced
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ SMALL_EXTENT_BYTES: Final = 1024 * 1024
 """An extent below this size is soon merged with others. Small extents are stored in separate
 objects, which can be deleted after the merge.
 """
-OWN_OBJECT_BYTES: Final = 16 * 1024 * 1024
+SINGLE_TOPIC_OBJECT_BYTES: Final = 16 * 1024 * 1024
 """An object of this size ends with its topic, so that retention frees it as a whole."""
 REPAIR_WAIT_MS: Final = 250
 """How long the other partitions of an upload wait for the repair of one partition."""
@@ -50,7 +50,7 @@ class Replicas(Protocol):
     def partition_by_id(self, topic_id: Uuid, index: int) -> Partition: ...
 
 
-class Commits(Protocol):
+class CommitHolder(Protocol):
     """The part of the transaction coordinator's `CommitHold` that the uploader uses."""
 
     async def hold(self, token: Hashable) -> dict[int, int]: ...
@@ -68,14 +68,14 @@ class Uploader:
     """Serves one upload at a time, with at most four objects in memory.
 
     `new_key` returns a new key for the objects of a generation. `check_store` raises ArchiveError
-    unless this broker sees the same archive as the coordinator. `refill` is `Refills.begin_late`.
+    unless this broker sees the same archive as the coordinator. `refill` is `Refills.begin_late_refill`.
     """
 
     def __init__(
         self,
         store: Store,
         replicas: Replicas,
-        commits: Commits,
+        commits: CommitHolder,
         reader: SliceReader,
         clock: Clock,
         new_key: Callable[[int], str],
@@ -91,8 +91,8 @@ class Uploader:
         self._check_store = check_store
         self._refill = refill
         self._is_uploading = False
-        self._spare = SpareBuffers()
-        self._pauses = Pauses(clock, 0)
+        self._spare_buffers = SpareBuffers()
+        self._pauses = UploadThrottle(clock, 0)
 
     async def serve(self, request: pb.Request) -> bytes:
         """Serve a request of the archive coordinator, and return the response. Raises
@@ -115,7 +115,7 @@ class Uploader:
                 return (await self.upload(request.upload)).SerializeToString()
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "this broker does not know the request")
 
-    def _led(self, topic_id: Uuid, index: int, leader_epoch: int) -> Partition:
+    def _leader_partition(self, topic_id: Uuid, index: int, leader_epoch: int) -> Partition:
         partition = self._replicas.partition_by_id(topic_id, index)
         partition.serving.check_leader(leader_epoch)
         return partition
@@ -131,7 +131,7 @@ class Uploader:
                     if log.facts.is_refilling and partition.leader_epoch == leader_epoch:
                         high_watermark, start_offset = REFILLING, log.log_start_offset
                     partition.serving.check_leader(leader_epoch)
-                    if _is_settled(partition):
+                    if _is_high_watermark_current(partition):
                         high_watermark = partition.high_watermark
                         start_offset = min(log.deleted_below, high_watermark)
                         size = log.size_bytes if log.config.compacts else 0
@@ -155,9 +155,12 @@ class Uploader:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "an earlier upload is under way")
         self._is_uploading = True
         ends_ms = self._clock.now_ms() + request.duration_ms_max
-        self._pauses = Pauses(self._clock, request.slow_ms)
+        self._pauses = UploadThrottle(self._clock, request.slow_ms)
         new_key = partial(self._new_key, request.generation)
-        small, large = Packer(self._store, new_key), Packer(self._store, new_key, self._spare)
+        small, large = (
+            Packer(self._store, new_key),
+            Packer(self._store, new_key, self._spare_buffers),
+        )
         packers = _Packers(small=large if is_early else small, large=large)
         response, topic_id = pb.Uploaded(), b""
         try:
@@ -167,10 +170,10 @@ class Uploader:
             for number, wanted in enumerate(request.ranges):
                 if number and self._clock.now_ms() >= ends_ms:
                     break
-                if wanted.topic_id != topic_id and large.size >= OWN_OBJECT_BYTES:
+                if wanted.topic_id != topic_id and large.size >= SINGLE_TOPIC_OBJECT_BYTES:
                     await large.end_object()
                 topic_id = wanted.topic_id
-                response.results.append(await self._try_range(wanted, packers, ends_ms))
+                response.results.append(await self._try_upload_range(wanted, packers, ends_ms))
                 if number % (ITEMS_PER_TURN // 10) == 0:
                     await asyncio.sleep(0)
             await small.end_object()
@@ -188,17 +191,21 @@ class Uploader:
         size = 0
         for wanted in paced(request.ranges):
             with contextlib.suppress(ProtocolError):
-                log = self._led(wanted.topic_id, wanted.index, wanted.leader_epoch).usable_log
+                log = self._leader_partition(
+                    wanted.topic_id, wanted.index, wanted.leader_epoch
+                ).usable_log
                 size += estimate_bytes(log, wanted)
         return size
 
-    async def _try_range(self, wanted: pb.Range, packers: _Packers, ends_ms: int) -> pb.RangeResult:
+    async def _try_upload_range(
+        self, wanted: pb.Range, packers: _Packers, ends_ms: int
+    ) -> pb.RangeResult:
         try:
-            partition = self._led(wanted.topic_id, wanted.index, wanted.leader_epoch)
+            partition = self._leader_partition(wanted.topic_id, wanted.index, wanted.leader_epoch)
             log = partition.usable_log
         except ProtocolError as error:
             return pb.RangeResult(error=error.message or error.code.name)
-        result = await self._result_of(partition, log, wanted, packers, ends_ms)
+        result = await self._check_and_upload(partition, log, wanted, packers, ends_ms)
         if result.error:
             log.directory.failing_work.note_failure(
                 Task.UPLOAD,
@@ -211,7 +218,7 @@ class Uploader:
             log.directory.failing_work.note_success(Task.UPLOAD, log)
         return result
 
-    async def _result_of(
+    async def _check_and_upload(
         self,
         partition: Partition,
         log: Log,
@@ -230,7 +237,9 @@ class Uploader:
                 offset = await first_difference(self._store, self._reader, log, last)
                 partition.serving.check_leader(wanted.leader_epoch)
             if offset is not None:
-                opened = await when_cached(partial(_uncommitted_at, log, offset), REPAIR_WAIT_MS)
+                opened = await run_lookup(
+                    partial(_transactions_open_at, log, offset), REPAIR_WAIT_MS
+                )
                 return pb.RangeResult(diverged_offset=offset, partition=opened.SerializeToString())
             try:
                 uploaded = await self._upload_range(log, wanted, packers, ends_ms)
@@ -247,7 +256,7 @@ class Uploader:
         self, log: Log, wanted: pb.Range, packers: _Packers, ends_ms: int
     ) -> ArchivedPartition:
         began_ms, segments = self._clock.now_ms(), [*log.segments] if wanted.is_whole else []
-        offset = wanted.from_offset if _may_repeat(log, wanted) else wanted.archived_offset
+        offset = wanted.from_offset if _may_upload_again(log, wanted) else wanted.archived_offset
         # Records that were deleted before their upload may have ended transactions.
         start_offset = log.log_start_offset
         has_gap = start_offset > wanted.archived_offset
@@ -255,7 +264,9 @@ class Uploader:
         known_offset = 0 if wanted.is_whole else wanted.archived_offset
         scanner = Scanner(offset, known_offset, known.open_transactions)
         # A truncation needs another leader epoch.
-        check_leader = partial(self._led, wanted.topic_id, wanted.index, wanted.leader_epoch)
+        check_leader = partial(
+            self._leader_partition, wanted.topic_id, wanted.index, wanted.leader_epoch
+        )
         damaged_offset = None
         while slices := await self._find_extent(
             log, wanted, max(scanner.partition.end_offset, start_offset)
@@ -294,9 +305,9 @@ class Uploader:
         slices: list[LogSlice] = []
         size = 0
         while size < EXTENT_BYTES_MAX // 2:
-            find = partial(self._find, log, wanted, offset, size)
+            find = partial(self._find_slice, log, wanted, offset, size)
             try:
-                log_slice = await when_cached(find, REPAIR_WAIT_MS)
+                log_slice = await run_lookup(find, REPAIR_WAIT_MS)
             except NotRepaired:
                 if wanted.is_whole or offset <= max(wanted.archived_offset, log.log_start_offset):
                     raise
@@ -307,9 +318,9 @@ class Uploader:
             offset, size = log_slice.end_offset, size + log_slice.size
         return slices
 
-    def _find(self, log: Log, wanted: pb.Range, offset: int, size: int) -> LogSlice | None:
-        partition = self._led(wanted.topic_id, wanted.index, wanted.leader_epoch)
-        if offset < wanted.archived_offset and not _may_repeat(log, wanted):
+    def _find_slice(self, log: Log, wanted: pb.Range, offset: int, size: int) -> LogSlice | None:
+        partition = self._leader_partition(wanted.topic_id, wanted.index, wanted.leader_epoch)
+        if offset < wanted.archived_offset and not _may_upload_again(log, wanted):
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "it changed during its upload")
         return log.read(
             offset,
@@ -331,7 +342,7 @@ def estimate_bytes(log: Log, wanted: pb.Range) -> int:
     return size
 
 
-def _is_settled(partition: Partition) -> bool:
+def _is_high_watermark_current(partition: Partition) -> bool:
     """Return whether the high watermark covers all committed records, including the markers of
     transactions that ended while the topic was deleted. Missed markers are written first.
     """
@@ -348,7 +359,7 @@ def _has_lost_archived_records(log: Log, wanted: pb.Range) -> bool:
     return first_offset < min(wanted.archived_offset, log.log_start_offset)
 
 
-def _may_repeat(log: Log, wanted: pb.Range) -> bool:
+def _may_upload_again(log: Log, wanted: pb.Range) -> bool:
     """Return whether the log can replace the archive's extents from `from_offset` on.
 
     A part of a compacted log cannot, because it may lack the tombstone for a record in an earlier
@@ -369,7 +380,7 @@ def _may_repeat(log: Log, wanted: pb.Range) -> bool:
     return wanted.from_offset >= log.log_start_offset
 
 
-def _uncommitted_at(log: Log, offset: int) -> ArchivedPartition:
+def _transactions_open_at(log: Log, offset: int) -> ArchivedPartition:
     """Return the transactions that begin below `offset`, and are still open or are aborted at or
     after `offset`.
     """

@@ -77,12 +77,12 @@ class Group(ABC):
     # ---- offsets
 
     @abstractmethod
-    def check_committer(
+    def check_offset_commit(
         self, request: CommitRequest, now_ms: int, *, is_transactional: bool
     ) -> None:
         """Check a commit, and extend the session; offsets.py lists the errors."""
 
-    def check_reader(self, member_id: str | None, member_epoch: int) -> None:  # noqa: B027
+    def check_offset_fetch(self, member_id: str | None, member_epoch: int) -> None:  # noqa: B027
         """Check that a member that reads offsets uses its current epoch (KIP-848)."""
 
     @abstractmethod
@@ -116,7 +116,7 @@ class Group(ABC):
     # ---- deletion and tools
 
     @property
-    def has_outside_state(self) -> bool:
+    def has_share_state(self) -> bool:
         """Whether the share coordinator must delete states before the group can be deleted."""
         return False
 

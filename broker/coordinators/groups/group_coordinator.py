@@ -19,7 +19,7 @@ from broker.control.metadata_cache import MetadataDelta
 from broker.coordinators.groups.kind import KindRequest, ResultT, TopicsView
 from broker.coordinators.groups.machine import GroupMachine
 from broker.coordinators.groups.records import KEYS_WITH_HISTORY
-from broker.coordinators.groups.refusals import Decide, proven
+from broker.coordinators.groups.refusals import Decide, with_leadership_proof
 from broker.coordinators.groups.requests import (
     CommitRequest,
     FetchedOffset,
@@ -34,11 +34,11 @@ from broker.coordinators.groups.requests import (
     SyncResult,
 )
 from broker.coordinators.groups.settings import GroupSettings
-from broker.coordinators.groups.stored import Record, fit_a_record
+from broker.coordinators.groups.stored import Record, all_fit_in_record
 from broker.coordinators.runtime.internal_topic import TOPIC, InternalTopic, TopicCreator
 from broker.coordinators.runtime.machine import Ticket, Turn
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
-from broker.coordinators.runtime.responses import refusal
+from broker.coordinators.runtime.responses import failed_future
 from broker.coordinators.runtime.router import Router
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.runtime.shard import ShardLimits
@@ -71,7 +71,7 @@ class Metadata(MetadataSource, Protocol):
     def subscribe(self, listener: Callable[[MetadataDelta], None]) -> Callable[[], None]: ...
 
 
-class OutsideState(Protocol):
+class ShareStateManager(Protocol):
     """Manages the state that groups have at the share coordinator."""
 
     def delete(
@@ -97,7 +97,7 @@ class GroupCoordinator:
         *,
         node_id: int | None = None,
     ) -> None:
-        self.outside_state: OutsideState | None = None
+        self.share_state_manager: ShareStateManager | None = None
         """The manager of the groups' state at the share coordinator. The owner of share groups sets
         it.
         """
@@ -145,10 +145,10 @@ class GroupCoordinator:
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self.runtime.run())
-                tasks.create_task(self._tidy())
+                tasks.create_task(self._clean_up_periodically())
         finally:
-            if self.outside_state is not None:
-                self.outside_state.cancel_jobs(lambda group_id: True)
+            if self.share_state_manager is not None:
+                self.share_state_manager.cancel_jobs(lambda group_id: True)
 
     # ---- where a group lives
 
@@ -177,19 +177,19 @@ class GroupCoordinator:
         `decide_join`, in this order.
         """
         if not request.group_id:
-            return refusal(ErrorCode.INVALID_GROUP_ID, "the group id is empty")
+            return failed_future(ErrorCode.INVALID_GROUP_ID, "the group id is empty")
         settings = self._settings
         timeout_ms = request.session_timeout_ms
         if not settings.min_session_timeout_ms <= timeout_ms <= settings.max_session_timeout_ms:
-            return refusal(
+            return failed_future(
                 ErrorCode.INVALID_SESSION_TIMEOUT,
                 f"session.timeout.ms must be between {settings.min_session_timeout_ms} and "
                 f"{settings.max_session_timeout_ms}, not {timeout_ms}",
             )
         texts = [request.member_id, request.fresh_member_id, request.instance_id or ""]
         texts += [request.client_id, request.protocol_type, *dict(request.protocols)]
-        if not fit_a_record(texts):
-            return refusal(ErrorCode.INVALID_REQUEST, "a name is longer than 32767 bytes")
+        if not all_fit_in_record(texts):
+            return failed_future(ErrorCode.INVALID_REQUEST, "a name is longer than 32767 bytes")
         return self._submit(
             request.group_id, lambda m, ticket, turn: m.join(request, ticket, turn), may_create=True
         )
@@ -207,7 +207,7 @@ class GroupCoordinator:
         try:
             request.check()
         except ProtocolError as error:
-            return refusal(error.code, error.message or "")
+            return failed_future(error.code, error.message or "")
         joins = getattr(request, "member_epoch", None) == 0
         return self._submit(
             request.group_id, lambda m, ticket, turn: m.ask(request, ticket, turn), may_create=joins
@@ -247,7 +247,7 @@ class GroupCoordinator:
             may_be_empty=True,
         )
 
-    def confirm_copies(self, topics: Sequence[str]) -> None:
+    def confirm_mirrored_offsets(self, topics: Sequence[str]) -> None:
         """Allow offsets in these mirrored topics to expire, unless `copy_offsets` renews them."""
         for index in self.runtime.indexes:
             self.runtime.tell(index, lambda machine, turn: machine.mirrored.confirm(topics, turn))
@@ -281,7 +281,7 @@ class GroupCoordinator:
         index = self._index_of(request.group_id)
         if index is not None and self.runtime.has_pending_marker(index, producer_id):
             # The caller found the transaction open, but these offsets would follow its marker.
-            return refusal(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "a transaction is ending")
+            return failed_future(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "a transaction is ending")
         return self._submit(
             request.group_id,
             lambda m, ticket, turn: m.commit_in_transaction(
@@ -304,12 +304,16 @@ class GroupCoordinator:
         index = self._index_of(group_id)
         machine = None if index is None else self.runtime.machine_at(index)
         group = None if machine is None else machine.groups.get(group_id)
-        if index is None or group is None or not (group.has_outside_state and self.outside_state):
+        if (
+            index is None
+            or group is None
+            or not (group.has_share_state and self.share_state_manager)
+        ):
             return self._delete_records(group_id)
         # If the shard is busy, the members may be about to leave.
         if group.members and not self.runtime.is_busy(index):
             return self._delete_records(group_id)
-        deletion = self.outside_state.delete(group_id, lambda: self._delete_records(group_id))
+        deletion = self.share_state_manager.delete(group_id, lambda: self._delete_records(group_id))
         return asyncio.ensure_future(deletion)
 
     def _delete_records(self, group_id: str) -> asyncio.Future[None]:
@@ -336,7 +340,7 @@ class GroupCoordinator:
         for result in await asyncio.gather(*futures, return_exceptions=True):
             if isinstance(result, list):
                 listings += result
-            elif not _is_moved(result):
+            elif not _is_not_coordinator(result):
                 raise result
         return listings
 
@@ -352,10 +356,10 @@ class GroupCoordinator:
         try:
             _check_group_id(group_id, may_be_empty=may_be_empty)
         except ProtocolError as error:
-            return refusal(error.code, error.message or "")
+            return failed_future(error.code, error.message or "")
         if may_create and budget.is_short:
-            decide = _only_if_known(group_id, decide)
-        return self._router.submit(group_id, proven(decide))
+            decide = _limit_new_groups(group_id, decide)
+        return self._router.submit(group_id, with_leadership_proof(decide))
 
     # ---- changes of metadata and leadership
 
@@ -406,22 +410,26 @@ class GroupCoordinator:
         former_epoch = self.runtime.leader_epoch(change.index)
         self.runtime.on_leadership(change.index, change.leader_epoch, change.is_leader)
         has_ended = former_epoch not in (None, self.runtime.leader_epoch(change.index))
-        if has_ended and self.outside_state is not None:
-            self.outside_state.cancel_jobs(lambda group: self._index_of(group) == change.index)
+        if has_ended and self.share_state_manager is not None:
+            self.share_state_manager.cancel_jobs(
+                lambda group: self._index_of(group) == change.index
+            )
 
     def _on_metadata(self, delta: MetadataDelta) -> None:
         has_other_topics = delta.topics or delta.deleted or delta.purged or delta.snapshot
         if has_other_topics or delta.acls or delta.mirrors:
             self._view = None
             self._view_version += 1
-        if removed := {i: name for i, name in delta.deleted.items() if not self._may_be_used(i)}:
+        if removed := {
+            i: name for i, name in delta.deleted.items() if not self._exists_or_is_undeletable(i)
+        }:
             self._forget_topics(removed, just_now=True)
         if delta.purged:
             self._forget_topics(delta.purged, just_now=False)
         if len(removed) < len(delta.deleted) or delta.purged or delta.undeleted or delta.snapshot:
             self._move_offsets(delta)
 
-    def _may_be_used(self, topic_id: Uuid) -> bool:
+    def _exists_or_is_undeletable(self, topic_id: Uuid) -> bool:
         """Whether a topic exists or can be undeleted."""
         state = self._metadata.state
         return topic_id in state.topics or topic_id in state.deleted_partitions
@@ -441,12 +449,12 @@ class GroupCoordinator:
                 lambda machine, turn: machine.forget_topics(deleted, turn, just_now=just_now),
             )
 
-    async def _tidy(self) -> None:
+    async def _clean_up_periodically(self) -> None:
         while True:
             await asyncio.sleep(self._settings.offsets_retention_check_interval_ms / 1000)
-            self.forget_vanished_topics()
+            self.drop_offsets_of_unknown_topics()
 
-    def forget_vanished_topics(self) -> None:
+    def drop_offsets_of_unknown_topics(self) -> None:
         """Drop offsets of topics that were deleted while __consumer_offsets was moving.
 
         A topic counts as deleted if it is unknown in two consecutive calls, one check interval
@@ -459,7 +467,7 @@ class GroupCoordinator:
             unknown = {
                 topic_id: topic
                 for topic, topic_id in paced(machine.stored_topics())
-                if topic_id != NIL_UUID and not self._may_be_used(topic_id)
+                if topic_id != NIL_UUID and not self._exists_or_is_undeletable(topic_id)
             }
             self._unknown_topic_ids.update(unknown)
             if vanished := {i: name for i, name in unknown.items() if i in suspected}:
@@ -477,15 +485,15 @@ def _check_group_id(group_id: str, *, may_be_empty: bool = False) -> None:
     """
     if not group_id and not may_be_empty:
         raise ProtocolError(ErrorCode.INVALID_GROUP_ID, "the group id is empty")
-    if not fit_a_record([group_id]):
+    if not all_fit_in_record([group_id]):
         raise ProtocolError(ErrorCode.INVALID_GROUP_ID, "the group id is longer than 32767 bytes")
 
 
-def _is_moved(error: BaseException) -> bool:
+def _is_not_coordinator(error: BaseException) -> bool:
     return isinstance(error, ProtocolError) and error.code is ErrorCode.NOT_COORDINATOR
 
 
-def _only_if_known(group_id: str, decide: Decide) -> Decide:
+def _limit_new_groups(group_id: str, decide: Decide) -> Decide:
     """Wrap `decide`, so that it creates no group while the broker is short of memory."""
 
     def run(machine: GroupMachine, ticket: Ticket, turn: Turn[Any]) -> None:

@@ -23,7 +23,7 @@ from storage.process.slicing import paced
 
 
 @dataclass(slots=True)
-class Moves:
+class OffsetMoves:
     """The records that move offsets.
 
     `is_waiting` means that an open transaction delays a move, or may need one.
@@ -33,12 +33,12 @@ class Moves:
     is_waiting: bool = False
 
 
-def plan_moves(
+def plan_offset_moves(
     store: OffsetStore,
     pending: PendingOffsets,
     view: TopicsView,
     just_deleted: Mapping[Uuid, str] | None = None,
-) -> Moves:
+) -> OffsetMoves:
     """Return the records that put each offset under the name that its topic has in `view`.
 
     After a change of metadata, `just_deleted` has the topics that the change deleted. Only their
@@ -50,14 +50,14 @@ def plan_moves(
     owners.update((name, topic_id) for topic_id, name in (just_deleted or {}).items())
     if not view.undeletable and not view.has_undeleted:
         names = set()
-    moves = Moves(is_waiting=_may_need_moves(pending, view, names))
+    moves = OffsetMoves(is_waiting=_may_need_moves(pending, view, names))
     written: dict[tuple[str, str, int], CommittedOffset] = {}
     vacated: list[tuple[str, str, int]] = []
-    for group_id, name, index, committed in _offsets(store, names):
+    for group_id, name, index, committed in _candidate_offsets(store, names):
         topic_id = committed.topic_id
         if topic_id == NIL_UUID:
             topic_id = owners.get(name, NIL_UUID)
-        target = _name_of(view, topic_id)
+        target = _offset_topic_name(view, topic_id)
         if target == name or (target is None and not is_deleted_name(name)):
             continue
         in_transactions = pending.of_group(group_id)
@@ -68,7 +68,7 @@ def plan_moves(
             existing = store.of_group(group_id).get(target, {}).get(index)
             existing = written.get((group_id, target, index), existing)
             moved = replace(committed, topic_id=topic_id, expire_timestamp_ms=None)
-            if existing is None or _replaces(moved, existing, target):
+            if existing is None or _replaces_existing(moved, existing, target):
                 written[group_id, target, index] = moved
         if (name, index) in in_transactions:  # a tombstone would delete those offsets too
             moves.is_waiting = True
@@ -85,7 +85,7 @@ def plan_moves(
     return moves
 
 
-def _offsets(
+def _candidate_offsets(
     store: OffsetStore, names: Container[str] | None
 ) -> Iterator[tuple[str, str, int, CommittedOffset]]:
     for group_id in store.group_ids:
@@ -95,13 +95,13 @@ def _offsets(
                     yield group_id, name, index, committed
 
 
-def _name_of(view: TopicsView, topic_id: Uuid) -> str | None:
+def _offset_topic_name(view: TopicsView, topic_id: Uuid) -> str | None:
     if topic_id in view.undeletable:
         return deleted_name(view.undeletable[topic_id], topic_id)
     return view.names.get(topic_id)
 
 
-def _replaces(moved: CommittedOffset, existing: CommittedOffset, target: str) -> bool:
+def _replaces_existing(moved: CommittedOffset, existing: CommittedOffset, target: str) -> bool:
     """Return whether a moved offset replaces the offset that is stored under `target`.
 
     If both belong to one topic, the offset under the name that clients use is the newer.
@@ -114,7 +114,7 @@ def _may_need_moves(
 ) -> bool:
     open_names = {name for group_id in pending.groups for name, _ in pending.of_group(group_id)}
     return any(
-        _name_of(view, committed.topic_id) not in (name, None)
+        _offset_topic_name(view, committed.topic_id) not in (name, None)
         for name in paced(open_names)
         if names is None or name in names
         for _, _, committed in pending.of_topic(name)

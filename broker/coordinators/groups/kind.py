@@ -25,7 +25,7 @@ from broker.coordinators.groups.requests import (
     SyncRequest,
 )
 from broker.coordinators.groups.settings import GroupSettings
-from broker.coordinators.groups.stored import GroupPart, Record
+from broker.coordinators.groups.stored import GroupStateRecord, Record
 from broker.coordinators.runtime.deadlines import Deadlines
 from broker.coordinators.runtime.machine import Ticket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -79,11 +79,11 @@ class RecordFormat(Protocol):
 
     def encode(self, record: Any) -> tuple[bytes, bytes | None]: ...
 
-    def decode(self, key: bytes, value: bytes | None) -> GroupPart: ...
+    def decode(self, key: bytes, value: bytes | None) -> GroupStateRecord: ...
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
+class GroupContext:
     """The state that all `GroupKind` objects of one partition of __consumer_offsets share."""
 
     settings: GroupSettings
@@ -107,7 +107,7 @@ class Surroundings:
         If the deadline has become later, no call is needed: see Deadlines."""
         deadline_ms = group.next_deadline()
         if deadline_ms is not None:
-            self.deadlines.wake_by(group.group_id, deadline_ms)
+            self.deadlines.schedule_no_later_than(group.group_id, deadline_ms)
 
     def drop(self, group_id: str) -> None:
         self.groups.pop(group_id, None)
@@ -123,8 +123,8 @@ class GroupKind(ABC, Generic[GroupT]):
     """The names of all states that a group of this kind can have."""
     record_format: ClassVar[RecordFormat]
 
-    def __init__(self, surroundings: Surroundings) -> None:
-        self._surroundings = surroundings
+    def __init__(self, surroundings: GroupContext) -> None:
+        self._context = surroundings
         self._settings = surroundings.settings
 
     @abstractmethod
@@ -132,14 +132,14 @@ class GroupKind(ABC, Generic[GroupT]):
 
     def existing_group(self, group_id: str) -> GroupT:
         """Return a group. Raises GROUP_ID_NOT_FOUND if it is missing or of another kind."""
-        group = self._surroundings.groups.get(group_id)
+        group = self._context.groups.get(group_id)
         if group is None:
             raise ProtocolError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} not found.")
         if group.kind != self.name:
-            raise self._is_of_another_kind(group_id)
+            raise self._wrong_kind_error(group_id)
         return cast(GroupT, group)
 
-    def _is_of_another_kind(self, group_id: str) -> ProtocolError:
+    def _wrong_kind_error(self, group_id: str) -> ProtocolError:
         message = f"Group {group_id} is not a {self.name} group."
         return ProtocolError(ErrorCode.GROUP_ID_NOT_FOUND, message)
 
@@ -167,23 +167,23 @@ class GroupKind(ABC, Generic[GroupT]):
 
     def sync(self, group: GroupT, request: SyncRequest, ticket: Ticket, turn: Turn[Record]) -> None:
         """Respond with a SyncResult, perhaps in a later turn."""
-        raise self._has_no_such_member()
+        raise self._unknown_member_error()
 
     def heartbeat(
         self, group: GroupT, request: HeartbeatRequest, ticket: Ticket, turn: Turn[Record]
     ) -> None:
         """Respond with None. The machine does not read the group's deadline afterwards. A kind
-        whose deadline has become earlier must call `Surroundings.wake`."""
-        raise self._has_no_such_member()
+        whose deadline has become earlier must call `GroupContext.wake`."""
+        raise self._unknown_member_error()
 
     def leave(
         self, group: GroupT, request: LeaveRequest, ticket: Ticket, turn: Turn[Record]
     ) -> None:
         """Respond with an ErrorCode for each member."""
-        raise self._has_no_such_member()
+        raise self._unknown_member_error()
 
     def abandon(self, group: GroupT, ticket: Ticket, turn: Turn[Record]) -> None:
         """Handle the lost connection of a request that waits for its response."""
 
-    def _has_no_such_member(self) -> ProtocolError:
+    def _unknown_member_error(self) -> ProtocolError:
         return ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID, f"the group is a {self.name} group")

@@ -16,23 +16,23 @@ from broker.coordinators.groups import records
 from broker.coordinators.groups.all_kinds import COMMON_KINDS, Kinds, all_kinds
 from broker.coordinators.groups.classic.group import ClassicGroup
 from broker.coordinators.groups.group import Group
-from broker.coordinators.groups.kept_offsets import plan_moves
+from broker.coordinators.groups.kept_offsets import plan_offset_moves
 from broker.coordinators.groups.kind import (
     NO_TOPICS,
     Decide,
+    GroupContext,
     GroupKind,
     KindRequest,
-    Surroundings,
     TopicsView,
 )
 from broker.coordinators.groups.offsets import (
     OffsetStore,
     append_offsets,
-    check_committer,
-    expire_group,
+    check_offset_commit,
+    expire_offsets_and_group,
     fetch,
     forget_topics,
-    renew_restored,
+    renew_restored_offsets,
 )
 from broker.coordinators.groups.pending import PendingOffsets
 from broker.coordinators.groups.requests import (
@@ -45,9 +45,9 @@ from broker.coordinators.groups.requests import (
     SyncRequest,
 )
 from broker.coordinators.groups.settings import GroupSettings
-from broker.coordinators.groups.stored import GroupPart, OffsetRecord, Record, RestoreMark
-from broker.coordinators.runtime.deadlines import Sweep, earlier
-from broker.coordinators.runtime.machine import Moment, Ticket, Turn
+from broker.coordinators.groups.stored import GroupStateRecord, OffsetRecord, Record, RestoreMark
+from broker.coordinators.runtime.deadlines import Sweep, earlier_deadline
+from broker.coordinators.runtime.machine import DecisionTime, Ticket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.process.slicing import no_pauses, paced, pause
@@ -60,7 +60,7 @@ OFFSETS_PER_TURN: Final = 5_000
 """The most groups and offsets that one `on_deadline` handles. The rest stays due."""
 
 
-class _Moves(Enum):
+class _OffsetMoveState(Enum):
     """Whether offsets of deleted or undeleted topics must be renamed (kept_offsets.py)."""
 
     DONE = auto()
@@ -75,18 +75,18 @@ class GroupMachine:
     """The groups and offsets of one partition. Implements `Coordinator` for `Record`."""
 
     __slots__ = (
+        "_context",
         "_deadlines",
         "_has_mirrors",
         "_is_live",
         "_is_restored",
         "_kinds",
         "_mirrored",
-        "_moves",
-        "_parked",
+        "_move_state",
         "_requests",
         "_settings",
-        "_surroundings",
         "_sweep",
+        "_waiting_requests",
         "groups",
         "offsets",
         "pending",
@@ -102,34 +102,34 @@ class GroupMachine:
         """`topics` returns the current topics, and `configs` the current settings of a group."""
         self.offsets = offsets = OffsetStore()
         self.pending = pending = PendingOffsets()
-        self._surroundings = Surroundings(
+        self._context = GroupContext(
             settings, topics, configs, lambda i: offsets.has(i) or bool(pending.of_group(i))
         )
-        self.groups = self._surroundings.groups
+        self.groups = self._context.groups
         """Groups of every kind, by id.
 
         Groups that have only offsets are not included: see `_find`.
         """
         self._settings = settings
-        self._deadlines = self._surroundings.deadlines
+        self._deadlines = self._context.deadlines
         self._kinds: dict[str, GroupKind[Any]] = {}
         self._requests: dict[type[KindRequest[Any]], Decide] = {}
         self._add_kinds(COMMON_KINDS)
-        self._parked: dict[Ticket, str] = {}
+        self._waiting_requests: dict[Ticket, str] = {}
         """The group of each request whose response waits for more than a commit of records."""
         self._has_mirrors = has_mirrors
         self._mirrored: MirroredOffsets | None = None
         self._is_live = False
         self._is_restored = False
-        """Whether the state comes from a restore point, so that `_take_over` is due."""
-        self._moves = _Moves.DONE
+        """Whether the state comes from a restore point, so that `_adopt_restored_state` is due."""
+        self._move_state = _OffsetMoveState.DONE
         self._sweep = Sweep(settings.offsets_retention_check_interval_ms)
         """The progress of retention."""
 
     def _add_kinds(self, kinds: Kinds) -> None:
         for kind in kinds:
             if kind.name not in self._kinds:
-                self._kinds[kind.name] = kind(self._surroundings)
+                self._kinds[kind.name] = kind(self._context)
                 self._requests.update(self._kinds[kind.name].requests)
 
     # ---- the log
@@ -148,12 +148,12 @@ class GroupMachine:
                 self.pending.overwrite(record)
             else:
                 self.pending.replay(record, producer_id)
-        elif isinstance(record, GroupPart):
+        elif isinstance(record, GroupStateRecord):
             self._replay_group(record)
         elif isinstance(record, RestoreMark):
             self._is_restored = record.is_set
 
-    def _replay_group(self, record: GroupPart) -> None:
+    def _replay_group(self, record: GroupStateRecord) -> None:
         """Apply a record of a group. Its latest record that is no tombstone determines its kind."""
         group_id = record.group_id
         group = self.groups.get(group_id)
@@ -165,7 +165,7 @@ class GroupMachine:
             group = self.groups[group_id] = self._kinds[record.kind].new_group(group_id)
         group.replay(record, is_live=self._is_live)
         if group.is_gone:
-            self._surroundings.drop(group_id)
+            self._context.drop(group_id)
 
     @no_pauses
     def replay_end(self, producer_id: int, *, is_commit: bool) -> bool:
@@ -173,19 +173,19 @@ class GroupMachine:
             if is_commit:
                 self.offsets.replay(record)
                 self.pending.overwrite(record, number)
-        if self._moves is _Moves.WAITING:
-            self._moves = _Moves.DUE
+        if self._move_state is _OffsetMoveState.WAITING:
+            self._move_state = _OffsetMoveState.DUE
         return self.pending.is_open(producer_id)
 
-    def loaded(self, moment: Moment) -> None:
+    def loaded(self, moment: DecisionTime) -> None:
         self._is_live = True
         for group in paced(self.groups.values()):
             self._kinds[group.kind].restore(group, moment.now_ms)
-            self._surroundings.wake(group)
+            self._context.wake(group)
         self._sweep.start(moment.now_ms)
-        moves = plan_moves(self.offsets, self.pending, self._surroundings.topics())
+        moves = plan_offset_moves(self.offsets, self.pending, self._context.topics())
         if moves.records or moves.is_waiting:
-            self._moves = _Moves.MISSED
+            self._move_state = _OffsetMoveState.MISSED
 
     # ---- members
 
@@ -197,12 +197,12 @@ class GroupMachine:
                 raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID)
             group = ClassicGroup(request.group_id)
         self._kinds[group.kind].join(group, request, ticket, turn)
-        self._decided(request.group_id, turn, ticket)
+        self._after_decision(request.group_id, turn, ticket)
 
     def sync(self, request: SyncRequest, ticket: Ticket, turn: Turn[Record]) -> None:
         group = self._group_of_member(request.group_id)
         self._kinds[group.kind].sync(group, request, ticket, turn)
-        self._decided(request.group_id, turn, ticket)
+        self._after_decision(request.group_id, turn, ticket)
 
     def heartbeat(self, request: HeartbeatRequest, ticket: Ticket, turn: Turn[Record]) -> None:
         group = self._group_of_member(request.group_id)
@@ -211,21 +211,21 @@ class GroupMachine:
     def leave(self, request: LeaveRequest, ticket: Ticket, turn: Turn[Record]) -> None:
         group = self._group_of_member(request.group_id)
         self._kinds[group.kind].leave(group, request, ticket, turn)
-        self._decided(request.group_id, turn)
+        self._after_decision(request.group_id, turn)
 
     def ask(self, request: KindRequest[Any], ticket: Ticket, turn: Turn[Record]) -> None:
         """Handle a request that only one type of group supports, such as a share heartbeat."""
         if type(request) not in self._requests:
             self._add_kinds(all_kinds())
         self._requests[type(request)](request, ticket, turn)
-        self._decided(request.group_id, turn)
+        self._after_decision(request.group_id, turn)
 
     def abandon(self, ticket: Ticket, turn: Turn[Record]) -> None:
         """Handle the lost connection of a member whose request waits."""
-        group = self.groups.get(self._parked.pop(ticket, ""))
+        group = self.groups.get(self._waiting_requests.pop(ticket, ""))
         if group is not None:
             self._kinds[group.kind].abandon(group, ticket, turn)
-            self._decided(group.group_id, turn)
+            self._after_decision(group.group_id, turn)
 
     def _group_of_member(self, group_id: str) -> Group:
         group = self.groups.get(group_id)
@@ -233,19 +233,21 @@ class GroupMachine:
             raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID, "the group does not exist")
         return group
 
-    def _decided(self, group_id: str, turn: Turn[Record], ticket: Ticket | None = None) -> None:
+    def _after_decision(
+        self, group_id: str, turn: Turn[Record], ticket: Ticket | None = None
+    ) -> None:
         """Remember which requests wait, and schedule the group's next deadline."""
         if ticket is not None:
-            self._parked[ticket] = group_id
+            self._waiting_requests[ticket] = group_id
         for responded, _ in turn.responses:
-            self._parked.pop(responded, None)
+            self._waiting_requests.pop(responded, None)
         group = self.groups.get(group_id)
         if group is None:
             return
         if group.is_gone and not turn.records:
-            self._surroundings.drop(group_id)
+            self._context.drop(group_id)
         else:
-            self._surroundings.wake(group)
+            self._context.wake(group)
 
     # ---- offsets
 
@@ -266,9 +268,9 @@ class GroupMachine:
     def _commit(
         self, request: CommitRequest, turn: Turn[Record], *, is_transactional: bool
     ) -> list[ErrorCode]:
-        self._check_moved()
+        self._check_offsets_ready()
         group = self._find(request.group_id)
-        check_committer(group, request, turn.moment.now_ms, is_transactional=is_transactional)
+        check_offset_commit(group, request, turn.moment.now_ms, is_transactional=is_transactional)
         codes = append_offsets(request, turn, self._settings)
         if self._has_mirrors():
             self.mirrored.mark_commits(turn)
@@ -279,14 +281,14 @@ class GroupMachine:
         if self._mirrored is None:
             from broker.coordinators.groups.mirrored_offsets import MirroredOffsets
 
-            self._mirrored = MirroredOffsets(self.offsets, self.pending, self._surroundings)
+            self._mirrored = MirroredOffsets(self.offsets, self.pending, self._context)
         return self._mirrored
 
     def copy_offsets(
         self, group_id: str, copies: Sequence[OffsetCopy], ticket: Ticket, turn: Turn[Record]
     ) -> None:
         """Respond with the result of `MirroredOffsets.copy`."""
-        self._check_moved()
+        self._check_offsets_ready()
         group = self.groups.get(group_id) or ClassicGroup(group_id)
         turn.respond(ticket, self.mirrored.copy(group, copies, turn))
 
@@ -299,16 +301,16 @@ class GroupMachine:
         A group that has only offsets, committed or in an open transaction, counts as an empty
         classic group."""
         group = self.groups.get(group_id)
-        if group is None and self._surroundings.has_offsets(group_id):
+        if group is None and self._context.has_offsets(group_id):
             return ClassicGroup(group_id)
         return group
 
     def fetch(self, request: FetchRequest, ticket: Ticket, turn: Turn[Record]) -> None:
-        """Respond with a list of FetchedOffset. Raises the errors of `Group.check_reader`."""
-        self._check_moved()
+        """Respond with a list of FetchedOffset. Raises the errors of `Group.check_offset_fetch`."""
+        self._check_offsets_ready()
         group = self.groups.get(request.group_id)
         if group is not None:
-            group.check_reader(request.member_id, request.member_epoch)
+            group.check_offset_fetch(request.member_id, request.member_epoch)
         turn.respond(ticket, fetch(self.offsets, self.pending, request))
 
     def forget_topics(
@@ -321,14 +323,16 @@ class GroupMachine:
     def move_offsets(
         self, turn: Turn[Record], just_deleted: Mapping[Uuid, str] | None = None
     ) -> None:
-        """Move the offsets of topics that were deleted, undeleted or purged. See `plan_moves`."""
-        moves = plan_moves(self.offsets, self.pending, self._surroundings.topics(), just_deleted)
+        """Move the offsets of topics that were deleted, undeleted or purged. See `plan_offset_moves`."""
+        moves = plan_offset_moves(self.offsets, self.pending, self._context.topics(), just_deleted)
         turn.records += moves.records
-        if just_deleted is None or self._moves is _Moves.DONE:
-            self._moves = _Moves.WAITING if moves.is_waiting else _Moves.DONE
+        if just_deleted is None or self._move_state is _OffsetMoveState.DONE:
+            self._move_state = (
+                _OffsetMoveState.WAITING if moves.is_waiting else _OffsetMoveState.DONE
+            )
 
-    def _check_moved(self) -> None:
-        if self._moves is _Moves.MISSED or self._is_restored:
+    def _check_offsets_ready(self) -> None:
+        if self._move_state is _OffsetMoveState.MISSED or self._is_restored:
             raise ProtocolError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
 
     def stored_topics(self) -> set[tuple[str, Uuid]]:
@@ -366,7 +370,7 @@ class GroupMachine:
         if group is None:
             raise ProtocolError(ErrorCode.GROUP_ID_NOT_FOUND, "the group does not exist")
         group.check_deletable()
-        if group.has_outside_state:
+        if group.has_share_state:
             raise ProtocolError(
                 ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "the group's share partitions still exist"
             )
@@ -416,15 +420,15 @@ class GroupMachine:
     # ---- time
 
     def next_deadline(self) -> int | None:
-        if self._is_restored or self._moves in (_Moves.MISSED, _Moves.DUE):
+        if self._is_restored or self._move_state in (_OffsetMoveState.MISSED, _OffsetMoveState.DUE):
             return 0
-        return earlier(self._deadlines.next_deadline(), self._sweep.due_ms)
+        return earlier_deadline(self._deadlines.next_deadline(), self._sweep.due_ms)
 
     def on_deadline(self, turn: Turn[Record]) -> None:
         if self._is_restored:
-            self._take_over(turn)
+            self._adopt_restored_state(turn)
             return
-        if self._moves in (_Moves.MISSED, _Moves.DUE):
+        if self._move_state in (_OffsetMoveState.MISSED, _OffsetMoveState.DUE):
             self.move_offsets(turn)
             return
         now_ms = turn.moment.now_ms
@@ -446,12 +450,12 @@ class GroupMachine:
         for group_id in checked_ids:
             group = self.groups.get(group_id)
             if group is not None:
-                self._surroundings.wake(group)
+                self._context.wake(group)
         for responded, _ in turn.responses:
-            self._parked.pop(responded, None)
+            self._waiting_requests.pop(responded, None)
         # If a group has just changed, retention waits until its records are replayed.
         if self._sweep.is_due(now_ms) and not turn.records:
-            self._sweep_some(turn)
+            self._apply_retention(turn)
 
     def on_time_jump(
         self, skipped_ms: int, alive: Mapping[str, Container[str]], turn: Turn[Record]
@@ -462,7 +466,7 @@ class GroupMachine:
         """
         for group in self.groups.values():
             group.shorten_sessions(skipped_ms, alive.get(group.group_id, ()))
-            self._surroundings.wake(group)
+            self._context.wake(group)
         self._sweep.restart(turn.moment.now_ms)
 
     def remove_all_members(self, turn: Turn[Record]) -> None:
@@ -470,15 +474,15 @@ class GroupMachine:
         for group in paced([*self.groups.values()]):
             group.end_sessions()
             self._kinds[group.kind].expire(group, turn)
-            self._decided(group.group_id, turn)
+            self._after_decision(group.group_id, turn)
 
-    def _take_over(self, turn: Turn[Record]) -> None:
+    def _adopt_restored_state(self, turn: Turn[Record]) -> None:
         """Adapt a restored state to this cluster. After an interruption, all of it is repeated."""
         self.remove_all_members(turn)
-        renew_restored(self.offsets, self._surroundings.topics().topics, turn)
+        renew_restored_offsets(self.offsets, self._context.topics().topics, turn)
         turn.append(RestoreMark(is_set=False))
 
-    def _sweep_some(self, turn: Turn[Record]) -> None:
+    def _apply_retention(self, turn: Turn[Record]) -> None:
         """Apply retention to some of the groups. A new round starts every check interval."""
         checked_count = 0
         now_ms = turn.moment.now_ms
@@ -487,7 +491,9 @@ class GroupMachine:
             if group is None or self.pending.of_group(group_id):
                 continue  # the group is gone, or a transaction uses it
             spared = self.mirrored.renew(group_id, turn) if self._has_mirrors() else ()
-            checked_count += expire_group(group, self.offsets, turn, self._settings, spared)
+            checked_count += expire_offsets_and_group(
+                group, self.offsets, turn, self._settings, spared
+            )
             if checked_count > OFFSETS_PER_TURN:
                 break
 

@@ -15,7 +15,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from broker.coordinators.groups.group import Group
-from broker.coordinators.groups.kind import Surroundings
+from broker.coordinators.groups.kind import GroupContext
 from broker.coordinators.groups.offsets import OffsetStore
 from broker.coordinators.groups.pending import PendingOffsets
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord, Record
@@ -35,7 +35,7 @@ class OffsetCopy(NamedTuple):
     end_offset: int
     """The end offset of the partition's copy. A consumer beyond it would reset its position."""
 
-    def capped(self, present: int | None) -> int:
+    def capped_offset(self, present: int | None) -> int:
         """Return the offset, limited to the copy's end but not lowered below `present`.
 
         A new leader may report a lower end for a moment. That must not rewind a group.
@@ -47,7 +47,7 @@ class MirroredOffsets:
     """Copies and renews mirrored offsets for the groups of one partition of __consumer_offsets."""
 
     def __init__(
-        self, store: OffsetStore, pending: PendingOffsets, surroundings: Surroundings
+        self, store: OffsetStore, pending: PendingOffsets, surroundings: GroupContext
     ) -> None:
         self._store = store
         self._pending = pending
@@ -81,12 +81,12 @@ class MirroredOffsets:
             if is_pending or is_read or (old is not None and old.mirror_period == copy.period):
                 is_equal &= old is not None and old.offset == copy.offset
             else:
-                offset = copy.capped(None if old is None else old.offset)
+                offset = copy.capped_offset(None if old is None else old.offset)
                 if old is None or (old.offset, old.metadata) != (offset, copy.metadata):
                     # A leader epoch of the source means nothing here.
                     new = CommittedOffset(offset, -1, copy.metadata, timestamp_ms, None, topic_id)
             if new is not None and not is_pending:
-                new = self._renewed(new, timestamp_ms)
+                new = self._renew_if_due(new, timestamp_ms)
                 if new is not old:
                     turn.append(OffsetRecord(group.group_id, copy.topic, copy.partition, new))
         return is_equal
@@ -127,11 +127,11 @@ class MirroredOffsets:
         }
         for name in sorted(topics):
             for index, old in paced(stored[name].items()):
-                if (new := self._renewed(old, timestamp_ms)) is not old:
+                if (new := self._renew_if_due(old, timestamp_ms)) is not old:
                     turn.append(OffsetRecord(group_id, name, index, new))
         return topics
 
-    def _renewed(self, committed: CommittedOffset, timestamp_ms: int) -> CommittedOffset:
+    def _renew_if_due(self, committed: CommittedOffset, timestamp_ms: int) -> CommittedOffset:
         if timestamp_ms - committed.commit_timestamp_ms < self._renewal_ms:
             return committed
         return replace(committed, commit_timestamp_ms=timestamp_ms, expire_timestamp_ms=None)

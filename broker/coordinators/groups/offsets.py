@@ -77,7 +77,7 @@ class OffsetStore:
 def append_offsets(
     request: CommitRequest, turn: Turn[Record], settings: GroupSettings
 ) -> list[ErrorCode]:
-    """Append the offsets of a commit that `check_committer` has allowed.
+    """Append the offsets of a commit that `check_offset_commit` has allowed.
 
     Returns a code for each offset, in order: NONE or OFFSET_METADATA_TOO_LARGE."""
     timestamp_ms = turn.moment.timestamp_ms
@@ -168,7 +168,7 @@ def forget_topics(
                 turn.append(OffsetRecord(group_id, topic, partition, None))
 
 
-def renew_restored(
+def renew_restored_offsets(
     store: OffsetStore, topics: Mapping[str, tuple[Uuid, int]], turn: Turn[Record]
 ) -> None:
     """Restart the retention of all offsets, and delete those of topics that were not restored.
@@ -186,7 +186,7 @@ def renew_restored(
                 turn.append(OffsetRecord(group_id, topic, index, new))
 
 
-def check_committer(
+def check_offset_commit(
     group: Group | None, request: CommitRequest, now_ms: int, *, is_transactional: bool
 ) -> None:
     """Check that a commit is allowed, and extend the session of a classic member.
@@ -210,7 +210,7 @@ def check_committer(
     """
     try:
         if group is not None:
-            group.check_committer(request, now_ms, is_transactional=is_transactional)
+            group.check_offset_commit(request, now_ms, is_transactional=is_transactional)
         elif request.generation >= 0:
             raise ProtocolError(ErrorCode.GROUP_ID_NOT_FOUND, "the group has no members")
     except ProtocolError as error:
@@ -220,7 +220,7 @@ def check_committer(
         raise
 
 
-def expire_group(
+def expire_offsets_and_group(
     group: Group,
     store: OffsetStore,
     turn: Turn[Record],

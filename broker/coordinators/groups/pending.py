@@ -14,19 +14,19 @@ from typing import Final, TypeAlias
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
 
 _Key: TypeAlias = tuple[str, int]  # topic, partition
-ENDED_MAX: Final = 1_000
+OFFSETS_PER_END_MAX: Final = 1_000
 """The most offsets that one call of `end` removes. Applying them takes about 2 ms."""
 
 
 class PendingOffsets:
     """Maps producer → (group, partition) → its newest record, or None if it was overwritten."""
 
-    __slots__ = ("_next_number", "_producers_of", "_records")
+    __slots__ = ("_next_number", "_producers_by_group", "_records")
 
     def __init__(self) -> None:
         self._records: dict[int, dict[tuple[str, _Key], tuple[int, OffsetRecord | None]]] = {}
         """The pending records of each producer, each with its position in the order of the log."""
-        self._producers_of: dict[str, dict[_Key, set[int]]] = {}
+        self._producers_by_group: dict[str, dict[_Key, set[int]]] = {}
         """By group and partition: the producers whose open transactions have an offset for it."""
         self._next_number = 0
 
@@ -35,7 +35,7 @@ class PendingOffsets:
         key = (record.topic, record.partition)
         records = self._records.setdefault(producer_id, {})
         records[record.group_id, key] = (self._next_number, record)
-        partitions = self._producers_of.setdefault(record.group_id, {})
+        partitions = self._producers_by_group.setdefault(record.group_id, {})
         partitions.setdefault(key, set()).add(producer_id)
 
     def overwrite(self, record: OffsetRecord, number: int | None = None) -> None:
@@ -47,35 +47,35 @@ class PendingOffsets:
         if record.committed is None:
             self._forget(record.group_id, key)
             return
-        for producer_id in self._producers_of.get(record.group_id, {}).get(key, ()):
+        for producer_id in self._producers_by_group.get(record.group_id, {}).get(key, ()):
             records = self._records[producer_id]
             other, _ = records[record.group_id, key]
             if number is None or other < number:
                 records[record.group_id, key] = (other, None)
 
     def _forget(self, group_id: str, key: _Key) -> None:
-        partitions = self._producers_of.get(group_id, {})
+        partitions = self._producers_by_group.get(group_id, {})
         for producer_id in partitions.pop(key, ()):
             records = self._records[producer_id]
             del records[group_id, key]
             if not records:
                 del self._records[producer_id]
         if not partitions:
-            self._producers_of.pop(group_id, None)
+            self._producers_by_group.pop(group_id, None)
 
     def end(self, producer_id: int) -> list[tuple[int, OffsetRecord]]:
         """Remove and return offsets of a producer's transaction. Repeat this while it `is_open`."""
         remaining = self._records.pop(producer_id, {})
-        records = {key: remaining.pop(key) for key in [*islice(remaining, ENDED_MAX)]}
+        records = {key: remaining.pop(key) for key in [*islice(remaining, OFFSETS_PER_END_MAX)]}
         if remaining:
             self._records[producer_id] = remaining
         for group_id, key in records:
-            partitions = self._producers_of[group_id]
+            partitions = self._producers_by_group[group_id]
             partitions[key].discard(producer_id)
             if not partitions[key]:
                 del partitions[key]
                 if not partitions:
-                    del self._producers_of[group_id]
+                    del self._producers_by_group[group_id]
         return [(n, record) for n, record in records.values() if record is not None]
 
     def is_open(self, producer_id: int) -> bool:
@@ -84,11 +84,11 @@ class PendingOffsets:
     @property
     def groups(self) -> Mapping[str, object]:
         """The groups whose offsets an open transaction may change, by id."""
-        return self._producers_of
+        return self._producers_by_group
 
     def of_group(self, group_id: str) -> Mapping[_Key, set[int]]:
         """Return (topic, partition) of every offset that an open transaction may change."""
-        return self._producers_of.get(group_id, {})
+        return self._producers_by_group.get(group_id, {})
 
     def of_topic(self, topic: str) -> Iterator[tuple[str, int, CommittedOffset]]:
         """Yield (group, partition, offset) for each pending offset of `topic`."""

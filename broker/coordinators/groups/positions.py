@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from broker.coordinators.groups.group_coordinator import GroupCoordinator
 from broker.replication.manager import ReplicaManager
 from broker.replication.partition import Partition
-from broker.replication.remote_ends import Bounds, RemoteEnds
+from broker.replication.remote_ends import OffsetBounds, RemoteOffsetCache
 from broker.replication.state.partition_machine import Role
 from ottla.core.health.lag import lag_of
 from ottla.core.identifiers import NIL_UUID
@@ -49,14 +49,14 @@ def group_positions(
 
 
 def partition_lag(
-    replicas: ReplicaManager, remote: RemoteEnds, topic: str, index: int, offset: int | None
+    replicas: ReplicaManager, remote: RemoteOffsetCache, topic: str, index: int, offset: int | None
 ) -> int | None:
     """Return the lag of an offset, or None if the leader has not reported its log yet.
 
     Without an offset, the whole log counts.
     """
     offset = offset or 0
-    if (replica := _in_sync(replicas, topic, index)) is not None:
+    if (replica := _in_sync_replica(replicas, topic, index)) is not None:
         return lag_of(
             offset,
             replica.consumer_view.start_offset,
@@ -68,13 +68,13 @@ def partition_lag(
 
 
 def log_bounds(
-    replicas: ReplicaManager, remote: RemoteEnds, topic: str, index: int
-) -> Bounds | None:
+    replicas: ReplicaManager, remote: RemoteOffsetCache, topic: str, index: int
+) -> OffsetBounds | None:
     """Return the start offset and the high watermark of a partition, or None if unknown.
 
     They come from the local replica if it is in sync, or else from the leader's last report.
     """
-    replica = _in_sync(replicas, topic, index)
+    replica = _in_sync_replica(replicas, topic, index)
     return (
         remote.bounds(topic, index)
         if replica is None
@@ -82,7 +82,7 @@ def log_bounds(
     )
 
 
-def _in_sync(replicas: ReplicaManager, topic: str, index: int) -> Partition | None:
+def _in_sync_replica(replicas: ReplicaManager, topic: str, index: int) -> Partition | None:
     partition = replicas.maybe_partition(topic, index)
     if partition is None or partition.machine.role is Role.OFFLINE:
         return None

@@ -20,7 +20,7 @@ from broker.coordinators.groups.kind import RecordFormat
 from broker.coordinators.groups.stored import (
     TEXT_BYTES_MAX,
     CommittedOffset,
-    GroupPart,
+    GroupStateRecord,
     OffsetRecord,
     Record,
     RestoreMark,
@@ -30,9 +30,9 @@ from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.protocol.messages.offset_commit_key import OffsetCommitKey
 from ottla.protocol.messages.offset_commit_value import OffsetCommitValue
 
-_KEY_START: Final = Struct(">hh")
+_KEY_HEADER: Final = Struct(">hh")
 _INT32: Final = Struct(">i")
-_VALUE_START: Final = Struct(">hqiB")
+_VALUE_HEADER: Final = Struct(">hqiB")
 _INT64: Final = Struct(">q")
 _TOPIC_ID_TAG: Final = b"\1\0\x10"
 """The start of the tagged fields: one field, with number 0 and 16 bytes."""
@@ -44,8 +44,8 @@ KEYS_WITH_HISTORY: Final = (VERSION.pack(8),)
 """The key prefix of consumers' current assignments. Their earlier records show since when a member
 has a partition.
 """
-_OFFSET_KEY: Final = 1
-_OFFSET_VALUE: Final = 3
+_OFFSET_KEY_VERSION: Final = 1
+_OFFSET_VALUE_VERSION: Final = 3
 _OFFSET_VALUE_WITH_EXPIRY: Final = 1
 _OFFSET_VALUE_WITH_TOPIC_ID: Final = 4
 _FORMATS: Final[dict[str, RecordFormat]] = {}
@@ -66,7 +66,7 @@ def encode(record: Record) -> tuple[bytes, bytes | None]:
     if isinstance(record, OffsetRecord):
         value = None if record.committed is None else _encode_offset(record.committed)
         return _encode_key(record), value
-    if isinstance(record, GroupPart):
+    if isinstance(record, GroupStateRecord):
         if record.kind not in _FORMATS:
             _add_formats(all_kinds())
         return _FORMATS[record.kind].encode(record)
@@ -81,11 +81,11 @@ def decode(key: bytes, value: bytes | None) -> Record | None:
     Raises DecodeError if the record is damaged, or if its value has a later version.
     """
     key_version = read_version(key)
-    if key_version in (0, _OFFSET_KEY):
+    if key_version in (0, _OFFSET_KEY_VERSION):
         committed = None
         if value is not None:
-            committed = _decode_usual_offset(value) or _decode_offset(value)
-        names = _decode_usual_key(key)
+            committed = _decode_offset_fast(value) or _decode_offset(value)
+        names = _decode_key_fast(key)
         if names is not None:
             return OffsetRecord(*names, committed)
         offset_key = OffsetCommitKey.decode(key, key_version, 2)
@@ -98,14 +98,14 @@ def decode(key: bytes, value: bytes | None) -> Record | None:
     return None if record_format is None else record_format.decode(key, value)
 
 
-def _decode_usual_key(key: bytes) -> tuple[str, str, int] | None:
+def _decode_key_fast(key: bytes) -> tuple[str, str, int] | None:
     """Decode the key of an offset, which has the same format in versions 0 and 1.
 
     Returns None if the key is damaged; the general decoder then finds the error. This fast path
     exists because a coordinator that takes over a partition decodes hundreds of thousands of
     keys."""
     try:
-        end = 4 + _KEY_START.unpack_from(key)[1]
+        end = 4 + _KEY_HEADER.unpack_from(key)[1]
         topic_end = end + 2 + VERSION.unpack_from(key, end)[0]
         if not 4 <= end <= topic_end - 2 or topic_end + 4 != len(key):
             return None
@@ -115,13 +115,13 @@ def _decode_usual_key(key: bytes) -> tuple[str, str, int] | None:
         return None
 
 
-def _decode_usual_offset(data: bytes) -> CommittedOffset | None:
+def _decode_offset_fast(data: bytes) -> CommittedOffset | None:
     """Decode the most frequent format of a value: with a topic id, and metadata below 127 bytes.
 
     Returns None for all others."""
-    if len(data) < _VALUE_START.size:
+    if len(data) < _VALUE_HEADER.size:
         return None
-    version, offset, leader_epoch, size = _VALUE_START.unpack_from(data)
+    version, offset, leader_epoch, size = _VALUE_HEADER.unpack_from(data)
     if version != _OFFSET_VALUE_WITH_TOPIC_ID or not 0 < size < 128:
         return None
     end = 14 + size
@@ -141,20 +141,20 @@ def _encode_key(record: OffsetRecord) -> bytes:
     group, topic = record.group_id.encode(), record.topic.encode()
     if max(len(group), len(topic)) > TEXT_BYTES_MAX:
         raise ValueError(f"a group id or a topic name has more than {TEXT_BYTES_MAX} bytes")
-    start = _KEY_START.pack(_OFFSET_KEY, len(group)) + group
+    start = _KEY_HEADER.pack(_OFFSET_KEY_VERSION, len(group)) + group
     return start + VERSION.pack(len(topic)) + topic + _INT32.pack(record.partition)
 
 
 def _encode_offset(committed: CommittedOffset) -> bytes:
     """Encode the value of an offset.
 
-    The format of `_decode_usual_offset` has a fast path, because consumers commit all the time.
+    The format of `_decode_offset_fast` has a fast path, because consumers commit all the time.
     """
     metadata = committed.metadata.encode()
     is_plain = committed.expire_timestamp_ms is None and committed.mirror_period is None
     if not is_plain or committed.topic_id == NIL_UUID or len(metadata) >= 127:
         return _encode_any_offset(committed)
-    start = _VALUE_START.pack(
+    start = _VALUE_HEADER.pack(
         _OFFSET_VALUE_WITH_TOPIC_ID, committed.offset, committed.leader_epoch, len(metadata) + 1
     )
     timestamp = _INT64.pack(committed.commit_timestamp_ms)
@@ -169,7 +169,9 @@ def _encode_any_offset(committed: CommittedOffset) -> bytes:
         commit_timestamp=committed.commit_timestamp_ms,
         topic_id=committed.topic_id,
     )
-    version = _OFFSET_VALUE if committed.topic_id == NIL_UUID else _OFFSET_VALUE_WITH_TOPIC_ID
+    version = (
+        _OFFSET_VALUE_VERSION if committed.topic_id == NIL_UUID else _OFFSET_VALUE_WITH_TOPIC_ID
+    )
     if committed.expire_timestamp_ms is not None:
         value.expire_timestamp = committed.expire_timestamp_ms
         version = _OFFSET_VALUE_WITH_EXPIRY

@@ -22,10 +22,10 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 Decide = Callable[[GroupMachine, Ticket, Turn[Any]], None]
 
-PROOF: Final = GroupRecord("", None)
+LEADERSHIP_PROOF: Final = GroupRecord("", None)
 """A record that changes nothing, since no group with members has an empty id. Its commit proves
 that this broker was the coordinator when it decided."""
-_COST_THE_PLACE: Final = frozenset(
+_MEMBERSHIP_ENDING_ERRORS: Final = frozenset(
     {
         ErrorCode.UNKNOWN_MEMBER_ID,
         ErrorCode.ILLEGAL_GENERATION,
@@ -37,15 +37,15 @@ _COST_THE_PLACE: Final = frozenset(
 )
 
 
-def proven(decide: Decide) -> Decide:
-    """Wrap `decide`, so that an error that ends a membership waits until `PROOF` is committed."""
+def with_leadership_proof(decide: Decide) -> Decide:
+    """Wrap `decide`, so that an error that ends a membership waits until `LEADERSHIP_PROOF` is committed."""
 
     def run(machine: GroupMachine, ticket: Ticket, turn: Turn[Any]) -> None:
         try:
             decide(machine, ticket, turn)
         except ProtocolError as error:
-            if error.code in _COST_THE_PLACE:
-                turn.append(PROOF)
+            if error.code in _MEMBERSHIP_ENDING_ERRORS:
+                turn.append(LEADERSHIP_PROOF)
             raise
 
     return run

@@ -21,7 +21,7 @@ class Record:
     group_id: str
 
 
-class GroupPart(Record):
+class GroupStateRecord(Record):
     """A record that belongs to a group of one kind. Each kind has its own."""
 
     __slots__ = ()
@@ -67,7 +67,7 @@ class RestoreMark(Record):
     group_id: str = ""
 
 
-def fit_a_record(texts: Iterable[str]) -> bool:
+def all_fit_in_record(texts: Iterable[str]) -> bool:
     """Whether a key or value can hold each of these strings."""
     # A character has at most four bytes, so short texts need not be encoded.
     return all(

@@ -10,7 +10,7 @@ from typing import Generic, TypeVar
 KeyT = TypeVar("KeyT", bound=Hashable)
 
 
-def earlier(one_ms: int | None, other_ms: int | None) -> int | None:
+def earlier_deadline(one_ms: int | None, other_ms: int | None) -> int | None:
     """Return the earlier of two deadlines; None means no deadline."""
     if one_ms is None or other_ms is None:
         return other_ms if one_ms is None else one_ms
@@ -25,24 +25,24 @@ class Deadlines(Generic[KeyT]):
     of times per second. Code that is woken too early schedules the key again.
     """
 
-    __slots__ = ("_entry_of", "_heap", "_number")
+    __slots__ = ("_entry_of", "_heap", "_last_sequence")
 
     def __init__(self) -> None:
         self._heap: list[tuple[int, int, KeyT]] = []
         self._entry_of: dict[KeyT, tuple[int, int]] = {}  # the heap's live entry of each key
-        self._number = 0
+        self._last_sequence = 0
 
     def __len__(self) -> int:
         return len(self._entry_of)
 
-    def wake_by(self, key: KeyT, deadline_ms: int) -> None:
+    def schedule_no_later_than(self, key: KeyT, deadline_ms: int) -> None:
         """Make `key` due at `deadline_ms` at the latest. Costs nothing if it already is."""
         entry = self._entry_of.get(key)
         if entry is not None and entry[0] <= deadline_ms:
             return
-        self._number += 1
-        self._entry_of[key] = (deadline_ms, self._number)
-        heapq.heappush(self._heap, (deadline_ms, self._number, key))
+        self._last_sequence += 1
+        self._entry_of[key] = (deadline_ms, self._last_sequence)
+        heapq.heappush(self._heap, (deadline_ms, self._last_sequence, key))
         if len(self._heap) > 64 and len(self._heap) > 4 * len(self._entry_of):
             self._heap = [(due, n, k) for k, (due, n) in self._entry_of.items()]
             heapq.heapify(self._heap)
@@ -73,11 +73,11 @@ class Deadlines(Generic[KeyT]):
 class Sweep:
     """A periodic scan of all keys. A round begins `interval_ms` after the previous one ends."""
 
-    __slots__ = ("_interval_ms", "_left", "due_ms")
+    __slots__ = ("_interval_ms", "_remaining_keys", "due_ms")
 
     def __init__(self, interval_ms: int) -> None:
         self._interval_ms = interval_ms
-        self._left: deque[str] = deque()
+        self._remaining_keys: deque[str] = deque()
         self.due_ms: int | None = None
         """When the round begins, in monotonic ms. It stays due until all keys have been checked."""
 
@@ -87,7 +87,7 @@ class Sweep:
 
     def restart(self, now_ms: int) -> None:
         """Begin a round over all keys at once."""
-        self._left.clear()
+        self._remaining_keys.clear()
         self.due_ms = now_ms
 
     def is_due(self, now_ms: int) -> bool:
@@ -98,12 +98,12 @@ class Sweep:
 
         `keys` is called when a round over all keys begins. So a yielded key may not exist any more.
         """
-        if not self._left:
-            self._left.extend(keys())
-        if not self._left:
+        if not self._remaining_keys:
+            self._remaining_keys.extend(keys())
+        if not self._remaining_keys:
             self.start(now_ms)
-        for _ in range(min(count_max, len(self._left))):
-            key = self._left.popleft()
-            if not self._left:
+        for _ in range(min(count_max, len(self._remaining_keys))):
+            key = self._remaining_keys.popleft()
+            if not self._remaining_keys:
                 self.start(now_ms)
             yield key

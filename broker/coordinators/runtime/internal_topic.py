@@ -12,7 +12,7 @@ from typing import Final, Protocol
 
 from broker.control.errors import ClientLeft
 from broker.control.requests import NewTopic, TopicResult
-from broker.control.topic_creation import CreationWarning, not_created, too_few_brokers
+from broker.control.topic_creation import CreationWarning, not_created_text, too_few_brokers_text
 from broker.coordinators.runtime.topic_settings import MIN_ISR, OFFSETS, MetadataSource, settings_of
 from controller.metadata.state import TopicMetadata
 from controller.partitions.cordons import cordoned_brokers, uncordon_step
@@ -30,17 +30,17 @@ FAILURE_REPORTED_MS: Final = 300_000
 """How long a failure of the controller stays a problem if no client retries."""
 
 
-NEWS_MS_MAX: Final = 1_000
+NEW_TOPIC_WAIT_MS_MAX: Final = 1_000
 """How long a request waits for a topic that has just been created."""
-_LOOK_MS: Final = 5
+_POLL_MS: Final = 5
 
 
 async def wait_until(is_ready: Callable[[], bool]) -> None:
-    """Wait until `is_ready` returns True, but at most `NEWS_MS_MAX`."""
-    for _ in range(NEWS_MS_MAX // _LOOK_MS):
+    """Wait until `is_ready` returns True, but at most `NEW_TOPIC_WAIT_MS_MAX`."""
+    for _ in range(NEW_TOPIC_WAIT_MS_MAX // _POLL_MS):
         if is_ready():
             return
-        await asyncio.sleep(_LOOK_MS / 1000)
+        await asyncio.sleep(_POLL_MS / 1000)
 
 
 class TopicCreator(Protocol):
@@ -56,16 +56,16 @@ class InternalTopic:
 
     __slots__ = (
         "_controller",
+        "_creation",
         "_failure",
-        "_is_wanted",
         "_metadata",
         "_min_isr",
         "_partition_count",
         "_replication_factor",
         "_replication_setting",
-        "_running",
         "_settings",
         "_warning",
+        "_was_requested",
         "name",
     )
 
@@ -93,9 +93,9 @@ class InternalTopic:
         self._replication_factor = replication_factor
         self._metadata = metadata
         self._controller = controller
-        self._running: asyncio.Future[None] | None = None
+        self._creation: asyncio.Future[None] | None = None
         self._warning = CreationWarning()
-        self._is_wanted = False
+        self._was_requested = False
         self._failure: tuple[str, float] | None = None
         """Why the controller did not create the topic, and the loop's time of that attempt."""
 
@@ -104,13 +104,13 @@ class InternalTopic:
         return self._metadata.state.topic_named(self.name)
 
     @property
-    def first_settings(self) -> dict[str, str]:
+    def initial_settings(self) -> dict[str, str]:
         """The settings with which the topic is created."""
         return {**settings_of(self.name, self._replication_factor, self._min_isr), **self._settings}
 
     def problems(self) -> Iterator[Problem]:
         """Report that a client has needed the topic, and that it cannot be created."""
-        if not self._is_wanted or self.metadata is not None:
+        if not self._was_requested or self.metadata is not None:
             return
         factor, broker_count = self._replication_factor, len(self._metadata.state.brokers)
         if broker_count < factor:
@@ -173,16 +173,16 @@ class InternalTopic:
         topic = self.metadata
         if topic is not None:
             return topic
-        if self._running is not None:
-            await asyncio.wait([self._running], timeout=2 * CREATE_TIMEOUT_MS / 1000)
+        if self._creation is not None:
+            await asyncio.wait([self._creation], timeout=2 * CREATE_TIMEOUT_MS / 1000)
         else:
-            self._running = asyncio.get_running_loop().create_future()
+            self._creation = asyncio.get_running_loop().create_future()
             try:
                 if (fault := await self._create()) is not None:
                     self._warning.log(fault)
                     raise ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE, fault)
             finally:
-                running, self._running = self._running, None
+                running, self._creation = self._creation, None
                 running.set_result(None)
         # Another broker may have created it, and this broker's metadata may not have it yet.
         await wait_until(lambda: self.metadata is not None)
@@ -195,11 +195,11 @@ class InternalTopic:
 
     async def _create(self) -> str | None:
         """Create the topic. Returns the cause and the remedy if that fails, or else None."""
-        self._is_wanted = True
+        self._was_requested = True
         factor, broker_count = self._replication_factor, len(self._metadata.state.brokers)
         if broker_count < factor:
-            return too_few_brokers(self.name, factor, broker_count, self._replication_setting)
-        wanted = NewTopic(self.name, self._partition_count, factor, None, self.first_settings)
+            return too_few_brokers_text(self.name, factor, broker_count, self._replication_setting)
+        wanted = NewTopic(self.name, self._partition_count, factor, None, self.initial_settings)
         try:
             async with asyncio.timeout(2 * CREATE_TIMEOUT_MS / 1000):
                 results = await self._controller.create_topics(
@@ -208,12 +208,12 @@ class InternalTopic:
         except ClientLeft as error:
             raise ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE, error.message) from None
         except ProtocolError as error:
-            return self._failed(error)
+            return self._record_failure(error)
         except TimeoutError:
-            return self._failed("the controller did not respond in time")
+            return self._record_failure("the controller did not respond in time")
         for result in results:
             if result.code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
-                return self._failed(result.message or result.code.name)
+                return self._record_failure(result.message or result.code.name)
             if result.code is ErrorCode.NONE and factor == 1 < broker_count:
                 logger.warning(
                     "%s has one replica (%s), although the cluster has %d brokers; "
@@ -224,7 +224,7 @@ class InternalTopic:
                 )
         return None
 
-    def _failed(self, cause: object) -> str:
+    def _record_failure(self, cause: object) -> str:
         """Keep `cause` for `problems`, and return the text for the client."""
         self._failure = str(cause), asyncio.get_running_loop().time()
-        return not_created(self.name, cause)
+        return not_created_text(self.name, cause)

@@ -26,17 +26,17 @@ from ottla.record.batch import (
     read_header,
 )
 from ottla.record.control import ControlRecordType, control_record_type
-from storage.process.slicing import FREE_STEPS, paced, pause
+from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, paced, pause
 
 Entry: TypeAlias = tuple[int, bytes | None, bytes | None, int | None]
 """A record to replay: (base offset of its batch, key, value, producer id). The producer id is None
 unless the record's transaction is open.
 """
-_Values: TypeAlias = dict[bytes | None, tuple[int, bytes | None]]
+_ValuesByKey: TypeAlias = dict[bytes | None, tuple[int, bytes | None]]
 
 _HEADER: Final = struct.Struct(">qi4xb4xhi16xq6xi")
 """Base offset, length, magic, attributes, last offset delta, producer id, record count."""
-_UNUSUAL: Final = COMPRESSION_MASK | CONTROL_BIT
+_SLOW_PATH_ATTRIBUTES: Final = COMPRESSION_MASK | CONTROL_BIT
 _BYTES_PER_PAUSE: Final = 8 * 1024
 HISTORY_MAX: Final = 4
 
@@ -54,8 +54,8 @@ class LatestRecords:
             partial(deque, maxlen=HISTORY_MAX)
         )
         self.record_count = 0
-        self._latest: _Values = {}
-        self._open: dict[int, _Values] = {}
+        self._latest: _ValuesByKey = {}
+        self._open: dict[int, _ValuesByKey] = {}
 
     def add(self, data: bytes, offset: int) -> int:
         """Add the records from `offset` on from whole batches. Return the offset after them.
@@ -64,14 +64,14 @@ class LatestRecords:
         """
         position = 0
         while position < len(data):
-            position, offset = self._add_usual(data, position, offset)
+            position, offset = self._add_batches_fast(data, position, offset)
             if position < len(data):
                 header = read_header(data, position)
-                self._add_unusual(data, position, header, offset)
+                self._add_batch_slow(data, position, header, offset)
                 position, offset = position + header.size, max(offset, header.next_offset)
         return offset
 
-    def _add_usual(self, data: bytes, position: int, offset: int) -> tuple[int, int]:
+    def _add_batches_fast(self, data: bytes, position: int, offset: int) -> tuple[int, int]:
         """Add batches until one is unusual. Return its position, and the offset before it.
 
         A usual batch is not compressed, and is no marker. Each of its records has a key, no
@@ -85,7 +85,12 @@ class LatestRecords:
                 base, length, magic, attributes, last_delta, producer_id, count = unpack(
                     data, position
                 )
-                if attributes & _UNUSUAL or magic != MAGIC or base < offset or count < 1:
+                if (
+                    attributes & _SLOW_PATH_ATTRIBUTES
+                    or magic != MAGIC
+                    or base < offset
+                    or count < 1
+                ):
                     break
                 values = self._latest
                 if attributes & TRANSACTIONAL_BIT:
@@ -121,7 +126,7 @@ class LatestRecords:
                     cursor = end + 1
                     left -= 1
                     if cursor > pause_at:
-                        pause(FREE_STEPS)
+                        pause(STEPS_BEFORE_FIRST_PAUSE)
                         pause_at = cursor + _BYTES_PER_PAUSE
                 if left or cursor != position + LENGTH_OVERHEAD + length:
                     break
@@ -129,7 +134,7 @@ class LatestRecords:
                 self.record_count += count
         return position, offset
 
-    def _add_unusual(self, data: bytes, position: int, header: BatchHeader, offset: int) -> None:
+    def _add_batch_slow(self, data: bytes, position: int, header: BatchHeader, offset: int) -> None:
         """Add one batch with the general decoder, which also reports damage."""
         pause()
         if header.is_control:

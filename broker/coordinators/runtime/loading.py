@@ -19,8 +19,8 @@ from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import BatchHeader, iter_headers, iter_records
 from ottla.record.control import ControlRecordType, control_record_type
 from storage.errors import DamagedBatch
-from storage.lookups import when_cached
-from storage.process.slicing import FREE_STEPS, Work, paced, pause
+from storage.lookups import run_lookup
+from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, Work, paced, pause
 
 READ_BYTES_MAX: Final = 256 * 1024
 """The most bytes of one read. A larger batch is read whole. A smaller read has few whole blocks,
@@ -73,7 +73,7 @@ async def replay_log(
 
     while offset < partition.log_end_offset:
         before = offset
-        data = await when_cached(read, REPAIR_WAIT_MS)
+        data = await run_lookup(read, REPAIR_WAIT_MS)
         offset = await Work(partial(latest.add if is_compacted else replay.batches, data, offset))
         if offset == before:
             raise DecodeError(f"the log does not continue after offset {offset}")
@@ -131,7 +131,7 @@ def _replay_marker(
         if kind in (ControlRecordType.COMMIT, ControlRecordType.ABORT):
             is_commit = kind is ControlRecordType.COMMIT
             while machine.replay_end(header.producer_id, is_commit=is_commit):
-                pause(FREE_STEPS)
+                pause(STEPS_BEFORE_FIRST_PAUSE)
 
 
 async def wait_loaded(

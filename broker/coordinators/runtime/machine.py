@@ -32,7 +32,7 @@ VERSION: Final = Struct(">h")
 
 
 @dataclass(frozen=True, slots=True)
-class Moment:
+class DecisionTime:
     """The time of one decision: monotonic for deadlines, wall time for stored timestamps."""
 
     now_ms: int
@@ -56,7 +56,7 @@ class Turn(Generic[RecordT]):
     The runtime applies them in the order of the numbered fields.
     """
 
-    moment: Moment
+    moment: DecisionTime
     records: list[RecordT] = field(default_factory=list)
     """1. The records to append and replay, in order. If they exceed a batch, they form several."""
     responses: list[tuple[Ticket, object]] = field(default_factory=list)
@@ -72,7 +72,7 @@ class Turn(Generic[RecordT]):
     once the transaction's marker commits them."""
     on_replayed: Callable[[int], None] | None = None
     """Receives the offset after `records`, in the step that replays them."""
-    seen_offset: int | None = None
+    read_end_offset: int | None = None
     """If set, the decision saw only records below this offset. Its responses wait only for them."""
 
     def append(self, record: RecordT) -> None:
@@ -119,7 +119,7 @@ class Coordinator(Protocol[RecordT]):
         """
         ...
 
-    def loaded(self, moment: Moment) -> None:
+    def loaded(self, moment: DecisionTime) -> None:
         """Start the deadlines. The whole log is replayed and committed, and requests follow."""
         ...
 

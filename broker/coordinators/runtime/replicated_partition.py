@@ -11,7 +11,7 @@ from typing import Any, Final, NoReturn, Protocol
 from broker.replication.interfaces import TransactionMarker
 from ottla.core.errors import ErrorCode, ProtocolError
 
-_NOT_AVAILABLE: Final = frozenset(
+_NOT_AVAILABLE_CODES: Final = frozenset(
     {
         ErrorCode.NOT_ENOUGH_REPLICAS,
         ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND,
@@ -21,7 +21,7 @@ _NOT_AVAILABLE: Final = frozenset(
         ErrorCode.COORDINATOR_NOT_AVAILABLE,
     }
 )
-_NOT_COORDINATOR: Final = frozenset(
+_NOT_COORDINATOR_CODES: Final = frozenset(
     {
         ErrorCode.NOT_LEADER_OR_FOLLOWER,
         ErrorCode.FENCED_LEADER_EPOCH,
@@ -104,7 +104,7 @@ class ReplicatedPartition(Protocol):
         ...
 
 
-def translate(error: BaseException) -> ProtocolError:
+def to_coordinator_error(error: BaseException) -> ProtocolError:
     """Return the error for the requests that depend on a failed append or wait.
 
     Codes without a rule become UNKNOWN_SERVER_ERROR, because a retry would fail in the same way.
@@ -115,9 +115,9 @@ def translate(error: BaseException) -> ProtocolError:
     retry, and NOT_COORDINATOR makes it look for the coordinator again.
     """
     if isinstance(error, ProtocolError):
-        if error.code in _NOT_AVAILABLE:
+        if error.code in _NOT_AVAILABLE_CODES:
             return ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE, str(error))
-        if error.code in _NOT_COORDINATOR:
+        if error.code in _NOT_COORDINATOR_CODES:
             return ProtocolError(ErrorCode.NOT_COORDINATOR, str(error))
         return ProtocolError(ErrorCode.UNKNOWN_SERVER_ERROR, str(error))
     if isinstance(error, OSError):

@@ -29,14 +29,14 @@ def respond_when_done(
     thus learns that the member is gone.
     """
     if future.done():
-        return _convert(future, succeed, fail)
+        return _to_response(future, succeed, fail)
     response: asyncio.Future[ResponseT] = future.get_loop().create_future()
-    response.add_done_callback(partial(_pass_cancellation, future))
-    future.add_done_callback(partial(_pass_result, response, succeed, fail))
+    response.add_done_callback(partial(_propagate_cancellation, future))
+    future.add_done_callback(partial(_propagate_result, response, succeed, fail))
     return response
 
 
-def _convert(
+def _to_response(
     future: asyncio.Future[ResultT],
     succeed: Callable[[ResultT], ResponseT],
     fail: Callable[[ErrorCode, str | None], ResponseT],
@@ -48,12 +48,12 @@ def _convert(
     return succeed(result)
 
 
-def _pass_cancellation(future: asyncio.Future[Any], response: asyncio.Future[Any]) -> None:
+def _propagate_cancellation(future: asyncio.Future[Any], response: asyncio.Future[Any]) -> None:
     if response.cancelled():
         future.cancel()
 
 
-def _pass_result(
+def _propagate_result(
     response: asyncio.Future[ResponseT],
     succeed: Callable[[ResultT], ResponseT],
     fail: Callable[[ErrorCode, str | None], ResponseT],
@@ -64,13 +64,17 @@ def _pass_result(
     elif response.done():
         future.exception()  # retrieved, so that asyncio does not log it
     else:
-        work = Work(partial(_settle, response, partial(_convert, future, succeed, fail)))
+        work = Work(
+            partial(_complete_response, response, partial(_to_response, future, succeed, fail))
+        )
         if not work.advance():
             task = asyncio.ensure_future(work)
             response.add_done_callback(lambda _: response.cancelled() and task.cancel())
 
 
-def _settle(response: asyncio.Future[ResponseT], convert: Callable[[], ResponseT]) -> None:
+def _complete_response(
+    response: asyncio.Future[ResponseT], convert: Callable[[], ResponseT]
+) -> None:
     complete: Callable[[], None]
     try:
         complete = partial(response.set_result, convert())
@@ -80,14 +84,14 @@ def _settle(response: asyncio.Future[ResponseT], convert: Callable[[], ResponseT
         complete()
 
 
-def refusal(code: ErrorCode, message: str) -> asyncio.Future[Any]:
+def failed_future(code: ErrorCode, message: str) -> asyncio.Future[Any]:
     """Return a future that has already failed with this code."""
     future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
     future.set_exception(ProtocolError(code, message))
     return future
 
 
-def outcomes_of(
+def submit_each(
     keys: Sequence[KeyT], submit: Callable[[KeyT], asyncio.Future[ResultT]]
 ) -> AsyncIterator[tuple[KeyT, ResultT | ProtocolError]]:
     """Submit a request for each key, and yield each key with its result or its error.

@@ -24,7 +24,7 @@ class Router(Generic[MachineT]):
     The broker that creates the topic tells clients at once which broker is their coordinator. That
     broker may receive the metadata and open the logs some milliseconds later. An error in the
     meantime would make clients log a warning on a healthy cluster. Requests therefore wait for up
-    to `NEWS_MS_MAX`.
+    to `NEW_TOPIC_WAIT_MS_MAX`.
 
     `node_id` is this broker's id. If None, requests wait for metadata only.
     """

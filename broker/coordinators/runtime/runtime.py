@@ -26,18 +26,18 @@ from broker.replication.interfaces import TransactionMarker
 from ottla.core import checked
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
-from storage.process.measures import Durations
+from storage.process.measures import DurationHistogram
 
 logger = logging.getLogger(__name__)
 
 LOADS_MAX: Final = 4
 """The most shards that load at once. More would not be faster on one core, but need more memory."""
-_WARNINGS_AT_FIRST: Final = 10
-_WARNING_EVERY: Final = 120
+_INITIAL_WARNINGS_MAX: Final = 10
+_FAILURES_PER_WARNING: Final = 120
 """The number of failed loads per warning, after the first warnings. A damaged batch can wait for
 days, and then causes a warning every ten minutes.
 """
-_FAR_MS: Final = 2**62
+_NEVER_MS: Final = 2**62
 
 
 class CoordinatorRuntime(Generic[MachineT]):
@@ -71,14 +71,14 @@ class CoordinatorRuntime(Generic[MachineT]):
         self._shards: dict[int, Shard[MachineT]] = {}
         self.counts: Counter[tuple[str, str]] = Counter()
         """The metrics of the machines: (what, label) → how many."""
-        self.loads = Durations()
+        self.loads = DurationHistogram()
         self.load_failures = 0
         self.loaded_records = 0
         self._last_ticket: Ticket = 0
         self._after_step = after_step
         self._deadlines: Deadlines[int] = Deadlines()
         self._wake = asyncio.Event()
-        self._asleep_until_ms = _FAR_MS
+        self._asleep_until_ms = _NEVER_MS
 
     # ---- leadership
 
@@ -130,7 +130,7 @@ class CoordinatorRuntime(Generic[MachineT]):
     def has_pending_marker(self, index: int, producer_id: int) -> bool:
         """Whether a marker of the producer waits for the busy shard, and is not in the log yet."""
         shard = self._shards.get(index)
-        return shard is not None and producer_id in shard.ending_producers
+        return shard is not None and producer_id in shard.pending_marker_producers
 
     def machine_at(self, index: int) -> MachineT | None:
         """Return the state of a partition, for reading only; None if it is not active."""
@@ -198,17 +198,17 @@ class CoordinatorRuntime(Generic[MachineT]):
         indexes = iter(partial(self._deadlines.pop_due, now_ms), None)
         due = [self._shards[index] for index in indexes if index in self._shards]
         if checked.is_on:
-            checked.compare(self.topic, [], self._missed(due, now_ms))
+            checked.compare(self.topic, [], self._missed_deadlines(due, now_ms))
         for shard in due:
             shard.on_deadline(now_ms)
             self._schedule(shard)
         return due
 
-    def _missed(self, due: list[Shard[MachineT]], now_ms: int) -> list[int]:
+    def _missed_deadlines(self, due: list[Shard[MachineT]], now_ms: int) -> list[int]:
         others = (
             shard for shard in self._shards.values() if shard not in due and not shard.is_busy
         )
-        return [shard.index for shard in others if (shard.next_deadline() or _FAR_MS) <= now_ms]
+        return [shard.index for shard in others if (shard.next_deadline() or _NEVER_MS) <= now_ms]
 
     def _on_step(self, shard: Shard[MachineT]) -> None:
         self._schedule(shard)
@@ -218,7 +218,7 @@ class CoordinatorRuntime(Generic[MachineT]):
     def _schedule(self, shard: Shard[MachineT]) -> None:
         """Schedule a shard's deadline. Call this whenever it may have become earlier."""
         if (deadline := shard.next_deadline()) is not None:
-            self._deadlines.wake_by(shard.index, deadline)
+            self._deadlines.schedule_no_later_than(shard.index, deadline)
             if deadline < self._asleep_until_ms:
                 self._wake.set()
 
@@ -243,7 +243,7 @@ class CoordinatorRuntime(Generic[MachineT]):
         if deadline is not None and deadline <= now_ms:
             await asyncio.sleep(0)  # let other tasks run, then do the rest of the due work
             return
-        self._asleep_until_ms = _FAR_MS if deadline is None else deadline
+        self._asleep_until_ms = _NEVER_MS if deadline is None else deadline
         wait_s = None if deadline is None else (deadline - now_ms) / 1000
         try:
             async with asyncio.timeout(wait_s):
@@ -251,7 +251,7 @@ class CoordinatorRuntime(Generic[MachineT]):
         except TimeoutError:
             pass
         finally:
-            self._asleep_until_ms = _FAR_MS
+            self._asleep_until_ms = _NEVER_MS
 
     async def _load(self, shard: Shard[MachineT], slots: asyncio.Semaphore) -> None:
         """Load one shard, or plan the next attempt if that fails. Raises only if cancelled."""
@@ -298,7 +298,10 @@ class CoordinatorRuntime(Generic[MachineT]):
         self.load_failures += 1
         wait_ms = shard.note_failure()
         self._schedule(shard)
-        if shard.failure_count > _WARNINGS_AT_FIRST and shard.failure_count % _WARNING_EVERY:
+        if (
+            shard.failure_count > _INITIAL_WARNINGS_MAX
+            and shard.failure_count % _FAILURES_PER_WARNING
+        ):
             return
         logger.warning(
             "%s-%d, epoch %d: not loaded, next try in %d ms: %s",

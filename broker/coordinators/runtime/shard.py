@@ -10,15 +10,18 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
-from broker.coordinators.runtime.deadlines import earlier
-from broker.coordinators.runtime.machine import Coordinator, Moment, Ticket, Turn
-from broker.coordinators.runtime.replicated_partition import ReplicatedPartition, translate
+from broker.coordinators.runtime.deadlines import earlier_deadline
+from broker.coordinators.runtime.machine import Coordinator, DecisionTime, Ticket, Turn
+from broker.coordinators.runtime.replicated_partition import (
+    ReplicatedPartition,
+    to_coordinator_error,
+)
 from broker.replication.interfaces import TransactionMarker
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock, expiry_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import RECORD_OVERHEAD_MAX, BatchBuilder
-from storage.process.slicing import FREE_STEPS, Steps, detach, no_pauses, pause
+from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, Steps, detach, no_pauses, pause
 
 logger = logging.getLogger(__name__)
 
@@ -32,7 +35,7 @@ PART_BYTES: Final = 32 * 1024
 100,000 offsets would otherwise occupy the event loop for a second.
 """
 
-PRODUCER_REFUSALS: Final = frozenset(
+PRODUCER_FENCING_ERRORS: Final = frozenset(
     {ErrorCode.TRANSACTION_COORDINATOR_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH}
 )
 
@@ -59,13 +62,13 @@ class _AppendFailed(Exception):
 
 
 @dataclass(slots=True, eq=False)
-class _Commit:
+class _PendingCommit:
     """Responses that wait for the high watermark."""
 
     outcomes: list[tuple[asyncio.Future[Any], object]]
     deadline_ms: int
     committed: asyncio.Future[None]
-    is_settled: bool = False
+    is_resolved: bool = False
 
 
 class Shard(Generic[MachineT]):
@@ -93,7 +96,6 @@ class Shard(Generic[MachineT]):
         "_on_progress",
         "_steps",
         "_waiting",
-        "ending_producers",
         "failure_count",
         "index",
         "is_closed",
@@ -101,6 +103,7 @@ class Shard(Generic[MachineT]):
         "leader_epoch",
         "machine",
         "partition",
+        "pending_marker_producers",
         "retry_at_ms",
         "tail",
     )
@@ -131,7 +134,7 @@ class Shard(Generic[MachineT]):
         self.failure_count = 0
         """Failed loads and appends since the last append that succeeded."""
         self._backoff = Backoff(first_ms=50, max_ms=5_000)
-        self.ending_producers: list[int] = []
+        self.pending_marker_producers: list[int] = []
         """The producer id of each marker that waits for its step."""
         self.tail = 0
         """Offset after the last record that the machine has replayed (exclusive)."""
@@ -139,7 +142,7 @@ class Shard(Generic[MachineT]):
         self._limits = limits
         self._counts = counts
         self._waiting: dict[Ticket, asyncio.Future[Any]] = {}  # the machine has not responded yet
-        self._commits: deque[_Commit] = deque()
+        self._commits: deque[_PendingCommit] = deque()
         self._on_progress = on_progress
         self._steps: deque[Callable[[], None]] = deque()  # the first one is running
         self._is_deadline_queued = False
@@ -163,7 +166,7 @@ class Shard(Generic[MachineT]):
         nothing.
         """
         machine = self.machine
-        if self.is_closed or not self._leads():
+        if self.is_closed or not self._is_leader():
             future.set_exception(
                 ProtocolError(ErrorCode.NOT_COORDINATOR, "the leadership of the partition changed")
             )
@@ -176,19 +179,19 @@ class Shard(Generic[MachineT]):
             )
             return
         self._waiting[ticket] = future
-        self._queue(partial(self._step, machine, partial(decide, machine, ticket), ticket))
+        self._queue(partial(self._run_step, machine, partial(decide, machine, ticket), ticket))
         if ticket in self._waiting:
             future.add_done_callback(partial(self._on_done, ticket))
 
     def tell(self, decide: Callable[[MachineT, Turn[Any]], None]) -> bool:
         """Run a decision that has no response. Return False if the shard is not active."""
         machine = self.machine
-        if machine is None or self.is_closed or not self._leads():
+        if machine is None or self.is_closed or not self._is_leader():
             return False
-        self._queue(partial(self._step, machine, partial(decide, machine), None))
+        self._queue(partial(self._run_step, machine, partial(decide, machine), None))
         return True
 
-    def _leads(self) -> bool:
+    def _is_leader(self) -> bool:
         return self.partition.is_leader and self.partition.leader_epoch == self.leader_epoch
 
     def _on_done(self, ticket: Ticket, future: asyncio.Future[Any]) -> None:
@@ -201,9 +204,9 @@ class Shard(Generic[MachineT]):
     def _queue(self, step: Callable[[], None]) -> None:
         self._steps.append(step)
         if len(self._steps) == 1:
-            detach(self._take_steps)
+            detach(self._run_queued_steps)
 
-    def _take_steps(self) -> None:
+    def _run_queued_steps(self) -> None:
         while self._steps:
             try:
                 self._steps[0]()
@@ -217,29 +220,29 @@ class Shard(Generic[MachineT]):
             self._steps.popleft()
             self._on_progress(self)
             if self._steps:
-                pause(FREE_STEPS)
+                pause(STEPS_BEFORE_FIRST_PAUSE)
 
-    def _step(
+    def _run_step(
         self, machine: MachineT, decide: Callable[[Turn[Any]], None], ticket: Ticket | None
     ) -> None:
         """Decide, append and replay; no other step runs in between."""
         if machine is not self.machine:
             return  # The machine was discarded while the step waited, and the request has failed.
-        turn: Turn[Any] = Turn(self._moment())
+        turn: Turn[Any] = Turn(self._decision_time())
         try:
             decide(turn)
         except ProtocolError as error:
             if ticket is None:
                 raise
             turn.respond(ticket, error)
-        for _ in self._carry_out(machine, turn, ticket):
-            pause(FREE_STEPS + 1)
+        for _ in self._apply_turn(machine, turn, ticket):
+            pause(STEPS_BEFORE_FIRST_PAUSE + 1)
         for note in turn.notes:
             pause()
             logger.info("%s: %s", self, note)
 
     @no_pauses
-    def _carry_out(self, machine: MachineT, turn: Turn[Any], ticket: Ticket | None) -> Steps[None]:
+    def _apply_turn(self, machine: MachineT, turn: Turn[Any], ticket: Ticket | None) -> Steps[None]:
         """Append, replay and respond. Yields only between the parts of a large decision."""
         if turn.records:
             refusal = yield from self._append(machine, turn)
@@ -247,7 +250,9 @@ class Shard(Generic[MachineT]):
                 turn.responses = [] if ticket is None else [(ticket, refusal)]
         for what, label, number in turn.counts:
             self._counts[what, label] += number
-        self._respond(turn.responses, self.tail if turn.seen_offset is None else turn.seen_offset)
+        self._respond(
+            turn.responses, self.tail if turn.read_end_offset is None else turn.read_end_offset
+        )
 
     def _append(self, machine: MachineT, turn: Turn[Any]) -> Steps[ProtocolError | None]:
         """Append all records, then replay them.
@@ -273,7 +278,7 @@ class Shard(Generic[MachineT]):
                     yield
             end = self._append_batch(builder, producer)
         except ProtocolError as error:
-            if producer is None or end != self.tail or error.code not in PRODUCER_REFUSALS:
+            if producer is None or end != self.tail or error.code not in PRODUCER_FENCING_ERRORS:
                 raise
             return error
         producer_id = None if producer is None else producer[0]
@@ -298,21 +303,21 @@ class Shard(Generic[MachineT]):
         """
 
         def decide(machine: MachineT, ticket: Ticket, turn: Turn[Any]) -> None:
-            self.ending_producers.remove(marker.producer_id)
+            self.pending_marker_producers.remove(marker.producer_id)
             try:
                 appended = self.partition.append_marker(marker)
             except ProtocolError as error:
-                if error.code in PRODUCER_REFUSALS:
+                if error.code in PRODUCER_FENCING_ERRORS:
                     raise
                 # It is unknown what the log has appended, so the state is discarded.
                 raise _AppendFailed(error) from error
             while machine.replay_end(marker.producer_id, is_commit=marker.is_commit):
-                pause(FREE_STEPS)
+                pause(STEPS_BEFORE_FIRST_PAUSE)
             self.tail = appended.last_offset + 1
             turn.respond(ticket, None)
 
-        if self.machine is not None and self._leads():
-            self.ending_producers.append(marker.producer_id)
+        if self.machine is not None and self._is_leader():
+            self.pending_marker_producers.append(marker.producer_id)
         self.submit(ticket, future, decide)
 
     def _append_batch(self, builder: BatchBuilder, producer: tuple[int, int] | None) -> int:
@@ -346,28 +351,28 @@ class Shard(Generic[MachineT]):
                 outcomes.append((future, result))
         if not outcomes:
             return
-        if self.partition.high_watermark >= seen_offset and self._leads():
-            _give(outcomes)
+        if self.partition.high_watermark >= seen_offset and self._is_leader():
+            _deliver_outcomes(outcomes)
             return
         committed = self.partition.wait_committed(seen_offset, self.leader_epoch)
         deadline_ms = self._clock.now_ms() + self._limits.commit_timeout_ms
-        commit = _Commit(outcomes, deadline_ms, committed)
+        commit = _PendingCommit(outcomes, deadline_ms, committed)
         self._commits.append(commit)
         committed.add_done_callback(partial(self._on_committed, commit))
 
-    def _on_committed(self, commit: _Commit, committed: asyncio.Future[None]) -> None:
-        if commit.is_settled:
+    def _on_committed(self, commit: _PendingCommit, committed: asyncio.Future[None]) -> None:
+        if commit.is_resolved:
             if not committed.cancelled():
                 committed.exception()  # retrieved, so that asyncio does not log it
             return
-        commit.is_settled = True
+        commit.is_resolved = True
         self._commits.remove(commit)
         if committed.cancelled():
-            _fail(commit, ProtocolError(ErrorCode.NOT_COORDINATOR, "the broker is stopping"))
+            _fail_commit(commit, ProtocolError(ErrorCode.NOT_COORDINATOR, "the broker is stopping"))
         elif (error := committed.exception()) is not None:
-            _fail(commit, translate(error))
+            _fail_commit(commit, to_coordinator_error(error))
         else:
-            _give(commit.outcomes)
+            _deliver_outcomes(commit.outcomes)
 
     # ---- time
 
@@ -383,15 +388,15 @@ class Shard(Generic[MachineT]):
             other = None
         else:
             other = self.retry_at_ms
-        return earlier(deadline, other)
+        return earlier_deadline(deadline, other)
 
     def on_deadline(self, now_ms: int) -> None:
         """Fail requests that waited too long, and do a bounded part of the machine's due work."""
         while self._commits and self._commits[0].deadline_ms <= now_ms:
             commit = self._commits.popleft()
-            commit.is_settled = True
+            commit.is_resolved = True
             commit.committed.cancel()
-            _fail(
+            _fail_commit(
                 commit,
                 ProtocolError(
                     ErrorCode.COORDINATOR_NOT_AVAILABLE,
@@ -401,11 +406,11 @@ class Shard(Generic[MachineT]):
             )
         if self.machine is not None and not self._is_deadline_queued:
             due = self.machine.next_deadline()
-            if due is not None and due <= now_ms and self._leads():
+            if due is not None and due <= now_ms and self._is_leader():
                 self._is_deadline_queued = True
-                self.tell(partial(self._apply_deadlines, self._moment()))
+                self.tell(partial(self._apply_deadlines, self._decision_time()))
 
-    def _apply_deadlines(self, moment: Moment, machine: MachineT, turn: Turn[Any]) -> None:
+    def _apply_deadlines(self, moment: DecisionTime, machine: MachineT, turn: Turn[Any]) -> None:
         """Let the machine apply the deadlines that had passed at `moment`, when the step was
         queued.
 
@@ -416,10 +421,10 @@ class Shard(Generic[MachineT]):
         turn.moment = moment
         machine.on_deadline(turn)
 
-    def _moment(self) -> Moment:
+    def _decision_time(self) -> DecisionTime:
         timestamp_ms = self._clock.timestamp_ms()
         unconfirmed_ms = max(timestamp_ms - expiry_timestamp_ms(self._clock), 0)
-        return Moment(self._clock.now_ms(), timestamp_ms, unconfirmed_ms)
+        return DecisionTime(self._clock.now_ms(), timestamp_ms, unconfirmed_ms)
 
     # ---- life
 
@@ -443,13 +448,13 @@ class Shard(Generic[MachineT]):
     def discard(self, error: BaseException) -> None:
         """Discard the state, plan to load it again, and fail the requests that wait for it."""
         self.machine = None
-        self.ending_producers.clear()
+        self.pending_marker_producers.clear()
         wait_ms = self.note_failure()
         if not self.is_closed:
             logger.warning(
                 "%s discards its state and loads it again in %d ms: %s", self, wait_ms, error
             )
-        self._fail_waiting(translate(error))
+        self._fail_waiting(to_coordinator_error(error))
 
     def close(self) -> None:
         """Stop serving and fail all waiting requests, because the leader epoch has ended."""
@@ -459,9 +464,9 @@ class Shard(Generic[MachineT]):
         self._fail_waiting(error)
         commits, self._commits = self._commits, deque()
         for commit in commits:
-            commit.is_settled = True
+            commit.is_resolved = True
             commit.committed.cancel()
-            _fail(commit, error)
+            _fail_commit(commit, error)
 
     def _fail_waiting(self, error: ProtocolError) -> None:
         waiting, self._waiting = self._waiting, {}
@@ -473,9 +478,9 @@ class Shard(Generic[MachineT]):
         return f"coordinator partition {self.index}, epoch {self.leader_epoch}"
 
 
-def _give(outcomes: list[tuple[asyncio.Future[Any], object]]) -> None:
+def _deliver_outcomes(outcomes: list[tuple[asyncio.Future[Any], object]]) -> None:
     if len(outcomes) > RESPONSES_PER_TURN:
-        asyncio.get_running_loop().call_soon(_give, outcomes[RESPONSES_PER_TURN:])
+        asyncio.get_running_loop().call_soon(_deliver_outcomes, outcomes[RESPONSES_PER_TURN:])
     for future, result in outcomes[:RESPONSES_PER_TURN]:
         if future.done():
             continue
@@ -485,7 +490,7 @@ def _give(outcomes: list[tuple[asyncio.Future[Any], object]]) -> None:
             future.set_result(result)
 
 
-def _fail(commit: _Commit, error: ProtocolError) -> None:
+def _fail_commit(commit: _PendingCommit, error: ProtocolError) -> None:
     for future, _ in commit.outcomes:
         if not future.done():
             future.set_exception(error)

@@ -38,20 +38,20 @@ OFFSETS: Final = "__consumer_offsets"
 TRANSACTIONS: Final = "__transaction_state"
 MIN_ISR: Final = 2
 """Kafka's default of transaction.state.log.min.isr."""
-LOOK_SECONDS: Final = 1.0
+CHECK_INTERVAL_SECONDS: Final = 1.0
 CHANGE_TIMEOUT_MS: Final = 5_000
-_NAMES_BYTES: Final = 132 * 1024
+_RECORD_OVERHEAD_BYTES: Final = 132 * 1024
 """The space for the headers of a batch and a record, and for four names of 32 KiB: group, protocol
 type, protocol and leader.
 """
 
-_OF_ALL: Final = {
+_COMMON_SETTINGS: Final = {
     "cleanup.policy": "compact",
     "segment.bytes": "104857600",
     "max.message.bytes": "16777216",
     "compression.type": "producer",
 }
-_OWN: Final = {
+_SETTINGS_BY_TOPIC: Final = {
     TRANSACTIONS: {"compression.type": "uncompressed", "unclean.leader.election.enable": "false"},
     SHARE_STATE_TOPIC: {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"},
 }
@@ -82,17 +82,17 @@ def settings_of(name: str, replica_count: int, min_isr: int = MIN_ISR) -> Mappin
 
     `min_isr` is the minimum of in-sync replicas of `__transaction_state` or `__share_group_state`.
     """
-    settings = {**_OF_ALL, **_OWN.get(name, {})}
-    if name in _OWN and replica_count != 2:
+    settings = {**_COMMON_SETTINGS, **_SETTINGS_BY_TOPIC.get(name, {})}
+    if name in _SETTINGS_BY_TOPIC and replica_count != 2:
         settings["min.insync.replicas"] = str(min_isr)
     return settings
 
 
 def record_bytes_max(state: ClusterState, name: str) -> int:
     """Return the most bytes that a group's members may need in one record of the topic `name`."""
-    configs = {**_OF_ALL, **state.configs.get((TOPIC, name), {})}
+    configs = {**_COMMON_SETTINGS, **state.configs.get((TOPIC, name), {})}
     batch_bytes = min(int(configs["max.message.bytes"]), int(configs["segment.bytes"]))
-    return max(batch_bytes - _NAMES_BYTES, batch_bytes // 2)
+    return max(batch_bytes - _RECORD_OVERHEAD_BYTES, batch_bytes // 2)
 
 
 class TopicSettings:
@@ -113,11 +113,11 @@ class TopicSettings:
         self._share_min_isr = share_min_isr
 
     async def run(self) -> None:
-        """Check the topics every `LOOK_SECONDS` until cancelled."""
+        """Check the topics every `CHECK_INTERVAL_SECONDS` until cancelled."""
         while True:
             for name in (TRANSACTIONS, OFFSETS, SHARE_STATE_TOPIC):
                 await self.complete(name)
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(CHECK_INTERVAL_SECONDS)
 
     async def complete(self, name: str) -> None:
         """Add what the topic lacks. If the controller does not respond, the next check retries."""

@@ -32,23 +32,23 @@ from broker.coordinators.transactions.interfaces import TopicPartition, Transact
 from broker.replication.interfaces import Admission, Appended
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from storage.log.message_rules import Prepared
+from storage.log.message_rules import PreparedBatch
 
 if TYPE_CHECKING:
     from broker.replication.replica.admissions import PendingAdmissions
     from storage.log.log import Log
 
-WAITING_MAX: Final = 64
+WAITING_BATCHES_MAX: Final = 64
 """Limit for the waiting batches of one producer at one partition. Clients send five at a time."""
 ATTEMPTS_MAX: Final = 3
 """How often the coordinator is asked about a batch if a marker arrives each time."""
-REFUSED_MAX: Final = 10_000
-REFUSED_SECONDS: Final = 30.0
+REFUSED_BATCHES_MAX: Final = 10_000
+RESEND_WAIT_SECONDS: Final = 30.0
 """How long later batches are refused until a refused one is sent again. Clients retry in
 seconds."""
 ACKS_ALL: Final = -1
 
-_AS_THEY_ARE: Final = frozenset(
+_UNTRANSLATED_CODES: Final = frozenset(
     {
         ErrorCode.NONE,
         ErrorCode.INVALID_PRODUCER_ID_MAPPING,
@@ -57,7 +57,7 @@ _AS_THEY_ARE: Final = frozenset(
         ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
     }
 )
-_COMES_AGAIN: Final = frozenset(
+_RETRIED_CODES: Final = frozenset(
     {
         ErrorCode.NOT_ENOUGH_REPLICAS,
         ErrorCode.CONCURRENT_TRANSACTIONS,
@@ -68,14 +68,14 @@ _COMES_AGAIN: Final = frozenset(
 """After these codes the client sends the batch again. After others it ends the transaction."""
 
 
-def client_code(code: ErrorCode, *, is_implicit: bool, is_abortable: bool) -> ErrorCode:
+def producer_error_code(code: ErrorCode, *, is_implicit: bool, is_abortable: bool) -> ErrorCode:
     """Translate the coordinator's error code into one that the producer knows.
 
     `is_implicit` is True for clients of transaction.version 2, which know CONCURRENT_TRANSACTIONS
     in a Produce response. `is_abortable` is True for clients that know TRANSACTION_ABORTABLE.
     Temporary errors become NOT_ENOUGH_REPLICAS, after which every client retries.
     """
-    if code in _AS_THEY_ARE:
+    if code in _UNTRANSLATED_CODES:
         return code
     if code is ErrorCode.PRODUCER_FENCED:
         return ErrorCode.INVALID_PRODUCER_EPOCH
@@ -106,7 +106,7 @@ class AdmittingPartition(Protocol):
         *,
         acks: int,
         expected_leader_epoch: int | None = None,
-        prepared: Prepared | None = None,
+        prepared: PreparedBatch | None = None,
     ) -> Appended: ...
 
     def begin_admission(self, producer_id: int, producer_epoch: int) -> Admission | None: ...
@@ -130,16 +130,16 @@ class BatchOrigin:
 
 
 @dataclass(slots=True)
-class _Waiting:
+class _WaitingBatch:
     batch: memoryview
-    prepared: Prepared | None
+    prepared: PreparedBatch | None
     origin: BatchOrigin
     sequence: int
     appended: asyncio.Future[Appended]
 
 
 @dataclass(frozen=True, slots=True)
-class _Refused:
+class _RefusedBatch:
     """A refused batch, which its producer must send again before any later one."""
 
     producer_epoch: int
@@ -150,7 +150,9 @@ class _Refused:
     """
 
 
-def _check_first(partition: AdmittingPartition, origin: BatchOrigin, sequence: int) -> None:
+def _check_first_sequence(
+    partition: AdmittingPartition, origin: BatchOrigin, sequence: int
+) -> None:
     """Raise OUT_OF_ORDER_SEQUENCE_NUMBER if the transaction's first batch is still missing."""
     if not origin.is_implicit or sequence == 0:
         return
@@ -161,7 +163,7 @@ def _check_first(partition: AdmittingPartition, origin: BatchOrigin, sequence: i
         )
 
 
-def _is_stored(partition: AdmittingPartition, origin: BatchOrigin, refused: _Refused) -> bool:
+def _is_stored(partition: AdmittingPartition, origin: BatchOrigin, refused: _RefusedBatch) -> bool:
     """Whether the log has a refused batch, which another leader may have accepted meanwhile."""
     producer = partition.usable_log.producers.get(origin.producer_id)
     if producer is None or producer.producer_epoch != refused.producer_epoch:
@@ -179,8 +181,8 @@ class Admissions:
         """
         self._gate = gate
         self.verifies = verifies
-        self._waiting: dict[_Key, deque[_Waiting]] = {}
-        self._refused: dict[_Key, _Refused] = {}
+        self._waiting: dict[_Key, deque[_WaitingBatch]] = {}
+        self._refused: dict[_Key, _RefusedBatch] = {}
 
     def append(
         self,
@@ -188,25 +190,25 @@ class Admissions:
         batch: memoryview,
         origin: BatchOrigin,
         sequence: int,
-        prepared: Prepared | None = None,
+        prepared: PreparedBatch | None = None,
     ) -> Appended | asyncio.Future[Appended]:
         """Append a transactional batch at once, or after the coordinator has responded.
 
         `batch` is borrowed for the call. `sequence` is the first sequence in it. The errors are
-        those of `Partition.append` and `client_code`. They are raised, or set in the future.
+        those of `Partition.append` and `producer_error_code`. They are raised, or set in the future.
         """
         key = (partition.topic_id, partition.index, origin.producer_id)
-        self._check_turn(key, partition, origin, sequence)
+        self._check_order_after_refusal(key, partition, origin, sequence)
         queue = self._waiting.get(key)
         if queue is None:
-            admission = self._begin(partition, origin)
+            admission = self._begin_admission(partition, origin)
             if admission is None:
                 appended = partition.append(batch, acks=ACKS_ALL, prepared=prepared)
                 self._refused.pop(key, None)
                 return appended
             queue = self._waiting[key] = deque()
             self._request_admission(key, partition, admission, origin)
-        elif len(queue) >= WAITING_MAX:
+        elif len(queue) >= WAITING_BATCHES_MAX:
             self._note_refused(key, origin, sequence)
             raise ProtocolError(
                 ErrorCode.NOT_ENOUGH_REPLICAS, "too many batches wait for their transaction"
@@ -214,11 +216,13 @@ class Admissions:
         future: asyncio.Future[Appended] = asyncio.get_running_loop().create_future()
         copy = memoryview(bytearray(batch))
         if prepared is not None and prepared.outcome is batch:
-            prepared = Prepared(prepared.header, copy)
-        queue.append(_Waiting(copy, prepared, origin, sequence, future))
+            prepared = PreparedBatch(prepared.header, copy)
+        queue.append(_WaitingBatch(copy, prepared, origin, sequence, future))
         return future
 
-    def _begin(self, partition: AdmittingPartition, origin: BatchOrigin) -> Admission | None:
+    def _begin_admission(
+        self, partition: AdmittingPartition, origin: BatchOrigin
+    ) -> Admission | None:
         """Begin an admission. Returns None if the coordinator need not be asked."""
         if not (self.verifies or origin.is_implicit):
             return None
@@ -257,14 +261,14 @@ class Admissions:
                 ):
                     return
                 code = ErrorCode.CONCURRENT_TRANSACTIONS
-            code = client_code(
+            code = producer_error_code(
                 code, is_implicit=origin.is_implicit, is_abortable=origin.is_abortable
             )
             refusal = None
             if code is not ErrorCode.NONE:
                 refusal = ProtocolError(code, "the transaction's coordinator refused it")
-            self._release(key, partition, origin, admission.leader_epoch, refusal)
-            self._go_on(key, partition)
+            self._append_or_refuse_waiting(key, partition, origin, admission.leader_epoch, refusal)
+            self._process_next_batch(key, partition)
 
         response.add_done_callback(on_response)
 
@@ -279,7 +283,7 @@ class Admissions:
         """Ask the coordinator once more. Returns False if that is impossible, or if the leader
         epoch has changed, because the waiting batches belong to the old one."""
         try:
-            admission = self._begin(partition, origin)
+            admission = self._begin_admission(partition, origin)
         except ProtocolError:
             return False
         if admission is None:
@@ -290,7 +294,7 @@ class Admissions:
         self._request_admission(key, partition, admission, origin, attempts + 1)
         return True
 
-    def _release(
+    def _append_or_refuse_waiting(
         self,
         key: _Key,
         partition: AdmittingPartition,
@@ -305,7 +309,7 @@ class Admissions:
             waiting = queue.popleft()
             if refusal is None:
                 try:
-                    _check_first(partition, origin, waiting.sequence)
+                    _check_first_sequence(partition, origin, waiting.sequence)
                     appended = partition.append(
                         waiting.batch,
                         acks=ACKS_ALL,
@@ -319,30 +323,30 @@ class Admissions:
                     if not waiting.appended.done():
                         waiting.appended.set_result(appended)
                     continue
-            if refusal.code in _COMES_AGAIN:
+            if refusal.code in _RETRIED_CODES:
                 self._note_refused(key, origin, waiting.sequence)
             if not waiting.appended.done():
                 waiting.appended.set_exception(refusal)
 
-    def _go_on(self, key: _Key, partition: AdmittingPartition) -> None:
+    def _process_next_batch(self, key: _Key, partition: AdmittingPartition) -> None:
         """Ask the coordinator about the batch that is now first in the queue."""
         queue = self._waiting[key]
         while queue:
             origin = queue[0].origin
             try:
-                admission = self._begin(partition, origin)
+                admission = self._begin_admission(partition, origin)
             except ProtocolError as error:
-                self._release(key, partition, origin, None, error)
+                self._append_or_refuse_waiting(key, partition, origin, None, error)
                 continue
             if admission is not None:
                 self._request_admission(key, partition, admission, origin)
                 return
-            self._release(key, partition, origin, None, None)
+            self._append_or_refuse_waiting(key, partition, origin, None, None)
         del self._waiting[key]
 
     # ---- order after a refusal
 
-    def _check_turn(
+    def _check_order_after_refusal(
         self, key: _Key, partition: AdmittingPartition, origin: BatchOrigin, sequence: int
     ) -> None:
         """Raise NOT_ENOUGH_REPLICAS while the producer must send an earlier batch again.
@@ -360,14 +364,14 @@ class Admissions:
         ):
             del self._refused[key]
         elif sequence > refused.sequence and not (
-            self._has_come_again(key, refused) or _is_stored(partition, origin, refused)
+            self._was_resent(key, refused) or _is_stored(partition, origin, refused)
         ):
             raise ProtocolError(
                 ErrorCode.NOT_ENOUGH_REPLICAS,
                 f"the batch with sequence {refused.sequence} was refused and must be sent first",
             )
 
-    def _has_come_again(self, key: _Key, refused: _Refused) -> bool:
+    def _was_resent(self, key: _Key, refused: _RefusedBatch) -> bool:
         return any(
             waiting.origin.producer_epoch == refused.producer_epoch
             and waiting.sequence <= refused.sequence
@@ -380,7 +384,7 @@ class Admissions:
             if known.producer_epoch > origin.producer_epoch or known.sequence <= sequence:
                 self._refused[key] = known
                 return
-        elif len(self._refused) >= REFUSED_MAX:
+        elif len(self._refused) >= REFUSED_BATCHES_MAX:
             del self._refused[next(iter(self._refused))]
-        until_s = asyncio.get_running_loop().time() + REFUSED_SECONDS
-        self._refused[key] = _Refused(origin.producer_epoch, sequence, until_s)
+        until_s = asyncio.get_running_loop().time() + RESEND_WAIT_SECONDS
+        self._refused[key] = _RefusedBatch(origin.producer_epoch, sequence, until_s)

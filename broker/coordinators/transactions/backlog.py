@@ -7,10 +7,10 @@ import contextlib
 from collections.abc import Hashable
 from typing import Final
 
-BEHIND_COUNT: Final = 500
+BACKLOG_THRESHOLD: Final = 500
 """The number of active completions from which new transactions wait."""
-ACTIVE_MAX: Final = 1_000
-STALLED_MAX: Final = 10_000
+ACTIVE_COMPLETIONS_MAX: Final = 1_000
+STALLED_COMPLETIONS_MAX: Final = 10_000
 DELAY_MS_MAX: Final = 3_000
 """The longest delay of a new transaction. It is below the time-outs of an admission and of clients'
 requests.
@@ -22,13 +22,13 @@ class Backlog:
 
     A completion is *active* during its first attempt, and *stalled* if a partition was unavailable.
     Stalled ones delay nobody, so an outage of one partition does not stop the transactions of the
-    others. Above `STALLED_MAX`, they stay active.
+    others. Above `STALLED_COMPLETIONS_MAX`, they stay active.
     """
 
     def __init__(self) -> None:
         self._active: set[Hashable] = set()
         self._stalled: set[Hashable] = set()
-        self._slots = asyncio.Semaphore(ACTIVE_MAX)
+        self._slots = asyncio.Semaphore(ACTIVE_COMPLETIONS_MAX)
         self._caught_up = asyncio.Event()
 
     def __contains__(self, key: Hashable) -> bool:
@@ -36,10 +36,10 @@ class Backlog:
 
     @property
     def is_behind(self) -> bool:
-        return len(self._active) >= BEHIND_COUNT
+        return len(self._active) >= BACKLOG_THRESHOLD
 
     async def add(self, key: Hashable) -> bool:
-        """Add a completion, and wait first while `ACTIVE_MAX` completions are active.
+        """Add a completion, and wait first while `ACTIVE_COMPLETIONS_MAX` completions are active.
 
         Returns False if this completion is already under way.
         """
@@ -51,7 +51,7 @@ class Backlog:
         return True
 
     def note_stalled(self, key: Hashable) -> None:
-        if len(self._stalled) < STALLED_MAX:
+        if len(self._stalled) < STALLED_COMPLETIONS_MAX:
             self.remove(key)
             self._stalled.add(key)
 
@@ -64,7 +64,7 @@ class Backlog:
                 self._caught_up.set()
 
     async def wait(self, delay_ms_max: int = DELAY_MS_MAX) -> bool:
-        """Wait until the backlog is below `BEHIND_COUNT`. Returns False after a time-out."""
+        """Wait until the backlog is below `BACKLOG_THRESHOLD`. Returns False after a time-out."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(min(delay_ms_max, DELAY_MS_MAX) / 1000):
                 while self.is_behind:

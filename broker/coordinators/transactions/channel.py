@@ -107,7 +107,7 @@ class TransactionChannel:
                     coordinator_epoch=write.marker.coordinator_epoch,
                     is_commit=write.marker.is_commit,
                     is_bumped=write.marker.is_bumped,
-                    partitions=_messages(write.partitions),
+                    partitions=_partition_messages(write.partitions),
                 )
                 for write in writes
             ],
@@ -117,9 +117,9 @@ class TransactionChannel:
             lambda stub: stub.WriteMarkers(request, timeout=CALL_SECONDS_MAX),
         )
         if len(response.codes) != len(writes):
-            raise _unreachable(broker_id, "its response does not match the request")
+            raise _unreachable_error(broker_id, "its response does not match the request")
         return [
-            _codes(broker_id, write.partitions, result.codes)
+            _codes_by_partition(broker_id, write.partitions, result.codes)
             for write, result in zip(writes, response.codes, strict=True)
         ]
 
@@ -144,7 +144,7 @@ class TransactionChannel:
             producer_id=producer_id,
             producer_epoch=producer_epoch,
             verify_only=verify_only,
-            partitions=_messages(partitions),
+            partitions=_partition_messages(partitions),
         )
         task = asyncio.get_running_loop().create_task(
             self._admit(request, tuple(partitions), admitted)
@@ -207,7 +207,7 @@ class TransactionChannel:
         response = await self._call(
             leader_id, lambda stub: stub.Admit(request, timeout=ADMIT_SECONDS_MAX)
         )
-        return _codes(leader_id, partitions, response.codes)
+        return _codes_by_partition(leader_id, partitions, response.codes)
 
     # ---- calls
 
@@ -215,38 +215,40 @@ class TransactionChannel:
         self, broker_id: int, call: Callable[[TransactionsAsyncStub], Awaitable[ResponseT]]
     ) -> ResponseT:
         """Make one call. Raises COORDINATOR_NOT_AVAILABLE if it fails in any way."""
-        channel = await self._channels.maybe_to(broker_id)
+        channel = await self._channels.maybe_channel_to(broker_id)
         if channel is None:
-            raise _unreachable(broker_id, "it is not alive")
+            raise _unreachable_error(broker_id, "it is not alive")
         stub: TransactionsAsyncStub = TransactionsStub(channel)
         try:
             return await call(stub)
         except grpc.aio.AioRpcError as error:
-            raise _unreachable(broker_id, error.details() or error.code().name) from error
+            raise _unreachable_error(broker_id, error.details() or error.code().name) from error
         except (grpc.RpcError, grpc.aio.BaseError, grpc.aio.UsageError) as error:
-            raise _unreachable(broker_id, str(error)) from error
+            raise _unreachable_error(broker_id, str(error)) from error
 
 
-def _messages(partitions: Sequence[TopicPartition]) -> list[TopicPartitionMessage]:
+def _partition_messages(partitions: Sequence[TopicPartition]) -> list[TopicPartitionMessage]:
     return [TopicPartitionMessage(topic=topic, partition=index) for topic, index in partitions]
 
 
-def _codes(
+def _codes_by_partition(
     broker_id: int, partitions: Sequence[TopicPartition], codes: Sequence[int]
 ) -> dict[TopicPartition, ErrorCode]:
     if len(codes) != len(partitions):
-        raise _unreachable(broker_id, "its response does not match the request")
-    return {partition: _known(code) for partition, code in zip(partitions, codes, strict=True)}
+        raise _unreachable_error(broker_id, "its response does not match the request")
+    return {
+        partition: _to_error_code(code) for partition, code in zip(partitions, codes, strict=True)
+    }
 
 
-def _known(code: int) -> ErrorCode:
+def _to_error_code(code: int) -> ErrorCode:
     try:
         return ErrorCode(code)
     except ValueError:
         return ErrorCode.UNKNOWN_SERVER_ERROR
 
 
-def _unreachable(broker_id: int, why: str) -> ProtocolError:
+def _unreachable_error(broker_id: int, why: str) -> ProtocolError:
     return ProtocolError(
         ErrorCode.COORDINATOR_NOT_AVAILABLE, f"broker {broker_id} does not respond: {why}"
     )

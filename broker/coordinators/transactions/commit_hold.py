@@ -11,7 +11,7 @@ from typing import Final
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.transactions.machine import TransactionMachine
 from broker.coordinators.transactions.records import StoredTransaction
-from broker.coordinators.transactions.requests import Prepared
+from broker.coordinators.transactions.requests import PreparedTransaction
 from broker.coordinators.transactions.states import TransactionState
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -28,7 +28,7 @@ class _Hold:
     token: Hashable
     draining: dict[str, tuple[int, StoredTransaction]]
     """The earlier commits that are not complete: transactional id → (partition, transaction)."""
-    lapse: asyncio.TimerHandle
+    expiry_timer: asyncio.TimerHandle
 
 
 class CommitHold:
@@ -52,14 +52,14 @@ class CommitHold:
         self._runtime = runtime
         self._complete_soon = complete_soon
         self._hold: _Hold | None = None
-        self._stuck: dict[str, tuple[int, StoredTransaction]] = {}
+        self._stuck_commits: dict[str, tuple[int, StoredTransaction]] = {}
         """The commits for which a hold has waited in vain."""
-        self._used: deque[Hashable] = deque(maxlen=TOKENS_MAX)
+        self._used_tokens: deque[Hashable] = deque(maxlen=TOKENS_MAX)
         """The tokens of recent holds. A repeated or late call must not begin a second hold that is
         mistaken for the first.
         """
 
-    def is_held(self, prepared: Prepared) -> bool:
+    def is_held(self, prepared: PreparedTransaction) -> bool:
         """Whether the markers of the transaction must wait."""
         hold = self._hold
         if hold is None or prepared.transaction.state is not TransactionState.PREPARE_COMMIT:
@@ -74,14 +74,14 @@ class CommitHold:
         COORDINATOR_NOT_AVAILABLE, and then holds nothing. While a partition loads, or a commit
         stays stuck, it fails at once, so that other transactions do not wait.
         """
-        if token in self._used:
-            raise _unavailable("the token of the hold was used before")
-        self._used.append(token)
+        if token in self._used_tokens:
+            raise _unavailable_error("the token of the hold was used before")
+        self._used_tokens.append(token)
         machines = self._machines()
-        self._stuck = _unfinished(self._stuck, machines)
-        if self._stuck:
-            raise _incomplete(self._stuck)
-        self._end()
+        self._stuck_commits = _unfinished_commits(self._stuck_commits, machines)
+        if self._stuck_commits:
+            raise _incomplete_commit_error(self._stuck_commits)
+        self._end_hold()
         loop = asyncio.get_running_loop()
         deadline = loop.time() + DRAIN_MS_MAX / 1000
         decided = {
@@ -89,20 +89,22 @@ class CommitHold:
             for index, machine in machines.items()
             for name, stored in machine.decided_commits()
         }
-        hold = self._hold = _Hold(token, decided, loop.call_later(HOLD_MS_MAX / 1000, self._end))
+        hold = self._hold = _Hold(
+            token, decided, loop.call_later(HOLD_MS_MAX / 1000, self._end_hold)
+        )
         try:
             left = decided
             while left:
                 if loop.time() >= deadline:
-                    self._stuck = left
-                    raise _incomplete(left)
+                    self._stuck_commits = left
+                    raise _incomplete_commit_error(left)
                 await asyncio.sleep(POLL_MS / 1000)
                 if self._hold is not hold or self._machines() != machines:
-                    raise _unavailable("the hold has ended, or a coordinator has moved")
-                left = _unfinished(left, machines)
+                    raise _unavailable_error("the hold has ended, or a coordinator has moved")
+                left = _unfinished_commits(left, machines)
         except BaseException:
             if self._hold is hold:
-                self._end()
+                self._end_hold()
             raise
         decided.clear()
         return self._leader_epochs()
@@ -114,17 +116,17 @@ class CommitHold:
         """
         hold = self._hold
         if hold is None or hold.token != token:
-            if token not in self._used:
-                self._used.append(token)
-            raise _unavailable("the hold of commits has lapsed, or another has replaced it")
-        self._end()
+            if token not in self._used_tokens:
+                self._used_tokens.append(token)
+            raise _unavailable_error("the hold of commits has lapsed, or another has replaced it")
+        self._end_hold()
         if hold.draining:
-            raise _incomplete(hold.draining)
+            raise _incomplete_commit_error(hold.draining)
         return self._leader_epochs()
 
-    def _end(self) -> None:
+    def _end_hold(self) -> None:
         if self._hold is not None:
-            self._hold.lapse.cancel()
+            self._hold.expiry_timer.cancel()
             self._hold = None
             self._complete_soon()
 
@@ -144,7 +146,7 @@ class CommitHold:
         return {index: self._runtime.leader_epoch(index) or 0 for index in self._runtime.indexes}
 
 
-def _unfinished(
+def _unfinished_commits(
     commits: dict[str, tuple[int, StoredTransaction]], machines: dict[int, TransactionMachine]
 ) -> dict[str, tuple[int, StoredTransaction]]:
     """Return the commits that are not complete yet.
@@ -159,9 +161,9 @@ def _unfinished(
     }
 
 
-def _incomplete(commits: dict[str, tuple[int, StoredTransaction]]) -> ProtocolError:
-    return _unavailable(f"the commit of transactional id {next(iter(commits))} lacks markers")
+def _incomplete_commit_error(commits: dict[str, tuple[int, StoredTransaction]]) -> ProtocolError:
+    return _unavailable_error(f"the commit of transactional id {next(iter(commits))} lacks markers")
 
 
-def _unavailable(message: str) -> ProtocolError:
+def _unavailable_error(message: str) -> ProtocolError:
     return ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE, message)

@@ -16,15 +16,15 @@ from dataclasses import replace
 from broker.coordinators.runtime.machine import Ticket, Turn
 from broker.coordinators.transactions.identities import (
     check_producer,
-    identity_after,
+    identity_after_completion,
     identity_of,
-    may_go_on_from,
+    may_continue_from,
 )
 from broker.coordinators.transactions.records import (
     EPOCH_MAX,
     NO_PRODUCER_ID,
-    VERSION_BUMPING,
-    VERSION_CLASSIC,
+    TRANSACTION_VERSION_0,
+    TRANSACTION_VERSION_2,
     Record,
     StoredTransaction,
 )
@@ -48,7 +48,7 @@ def prepare(
         state=TransactionState.PREPARE_COMMIT if is_commit else TransactionState.PREPARE_ABORT,
         next_producer_id=next_producer_id,
         update_timestamp_ms=turn.moment.timestamp_ms,
-        client_version=VERSION_BUMPING if is_bumped else VERSION_CLASSIC,
+        client_version=TRANSACTION_VERSION_2 if is_bumped else TRANSACTION_VERSION_0,
     )
 
 
@@ -62,14 +62,14 @@ def decide_end(
     commit also gets PRODUCER_FENCED if the coordinator has aborted the transaction, as in Kafka
     4.3.2 and later.
     """
-    bumps = request.client_version >= VERSION_BUMPING
+    bumps = request.client_version >= TRANSACTION_VERSION_2
     is_retry = False
     if bumps and stored is not None and stored.state is not TransactionState.EMPTY:
-        if stored.state.is_prepared and request.identity == identity_after(stored):
+        if stored.state.is_prepared and request.identity == identity_after_completion(stored):
             raise ProtocolError(
                 ErrorCode.CONCURRENT_TRANSACTIONS, "the previous transaction is being completed"
             )
-        is_retry = may_go_on_from(stored, request.identity)
+        is_retry = may_continue_from(stored, request.identity)
     current = stored if is_retry and stored else check_producer(stored, request.identity)
     state = current.state
     done = (
@@ -81,7 +81,11 @@ def decide_end(
         raise ProtocolError(ErrorCode.CONCURRENT_TRANSACTIONS, "the transaction is being completed")
     elif state is done and (is_retry or not bumps) and not current.has_fencing_epoch:
         turn.respond(ticket, identity_of(current))
-    elif bumps and not request.is_commit and _may_abort_nothing(current, is_retry=is_retry):
+    elif (
+        bumps
+        and not request.is_commit
+        and _may_abort_without_transaction(current, is_retry=is_retry)
+    ):
         # No partition was added, or a request to add one failed. The new epoch makes sure that no
         # late request adds one.
         _prepare(current, request, ticket, turn, bumps=True)
@@ -100,7 +104,7 @@ def decide_end(
         )
 
 
-def _may_abort_nothing(stored: StoredTransaction, *, is_retry: bool) -> bool:
+def _may_abort_without_transaction(stored: StoredTransaction, *, is_retry: bool) -> bool:
     """Whether an abort may give a new epoch although no transaction is open. A retry gets the
     result of the first request instead. The exception is an epoch that no producer may use: the
     coordinator has aborted the transaction with the last epoch, and the producer still needs
@@ -134,7 +138,7 @@ def _prepare(
         next_producer_id=next_producer_id,
     )
     turn.append(Record(request.transactional_id, prepared))
-    turn.respond(ticket, identity_after(prepared))
+    turn.respond(ticket, identity_after_completion(prepared))
 
 
 def complete(stored: StoredTransaction, timestamp_ms: int) -> StoredTransaction:
@@ -142,7 +146,7 @@ def complete(stored: StoredTransaction, timestamp_ms: int) -> StoredTransaction:
 
     As in Kafka, it keeps its start time.
     """
-    identity = identity_after(stored)
+    identity = identity_after_completion(stored)
     is_rotated = identity.producer_id != stored.producer_id
     return replace(
         stored,

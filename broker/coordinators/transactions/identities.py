@@ -2,7 +2,7 @@
 
     identity in the request       what it means                  response
     the stored one                the producer                   served
-    the previous one              a response was lost            served, see `may_go_on_from`
+    the previous one              a response was lost            served, see `may_continue_from`
     an older one, another id      the producer was replaced      PRODUCER_FENCED,
                                                                  INVALID_PRODUCER_ID_MAPPING
     the stored id, a later epoch  the log lacks its end          PRODUCER_FENCED
@@ -18,9 +18,9 @@ previous epoch only in memory (`lastProducerEpoch`).
 from __future__ import annotations
 
 from broker.coordinators.transactions.records import (
-    EPOCH_GIVEN_MAX,
     NO_PRODUCER_ID,
-    VERSION_BUMPING,
+    TRANSACTION_VERSION_2,
+    USABLE_EPOCH_MAX,
     StoredTransaction,
 )
 from broker.coordinators.transactions.requests import ProducerIdentity
@@ -36,14 +36,14 @@ def identity_of(stored: StoredTransaction) -> ProducerIdentity:
     return ProducerIdentity(stored.producer_id, stored.producer_epoch)
 
 
-def identity_after(stored: StoredTransaction) -> ProducerIdentity:
+def identity_after_completion(stored: StoredTransaction) -> ProducerIdentity:
     """Return the identity of the producer once the ending transaction `stored` is complete."""
     if stored.next_producer_id != NO_PRODUCER_ID:
         return ProducerIdentity(stored.next_producer_id, 0)
     return identity_of(stored)
 
 
-def may_go_on_from(stored: StoredTransaction, identity: ProducerIdentity) -> bool:
+def may_continue_from(stored: StoredTransaction, identity: ProducerIdentity) -> bool:
     """Whether a producer with the previous `identity` may continue with the stored identity.
 
     The stored identity must have been created for the same producer: by its InitProducerId, or by
@@ -56,7 +56,7 @@ def may_go_on_from(stored: StoredTransaction, identity: ProducerIdentity) -> boo
         is_before = (
             stored.producer_epoch == 0
             and identity.producer_id == stored.previous_producer_id
-            and identity.producer_epoch >= EPOCH_GIVEN_MAX
+            and identity.producer_epoch >= USABLE_EPOCH_MAX
         )
     match stored.state:
         case TransactionState.ONGOING:
@@ -64,7 +64,7 @@ def may_go_on_from(stored: StoredTransaction, identity: ProducerIdentity) -> boo
         case TransactionState.EMPTY:
             return is_before and stored.next_producer_id == stored.producer_id
         case _:
-            return is_before and stored.client_version >= VERSION_BUMPING
+            return is_before and stored.client_version >= TRANSACTION_VERSION_2
 
 
 def check_producer(
@@ -78,11 +78,11 @@ def check_producer(
             f"producer {identity.producer_id} does not belong to the transactional id",
         )
     if stored.producer_epoch != identity.producer_epoch:
-        raise not_the_producer(stored, identity)
+        raise producer_fenced_error(stored, identity)
     return stored
 
 
-def not_the_producer(stored: StoredTransaction, identity: ProducerIdentity) -> ProtocolError:
+def producer_fenced_error(stored: StoredTransaction, identity: ProducerIdentity) -> ProtocolError:
     """Return the error that refuses `identity`, which is not the identity in `stored`."""
     is_later = (
         identity.producer_id == stored.producer_id

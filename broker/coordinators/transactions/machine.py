@@ -8,8 +8,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from broker.coordinators.runtime.deadlines import Deadlines, Sweep, earlier
-from broker.coordinators.runtime.machine import Moment, Ticket, Turn
+from broker.coordinators.runtime.deadlines import Deadlines, Sweep, earlier_deadline
+from broker.coordinators.runtime.machine import DecisionTime, Ticket, Turn
 from broker.coordinators.transactions import records, restored
 from broker.coordinators.transactions.end import complete, decide_end, prepare
 from broker.coordinators.transactions.identities import identity_of
@@ -20,22 +20,22 @@ from broker.coordinators.transactions.requests import (
     AddRequest,
     EndRequest,
     InitRequest,
-    Prepared,
+    PreparedTransaction,
     ProducerIdentity,
     TransactionListing,
 )
 from broker.coordinators.transactions.settings import TransactionSettings
-from broker.coordinators.transactions.states import VALID_PREVIOUS, TransactionState
+from broker.coordinators.transactions.states import VALID_PREVIOUS_STATES, TransactionState
 from ottla.core.checks import check
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import no_pauses, paced
 
 IDS_PER_TURN: Final = 200
 """How many ids one `on_deadline` checks. The others stay due."""
-PROOF: Final = Record("", None)
+LEADERSHIP_PROOF: Final = Record("", None)
 """A record that changes nothing, because no transactional id is empty. Its commit proves that this
 broker was the coordinator when it decided."""
-_FOR_GOOD: Final = frozenset(
+_FATAL_PRODUCER_ERRORS: Final = frozenset(
     {
         ErrorCode.INVALID_PRODUCER_ID_MAPPING,
         ErrorCode.PRODUCER_FENCED,
@@ -45,18 +45,19 @@ _FOR_GOOD: Final = frozenset(
 
 
 @contextmanager
-def _proven(turn: Turn[Record]) -> Iterator[None]:
-    """Append `PROOF` if the result is fatal for the producer; see `TransactionMachine`."""
+def _with_leadership_proof(turn: Turn[Record]) -> Iterator[None]:
+    """Append `LEADERSHIP_PROOF` if the result is fatal for the producer; see `TransactionMachine`."""
     try:
         yield
     except ProtocolError as error:
-        if error.code in _FOR_GOOD:
-            turn.append(PROOF)
+        if error.code in _FATAL_PRODUCER_ERRORS:
+            turn.append(LEADERSHIP_PROOF)
         raise
     if any(
-        isinstance(codes, list) and not _FOR_GOOD.isdisjoint(codes) for _, codes in turn.responses
+        isinstance(codes, list) and not _FATAL_PRODUCER_ERRORS.isdisjoint(codes)
+        for _, codes in turn.responses
     ):
-        turn.append(PROOF)  # verifying gives a code for each partition
+        turn.append(LEADERSHIP_PROOF)  # verifying gives a code for each partition
 
 
 class TransactionMachine:
@@ -119,7 +120,7 @@ class TransactionMachine:
         name, stored = record.transactional_id, record.transaction
         self.mark = record.mark or self.mark
         if self._is_live:
-            self._check_move(name, stored)
+            self._check_transition(name, stored)
         self._prepared.pop(name, None)
         self._unclaimed.pop(name, None)
         self._added_offsets.pop(name, None)
@@ -138,19 +139,19 @@ class TransactionMachine:
         """Does nothing, because the records of this log are not transactional themselves."""
         return False
 
-    def loaded(self, moment: Moment) -> None:
+    def loaded(self, moment: DecisionTime) -> None:
         self._is_live = True
         for name, stored in paced(self.transactions.items()):
             self._schedule(name, stored, moment)
         self._sweep.start(moment.now_ms)
 
-    def _check_move(self, name: str, target: StoredTransaction | None) -> None:
+    def _check_transition(self, name: str, target: StoredTransaction | None) -> None:
         before = self.transactions.get(name)
         if target is None:
             check(before is None or before.state.is_idle, "only an idle id is forgotten", id=name)
         elif before is not None:
             check(
-                before.state in VALID_PREVIOUS[target.state],
+                before.state in VALID_PREVIOUS_STATES[target.state],
                 "a transaction cannot make this transition",
                 transactional_id=name,
                 state=before.state,
@@ -161,28 +162,28 @@ class TransactionMachine:
 
     def init(self, request: InitRequest, ticket: Ticket, turn: Turn[Record]) -> None:
         stored = self.transactions.get(request.transactional_id)
-        with _proven(turn):
+        with _with_leadership_proof(turn):
             if stored is not None and stored.is_restored:
                 if request.expected is not None:
-                    raise restored.fenced()
+                    raise restored.restored_producer_error()
                 stored = None
             decide_init(stored, request, ticket, turn)
 
     def add(self, request: AddRequest, ticket: Ticket, turn: Turn[Record]) -> None:
         stored = self.transactions.get(request.transactional_id)
-        with _proven(turn):
+        with _with_leadership_proof(turn):
             self._check_not_restored(stored, request.identity)
             decide_add(stored, request, ticket, turn, self._settings)
         for record in turn.records:
             if record.transaction is not None:
                 self._schedule(record.transactional_id, record.transaction, turn.moment)
-                turn.on_replayed = partial(self._note_added, record.transactional_id)
+                turn.on_replayed = partial(self._record_added_offset, record.transactional_id)
         # The transaction has the partitions already, so the response need not wait for other
         # transactions.
         if not turn.records:
-            turn.seen_offset = self._added_offsets.get(request.transactional_id)
+            turn.read_end_offset = self._added_offsets.get(request.transactional_id)
 
-    def _note_added(self, transactional_id: str, end_offset: int) -> None:
+    def _record_added_offset(self, transactional_id: str, end_offset: int) -> None:
         self._added_offsets[transactional_id] = end_offset
 
     def end(self, request: EndRequest, ticket: Ticket, turn: Turn[Record]) -> None:
@@ -190,7 +191,7 @@ class TransactionMachine:
         if stored and stored.is_restored and restored.is_repeated_commit(stored, request):
             turn.respond(ticket, identity_of(stored))
             return
-        with _proven(turn):
+        with _with_leadership_proof(turn):
             self._check_not_restored(stored, request.identity)
             decide_end(stored, request, ticket, turn)
 
@@ -218,14 +219,14 @@ class TransactionMachine:
         """Fence a producer of the old cluster, also if the restore point lacks its id. After
         INVALID_PRODUCER_ID_MAPPING, a Flink job would restart for ever."""
         if stored is not None and stored.is_restored:
-            raise restored.fenced()
+            raise restored.restored_producer_error()
         producer_id = identity.producer_id
         if 0 <= producer_id < self.mark.producer_id_end and not (
             stored
             and producer_id
             in (stored.producer_id, stored.previous_producer_id, stored.next_producer_id)
         ):
-            raise restored.fenced()
+            raise restored.restored_producer_error()
 
     # ---- markers
 
@@ -235,7 +236,9 @@ class TransactionMachine:
 
     def claim(self, ticket: Ticket, turn: Turn[Record]) -> None:
         """Respond with the prepared transactions that need markers. Later calls omit them."""
-        turn.respond(ticket, [Prepared(name, self.transactions[name]) for name in self._unclaimed])
+        turn.respond(
+            ticket, [PreparedTransaction(name, self.transactions[name]) for name in self._unclaimed]
+        )
         self._unclaimed.clear()
 
     def unclaim(self, transactional_id: str | None = None) -> None:
@@ -245,7 +248,7 @@ class TransactionMachine:
         elif transactional_id in self._prepared:
             self._unclaimed[transactional_id] = None
 
-    def is_prepared(self, prepared: Prepared) -> bool:
+    def is_prepared(self, prepared: PreparedTransaction) -> bool:
         """Whether this very transaction still waits for its completion.
 
         Without KIP-890, another marker for a complete transaction would end the producer's next
@@ -258,7 +261,7 @@ class TransactionMachine:
         decided = ((name, self.transactions[name]) for name in self._prepared)
         return [item for item in decided if item[1].state is TransactionState.PREPARE_COMMIT]
 
-    def completed(self, done: Prepared, ticket: Ticket, turn: Turn[Record]) -> None:
+    def completed(self, done: PreparedTransaction, ticket: Ticket, turn: Turn[Record]) -> None:
         """Complete a transaction whose markers are all committed. The result is False if it has
         changed since `done` was read."""
         stored = self.transactions.get(done.transactional_id)
@@ -297,13 +300,15 @@ class TransactionMachine:
 
     # ---- time
 
-    def _schedule(self, name: str, stored: StoredTransaction, moment: Moment) -> None:
+    def _schedule(self, name: str, stored: StoredTransaction, moment: DecisionTime) -> None:
         if stored.state is TransactionState.ONGOING:
-            due_ms = moment.now_ms + self._left_ms(name, stored, moment)
+            due_ms = moment.now_ms + self._time_left_ms(name, stored, moment)
             # Rounded up to the next multiple of the interval.
-            self._deadlines.wake_by(name, due_ms + -due_ms % self._settings.abort_interval_ms)
+            self._deadlines.schedule_no_later_than(
+                name, due_ms + -due_ms % self._settings.abort_interval_ms
+            )
 
-    def _left_ms(self, name: str, stored: StoredTransaction, moment: Moment) -> int:
+    def _time_left_ms(self, name: str, stored: StoredTransaction, moment: DecisionTime) -> int:
         """Return the time until a transaction times out.
 
         The monotonic clock counts too, because a clock that was ahead may have stamped the start.
@@ -315,7 +320,7 @@ class TransactionMachine:
         return max(stored.timeout_ms - age_ms, 0)
 
     def next_deadline(self) -> int | None:
-        return earlier(self._deadlines.next_deadline(), self._sweep.due_ms)
+        return earlier_deadline(self._deadlines.next_deadline(), self._sweep.due_ms)
 
     def on_deadline(self, turn: Turn[Record]) -> None:
         moment = turn.moment
@@ -326,7 +331,7 @@ class TransactionMachine:
             stored = self.transactions.get(name)
             if stored is None or stored.state is not TransactionState.ONGOING:
                 continue
-            if self._left_ms(name, stored, moment):
+            if self._time_left_ms(name, stored, moment):
                 # The deadline belonged to an earlier transaction.
                 self._schedule(name, stored, moment)
                 continue
@@ -337,7 +342,7 @@ class TransactionMachine:
             )
         # An id that changes in this turn is checked later, once its record is replayed.
         if self._sweep.is_due(moment.now_ms) and not turn.records:
-            self._sweep_some(turn)
+            self._expire_unused_ids(turn)
 
     def on_time_jump(self, turn: Turn[Record]) -> None:
         """Schedule all time-outs and the expiry of ids again, after a test has moved the
@@ -355,7 +360,7 @@ class TransactionMachine:
             elif stored.state.is_idle:
                 turn.append(Record(name, None))
 
-    def _sweep_some(self, turn: Turn[Record]) -> None:
+    def _expire_unused_ids(self, turn: Turn[Record]) -> None:
         """Remove ids that nobody has used for `id_expiration_ms`. Each call checks a part of
         them."""
         oldest_ms = turn.moment.expiry_timestamp_ms - self._settings.id_expiration_ms

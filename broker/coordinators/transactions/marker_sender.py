@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Final, Protocol, TypeAlias
 
 from broker.coordinators.transactions.interfaces import MarkerChannel, MarkerWrite, TopicPartition
-from broker.coordinators.transactions.records import VERSION_BUMPING, StoredTransaction
-from broker.coordinators.transactions.requests import Prepared
+from broker.coordinators.transactions.records import TRANSACTION_VERSION_2, StoredTransaction
+from broker.coordinators.transactions.requests import PreparedTransaction
 from broker.coordinators.transactions.states import TransactionState
 from broker.replication.interfaces import TransactionMarker
 from controller.metadata.state import ClusterState, MissedMarker
@@ -27,9 +27,9 @@ longest topic names below the size limit of a message.
 CLOCK_SKEW_MS_MAX: Final = 60_000
 """The largest expected difference between the clocks of a coordinator and the active controller."""
 
-NoteMissed: TypeAlias = Callable[[Sequence[MissedMarker]], Awaitable[None]]
+StoreMissedMarkers: TypeAlias = Callable[[Sequence[MissedMarker]], Awaitable[None]]
 
-_DONE: Final = frozenset(
+_MARKER_WRITTEN_CODES: Final = frozenset(
     {
         ErrorCode.NONE,
         # The producer has a higher epoch, so the marker of this transaction was written before.
@@ -83,9 +83,11 @@ class _Outbox:
 
     async def _send_all(self) -> None:
         while self._waiting:
-            await self._send_some()
+            await self._send_next_call()
 
-    def _take(self) -> list[tuple[MarkerWrite, asyncio.Future[Mapping[TopicPartition, ErrorCode]]]]:
+    def _pop_writes(
+        self,
+    ) -> list[tuple[MarkerWrite, asyncio.Future[Mapping[TopicPartition, ErrorCode]]]]:
         """Remove and return the oldest writes that fit into one call, at least one."""
         count = partitions = 0
         for write, _ in self._waiting:
@@ -96,8 +98,8 @@ class _Outbox:
         taken, self._waiting = self._waiting[:count], self._waiting[count:]
         return taken
 
-    async def _send_some(self) -> None:
-        batch = self._take()
+    async def _send_next_call(self) -> None:
+        batch = self._pop_writes()
         try:
             results = await self._channel.write_markers(
                 self._broker_id, [write for write, _ in batch]
@@ -135,16 +137,19 @@ class MarkerSender:
     """
 
     def __init__(
-        self, channel: MarkerChannel, metadata: StateSource, note_missed: NoteMissed | None = None
+        self,
+        channel: MarkerChannel,
+        metadata: StateSource,
+        note_missed: StoreMissedMarkers | None = None,
     ) -> None:
-        self._note_missed = note_missed
+        self._store_missed_callback = note_missed
         self._channel = channel
         self._metadata = metadata
         self._outboxes: dict[int, _Outbox] = {}
 
     async def write_all(
         self,
-        prepared: Prepared,
+        prepared: PreparedTransaction,
         coordinator_epoch: int,
         is_current: Callable[[], bool],
         on_retry: Callable[[], object] = lambda: None,
@@ -157,18 +162,18 @@ class MarkerSender:
             stored.producer_epoch,
             coordinator_epoch,
             is_commit=stored.state is TransactionState.PREPARE_COMMIT,
-            is_bumped=stored.client_version >= VERSION_BUMPING,
+            is_bumped=stored.client_version >= TRANSACTION_VERSION_2,
         )
         left = set(stored.partitions)
         backoff = Backoff(first_ms=20, max_ms=1_000)
         while True:
-            by_leader = self._by_leader(left)
+            by_leader = self._group_by_leader(left)
             if by_leader:
                 try:
-                    await self._round(marker, by_leader, left)
-                except _Overtaken:
+                    await self._send_to_leaders(marker, by_leader, left)
+                except _CoordinatorFenced:
                     return False
-            if not left and await self._store_missed(stored, marker):
+            if not left and await self._store_missed_markers(stored, marker):
                 return True
             if not is_current():
                 return False
@@ -183,17 +188,19 @@ class MarkerSender:
             if not is_current():
                 return False
 
-    async def _store_missed(self, stored: StoredTransaction, marker: TransactionMarker) -> bool:
+    async def _store_missed_markers(
+        self, stored: StoredTransaction, marker: TransactionMarker
+    ) -> bool:
         """Let the controller store the markers of deleted topics. Returns False if that fails."""
         missed = [*_missed_markers(self._metadata.state, stored, marker)]
-        if missed and self._note_missed is not None:
+        if missed and self._store_missed_callback is not None:
             try:
-                await self._note_missed(missed)
+                await self._store_missed_callback(missed)
             except ProtocolError:
                 return False
         return True
 
-    def _by_leader(self, left: set[TopicPartition]) -> dict[int, list[TopicPartition]]:
+    def _group_by_leader(self, left: set[TopicPartition]) -> dict[int, list[TopicPartition]]:
         """Return the partitions in `left` by leader, and remove the deleted ones from `left`."""
         state = self._metadata.state
         found: dict[int, list[TopicPartition]] = {}
@@ -207,7 +214,7 @@ class MarkerSender:
                 found.setdefault(leader_id, []).append((topic, index))
         return found
 
-    async def _round(
+    async def _send_to_leaders(
         self,
         marker: TransactionMarker,
         by_leader: Mapping[int, Sequence[TopicPartition]],
@@ -231,8 +238,8 @@ class MarkerSender:
                 raise response
             for partition, code in response.items():
                 if code is ErrorCode.TRANSACTION_COORDINATOR_FENCED:
-                    raise _Overtaken
-                if code in _DONE:
+                    raise _CoordinatorFenced
+                if code in _MARKER_WRITTEN_CODES:
                     left.discard(partition)
 
     def _outbox(self, broker_id: int) -> _Outbox:
@@ -267,5 +274,5 @@ def _missed_markers(
                     yield missed
 
 
-class _Overtaken(Exception):
+class _CoordinatorFenced(Exception):
     """A partition has seen a later coordinator epoch."""

@@ -12,7 +12,7 @@ from broker.replication.interfaces import TransactionMarker
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced, run_coroutine
 
-WAIT_MS: Final = 5_000
+COMMIT_WAIT_MS: Final = 5_000
 """How long a marker may wait for the high watermark. After that, the coordinator sends it again."""
 
 
@@ -74,11 +74,11 @@ class MarkerWriter:
             except ProtocolError as error:
                 codes[partition] = error.code
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + WAIT_MS / 1000
+        deadline = loop.time() + COMMIT_WAIT_MS / 1000
         for partition, future in paced(waiting.items()):
             if not future.done() and (seconds := deadline - loop.time()) > 0:
                 await asyncio.wait([future], timeout=seconds)
-            codes[partition] = _code(future)
+            codes[partition] = _error_code_of(future)
         return codes
 
     def _append(self, marker: TransactionMarker, topic: str, index: int) -> asyncio.Future[None]:
@@ -92,7 +92,7 @@ class MarkerWriter:
         return committed
 
 
-def _code(future: asyncio.Future[None]) -> ErrorCode:
+def _error_code_of(future: asyncio.Future[None]) -> ErrorCode:
     if not future.done():
         future.cancel()
         return ErrorCode.REQUEST_TIMED_OUT

@@ -1,7 +1,7 @@
 """InitProducerId: which id and epoch a transactional producer gets (KIP-98, KIP-360).
 
     state       the request names no id      it names the stored   it names the previous ones and
-                (the producer has started)   id and epoch          may continue (`may_go_on_from`)
+                (the producer has started)   id and epoch          may continue (`may_continue_from`)
     none        a new id, epoch 0            the same              the same
     idle        the next epoch               the next epoch        the stored epoch
     ONGOING     CONCURRENT_TRANSACTIONS, and the transaction is    PRODUCER_FENCED
@@ -27,8 +27,8 @@ from broker.coordinators.runtime.machine import Ticket, Turn
 from broker.coordinators.transactions.end import prepare
 from broker.coordinators.transactions.identities import (
     identity_of,
-    may_go_on_from,
-    not_the_producer,
+    may_continue_from,
+    producer_fenced_error,
 )
 from broker.coordinators.transactions.records import NO_PRODUCER_ID, Record, StoredTransaction
 from broker.coordinators.transactions.requests import InitRequest, NeedsProducerId, ProducerIdentity
@@ -70,10 +70,10 @@ def decide_init(
         )
         return
     if expected is not None and not is_next:
-        if not may_go_on_from(stored, expected):
-            raise not_the_producer(stored, expected)
+        if not may_continue_from(stored, expected):
+            raise producer_fenced_error(stored, expected)
         if not stored.has_fencing_epoch:
-            _start(stored, identity_of(stored), request, ticket, turn)
+            _assign_identity(stored, identity_of(stored), request, ticket, turn)
             return
     if not stored.is_exhausted:
         identity = ProducerIdentity(stored.producer_id, stored.producer_epoch + 1)
@@ -82,10 +82,10 @@ def decide_init(
         return
     else:
         identity = ProducerIdentity(request.fresh_producer_id, 0)
-    _start(stored, identity, request, ticket, turn)
+    _assign_identity(stored, identity, request, ticket, turn)
 
 
-def _start(
+def _assign_identity(
     stored: StoredTransaction,
     identity: ProducerIdentity,
     request: InitRequest,

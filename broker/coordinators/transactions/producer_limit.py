@@ -34,25 +34,25 @@ if TYPE_CHECKING:
     from broker.coordinators.transactions.settings import TransactionSettings
     from broker.replication.partition import Partition
     from storage.log.log import Log
-    from storage.manager.ageing import Ageing
+    from storage.manager.ageing import ExpiryScheduler
 
 logger = logging.getLogger(__name__)
 
-COUNT_MS: Final = 1_000
-_COUNT_MS_MAX: Final = 10_000
+COUNT_INTERVAL_MS: Final = 1_000
+_COUNT_INTERVAL_MS_MAX: Final = 10_000
 _GROWTH_PER_COUNT_MAX: Final = 50_000
-"""The assumed largest growth in `COUNT_MS`. A broker counts less often while it cannot reach the
+"""The assumed largest growth in `COUNT_INTERVAL_MS`. A broker counts less often while it cannot reach the
 limit meanwhile.
 """
 _ENTRIES_PER_PAUSE_MS: Final = 50
 """Determines the pause after a search for idle entries that freed too little: 10 s for 500,000
 entries.
 """
-REPORTED_MS: Final = 15 * 60_000
+PROBLEM_DURATION_MS: Final = 15 * 60_000
 """How long the problem lasts after the limit was reached."""
 _ENTRIES_PER_TURN: Final = 2_000
 _SHORT_EXPIRATION_MS: Final = 3_600_000
-_SETTING: Final = "ottla.producer.state.max.entries"
+_LIMIT_SETTING: Final = "ottla.producer.state.max.entries"
 
 
 class ProducerLimit:
@@ -61,7 +61,7 @@ class ProducerLimit:
     def __init__(
         self,
         partitions: Callable[[], Sequence[Partition]],
-        ageing: Ageing,
+        ageing: ExpiryScheduler,
         settings: TransactionSettings,
         clock: Clock,
     ) -> None:
@@ -70,10 +70,10 @@ class ProducerLimit:
         self._idle_ms_min = settings.producer_idle_ms_min
         self._clock = clock
         self._search_due_ms = 0
-        self._reached_ms: int | None = None
+        self._limit_reached_ms: int | None = None
         self._reached_expiration_ms = 0
         """The value of `producer.id.expiration.ms` when the limit was last reached."""
-        self._largest = ("", 0)
+        self._largest_partition = ("", 0)
         """Topic and index of the partition with the most entries when the limit was reached."""
         self.entries_max = settings.producer_entries_max
         self.entries = 0
@@ -86,7 +86,9 @@ class ProducerLimit:
         """Enforce the limit until cancelled."""
         while True:
             times = (self.entries_max - self.entries) // _GROWTH_PER_COUNT_MAX
-            await asyncio.sleep(min(max(times, 1) * COUNT_MS, _COUNT_MS_MAX) / 1000)
+            await asyncio.sleep(
+                min(max(times, 1) * COUNT_INTERVAL_MS, _COUNT_INTERVAL_MS_MAX) / 1000
+            )
             await self.enforce()
 
     def check(self, partition: Partition, batch: memoryview) -> None:
@@ -105,25 +107,28 @@ class ProducerLimit:
             self.refused += 1
             raise ProtocolError(
                 ErrorCode.NOT_ENOUGH_REPLICAS,
-                f"the broker has too many active producers ({_SETTING} is {self.entries_max}), so "
+                f"the broker has too many active producers ({_LIMIT_SETTING} is {self.entries_max}), so "
                 "new ones must wait; reuse producers instead of creating one for each record",
             )
 
     def problems(self) -> Iterator[Problem]:
-        if self._reached_ms is None or self._clock.now_ms() - self._reached_ms >= REPORTED_MS:
+        if (
+            self._limit_reached_ms is None
+            or self._clock.now_ms() - self._limit_reached_ms >= PROBLEM_DURATION_MS
+        ):
             return
         if self._ageing.producer_expiration_ms < self._reached_expiration_ms:
             return  # The operator has followed the remedy. The limit may not be reached again.
-        topic, index = self._largest
+        topic, index = self._largest_partition
         effect = "refuses new producers" if self.is_full else "forgets idle producers early"
         yield Problem.with_steps(
             ProblemKind.TOO_MANY_PRODUCERS,
             f"the producer state has reached {self.entries_max} entries, so the broker {effect}; "
             f"partition {index} of topic '{topic}' has the most",
-            *self._steps(),
+            *self._remedy_steps(),
         )
 
-    def _steps(self) -> Iterator[Step]:
+    def _remedy_steps(self) -> Iterator[Step]:
         text = "make the applications that write to this topic reuse their producers"
         yield manual_step(Action.CHANGE_CLIENTS, text)
         # If the state is full, no producer is idle, and an earlier expiry frees nothing.
@@ -132,17 +137,17 @@ class ProducerLimit:
             text = "let idle ones expire sooner with {}"
             step = command_step(text, "config", "set", setting, "--all-brokers")
             yield step.only_if("if that is impossible")
-        step = manual_step(Action.CHANGE_SETTINGS, f"raise {_SETTING} in the settings file")
+        step = manual_step(Action.CHANGE_SETTINGS, f"raise {_LIMIT_SETTING} in the settings file")
         yield step.only_if("if the broker has the memory")
 
     async def enforce(self) -> None:
         """Count the entries, and forget idle ones if the limit is reached."""
         self.entries = await self._ageing.count_producers()
         if self.entries >= self.entries_max:
-            await self._reduce()
+            await self._recount_and_evict()
         self.is_full = self.entries >= self.entries_max
 
-    async def _reduce(self) -> None:
+    async def _recount_and_evict(self) -> None:
         """Count again by partition, and forget idle entries if the limit is still reached.
 
         The first count may be too high, since an open log may have no replica.
@@ -157,10 +162,10 @@ class ProducerLimit:
         self.entries = sum(sizes.values())
         if self.entries >= self.entries_max:
             largest = max(sizes, key=sizes.__getitem__)
-            self._largest = largest.topic, largest.index
-            self._reached_ms = self._clock.now_ms()
+            self._largest_partition = largest.topic, largest.index
+            self._limit_reached_ms = self._clock.now_ms()
             self._reached_expiration_ms = self._ageing.producer_expiration_ms
-            if self._reached_ms >= self._search_due_ms:
+            if self._limit_reached_ms >= self._search_due_ms:
                 await self._forget_idle([*sizes])
 
     async def _forget_idle(self, partitions: Sequence[Partition]) -> None:
@@ -190,7 +195,7 @@ class ProducerLimit:
             "forgot %d entries of producers that were idle for at least %d s, because of %s",
             count,
             idle_s_min,
-            _SETTING,
+            _LIMIT_SETTING,
         )
 
     async def _idle_entries(
@@ -207,12 +212,12 @@ class ProducerLimit:
                     await asyncio.sleep(0)
                 producer = log.producers.get(producer_id)
                 if producer is not None and producer.transaction_first_offset is None:
-                    idle_ms = timestamp_ms - _used_ms(partition, producer)
+                    idle_ms = timestamp_ms - _last_write_ms(partition, producer)
                     if idle_ms >= self._idle_ms_min:
                         yield log, producer_id, idle_ms
 
 
-def _used_ms(partition: Partition, producer: Producer) -> int:
+def _last_write_ms(partition: Partition, producer: Producer) -> int:
     """Return when the producer last wrote to the partition.
 
     A replica that copies an old log sees all its producers at once. Only the timestamps of their

@@ -29,18 +29,18 @@ from ottla.protocol.messages.transaction_log_value import PartitionsSchema, Tran
 NO_PRODUCER_ID: Final = -1
 NO_EPOCH: Final = -1
 EPOCH_MAX: Final = 2**15 - 1
-EPOCH_GIVEN_MAX: Final = EPOCH_MAX - 1
+USABLE_EPOCH_MAX: Final = EPOCH_MAX - 1
 """The last epoch that a producer gets. The one above it is reserved for fencing the producer."""
 TEXT_BYTES_MAX: Final = 32_767
 """Limit for a transactional id, because the key's format has an int16 for its length."""
-TIMEOUT_OF_RESTORED: Final = 0
+RESTORED_TIMEOUT_MS: Final = 0
 """The time-out that marks a restored id. No producer may ask for it."""
 
-VERSION_CLASSIC: Final = 0
-VERSION_BUMPING: Final = 2
+TRANSACTION_VERSION_0: Final = 0
+TRANSACTION_VERSION_2: Final = 2
 """transaction.version 2 (KIP-890): every end of a transaction gives the producer a new epoch."""
-_KEY: Final = 0
-_VALUE: Final = 1
+_KEY_VERSION: Final = 0
+_VALUE_VERSION: Final = 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +57,7 @@ class StoredTransaction:
     """Wall time at which the transaction began; -1 without one."""
     partitions: frozenset[TopicPartition] = frozenset()
     """The partitions of the transaction, in ONGOING and PREPARE_*."""
-    client_version: int = VERSION_CLASSIC
+    client_version: int = TRANSACTION_VERSION_0
     """The version of the transaction protocol that the client uses."""
     previous_producer_id: int = NO_PRODUCER_ID
     """The id that the current one replaced, because its epochs were used up."""
@@ -69,17 +69,17 @@ class StoredTransaction:
     @property
     def is_restored(self) -> bool:
         """Whether the producer is one of another cluster (restored.py)."""
-        return self.timeout_ms == TIMEOUT_OF_RESTORED
+        return self.timeout_ms == RESTORED_TIMEOUT_MS
 
     @property
     def is_exhausted(self) -> bool:
         """Whether no producer may get a further epoch of this producer id."""
-        return self.producer_epoch >= EPOCH_GIVEN_MAX
+        return self.producer_epoch >= USABLE_EPOCH_MAX
 
     @property
     def has_fencing_epoch(self) -> bool:
         """Whether the epoch is the one that only fences, which no producer may use."""
-        return self.producer_epoch > EPOCH_GIVEN_MAX
+        return self.producer_epoch > USABLE_EPOCH_MAX
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +106,9 @@ def encode(record: Record) -> tuple[bytes, bytes | None]:
     """Returns key and value. Raises ValueError for a transactional id longer than 32,767 bytes."""
     if (mark := record.mark) is not None:
         return RESTORE_MARK_KEY, mark.producer_id_end.to_bytes(8) + mark.manifest_key.encode()
-    key = VERSION.pack(_KEY) + TransactionLogKey(record.transactional_id).encode(_KEY)
+    key = VERSION.pack(_KEY_VERSION) + TransactionLogKey(record.transactional_id).encode(
+        _KEY_VERSION
+    )
     return key, None if record.transaction is None else _encode_value(record.transaction)
 
 
@@ -128,7 +130,7 @@ def _encode_value(transaction: StoredTransaction) -> bytes:
         transaction_start_timestamp_ms=transaction.start_timestamp_ms,
         client_transaction_version=transaction.client_version,
     )
-    return VERSION.pack(_VALUE) + value.encode(_VALUE)
+    return VERSION.pack(_VALUE_VERSION) + value.encode(_VALUE_VERSION)
 
 
 def decode(key: bytes, value: bytes | None) -> Record | None:
@@ -140,9 +142,9 @@ def decode(key: bytes, value: bytes | None) -> Record | None:
     if key == RESTORE_MARK_KEY and value is not None:
         manifest_key = value[8:].decode(errors="replace")
         return Record("", None, RestoreMark(int.from_bytes(value[:8]), manifest_key))
-    if read_version(key) != _KEY:
+    if read_version(key) != _KEY_VERSION:
         return None
-    transactional_id = TransactionLogKey.decode(key, _KEY, 2).transactional_id
+    transactional_id = TransactionLogKey.decode(key, _KEY_VERSION, 2).transactional_id
     if value is None:
         return Record(transactional_id, None)
     stored = TransactionLogValue.decode(value, read_version(value), 2)

@@ -56,7 +56,7 @@ class EndRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class Prepared:
+class PreparedTransaction:
     """A transaction whose end is decided and committed. Its markers must be written."""
 
     transactional_id: str
@@ -72,7 +72,7 @@ class TransactionListing:
     """Time since the last transaction began, even if it has ended; 0 if there is none."""
 
 
-def fenced_code(code: ErrorCode, *, is_new: bool) -> ErrorCode:
+def fenced_code_for_version(code: ErrorCode, *, is_new: bool) -> ErrorCode:
     """Replace PRODUCER_FENCED for older versions. Their clients do not know this code, and treat
     INVALID_PRODUCER_EPOCH as fatal."""
     if code is ErrorCode.PRODUCER_FENCED and not is_new:
@@ -80,7 +80,7 @@ def fenced_code(code: ErrorCode, *, is_new: bool) -> ErrorCode:
     return code
 
 
-def id_pattern(pattern: str | None) -> Any:
+def compile_id_pattern(pattern: str | None) -> Any:
     """Compile a filter of ids into an object with `fullmatch`. Returns None for no filter.
 
     The syntax is that of RE2, as in Kafka (KIP-1152): it matches in linear time, without back

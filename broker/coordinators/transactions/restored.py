@@ -13,11 +13,11 @@ from __future__ import annotations
 from dataclasses import replace
 
 from broker.coordinators.transactions.end import complete
-from broker.coordinators.transactions.identities import identity_of, may_go_on_from
+from broker.coordinators.transactions.identities import identity_of, may_continue_from
 from broker.coordinators.transactions.records import (
     EPOCH_MAX,
-    TIMEOUT_OF_RESTORED,
-    VERSION_BUMPING,
+    RESTORED_TIMEOUT_MS,
+    TRANSACTION_VERSION_2,
     StoredTransaction,
 )
 from broker.coordinators.transactions.requests import EndRequest
@@ -25,33 +25,35 @@ from broker.coordinators.transactions.states import TransactionState
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
-def settled(stored: StoredTransaction, *, is_whole: bool, is_final: bool) -> StoredTransaction:
+def restored_outcome(
+    stored: StoredTransaction, *, is_whole: bool, is_final: bool
+) -> StoredTransaction:
     """Return the outcome of an id in a restore point. With `EPOCH_MAX`, no commit is confirmed.
 
     `is_whole` means that the restore aborts no record of this producer, and lacks no partition.
     `is_final` means that the cluster stopped at the point, and completed its decided commits.
     """
     state = stored.state
-    is_named = stored.is_restored or stored.client_version >= VERSION_BUMPING
+    is_named = stored.is_restored or stored.client_version >= TRANSACTION_VERSION_2
     is_proven = is_whole and (is_final or (is_named and state is TransactionState.COMPLETE_COMMIT))
     if not state.is_idle:
         if state is not TransactionState.PREPARE_COMMIT or not is_whole:
             stored = replace(stored, state=TransactionState.PREPARE_ABORT)
         stored = complete(stored, stored.update_timestamp_ms)
     producer_epoch = stored.producer_epoch if is_proven else EPOCH_MAX
-    return replace(stored, producer_epoch=producer_epoch, timeout_ms=TIMEOUT_OF_RESTORED)
+    return replace(stored, producer_epoch=producer_epoch, timeout_ms=RESTORED_TIMEOUT_MS)
 
 
 def is_repeated_commit(stored: StoredTransaction, request: EndRequest) -> bool:
     is_committed = stored.state is TransactionState.COMPLETE_COMMIT and not stored.has_fencing_epoch
     if not (request.is_commit and is_committed):
         return False
-    if stored.client_version >= VERSION_BUMPING:
-        return may_go_on_from(stored, request.identity)
+    if stored.client_version >= TRANSACTION_VERSION_2:
+        return may_continue_from(stored, request.identity)
     return request.identity == identity_of(stored)
 
 
-def fenced() -> ProtocolError:
+def restored_producer_error() -> ProtocolError:
     return ProtocolError(
         ErrorCode.PRODUCER_FENCED,
         "the cluster was restored after this producer started; start the producer again",

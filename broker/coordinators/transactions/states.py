@@ -78,18 +78,18 @@ class TransactionState(IntEnum):
     @property
     def is_idle(self) -> bool:
         """Whether no transaction is under way."""
-        return self in _IDLE
+        return self in _IDLE_STATES
 
 
-_IDLE: Final = frozenset(
+_IDLE_STATES: Final = frozenset(
     {TransactionState.EMPTY, TransactionState.COMPLETE_COMMIT, TransactionState.COMPLETE_ABORT}
 )
 
-VALID_PREVIOUS: Final = {
-    TransactionState.EMPTY: _IDLE,
-    TransactionState.ONGOING: _IDLE | {TransactionState.ONGOING},
+VALID_PREVIOUS_STATES: Final = {
+    TransactionState.EMPTY: _IDLE_STATES,
+    TransactionState.ONGOING: _IDLE_STATES | {TransactionState.ONGOING},
     TransactionState.PREPARE_COMMIT: frozenset({TransactionState.ONGOING}),
-    TransactionState.PREPARE_ABORT: _IDLE | {TransactionState.ONGOING},
+    TransactionState.PREPARE_ABORT: _IDLE_STATES | {TransactionState.ONGOING},
     TransactionState.COMPLETE_COMMIT: frozenset({TransactionState.PREPARE_COMMIT}),
     TransactionState.COMPLETE_ABORT: frozenset({TransactionState.PREPARE_ABORT}),
     TransactionState.DEAD: frozenset(),

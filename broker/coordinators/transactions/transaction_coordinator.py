@@ -12,7 +12,7 @@ from broker.coordinators.runtime.internal_topic import TOPIC as OFFSETS_TOPIC
 from broker.coordinators.runtime.internal_topic import InternalTopic, TopicCreator
 from broker.coordinators.runtime.machine import Ticket, Turn
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
-from broker.coordinators.runtime.responses import refusal
+from broker.coordinators.runtime.responses import failed_future
 from broker.coordinators.runtime.router import Router
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.runtime.shard import ShardLimits
@@ -22,11 +22,11 @@ from broker.coordinators.transactions.commit_hold import CommitHold
 from broker.coordinators.transactions.connections import ProducerConnections
 from broker.coordinators.transactions.interfaces import MarkerChannel, TopicPartition
 from broker.coordinators.transactions.machine import TransactionMachine
-from broker.coordinators.transactions.marker_sender import MarkerSender, NoteMissed
+from broker.coordinators.transactions.marker_sender import MarkerSender, StoreMissedMarkers
 from broker.coordinators.transactions.records import (
     TEXT_BYTES_MAX,
-    VERSION_BUMPING,
-    VERSION_CLASSIC,
+    TRANSACTION_VERSION_0,
+    TRANSACTION_VERSION_2,
     StoredTransaction,
 )
 from broker.coordinators.transactions.requests import (
@@ -34,7 +34,7 @@ from broker.coordinators.transactions.requests import (
     EndRequest,
     InitRequest,
     NeedsProducerId,
-    Prepared,
+    PreparedTransaction,
     ProducerIdentity,
     TransactionListing,
 )
@@ -53,7 +53,7 @@ logger = logging.getLogger(__name__)
 TOPIC: Final = TRANSACTIONS
 RETRY_SECONDS: Final = 0.1
 """The pause after a completion that was refused or not committed."""
-FAILED_SECONDS: Final = 5.0
+UNEXPECTED_ERROR_RETRY_SECONDS: Final = 5.0
 
 _Decide = Callable[[TransactionMachine, Ticket, Turn[Any]], None]
 
@@ -88,7 +88,7 @@ class TransactionCoordinator:
         clock: Clock,
         *,
         node_id: int | None = None,
-        note_missed: NoteMissed | None = None,
+        note_missed: StoreMissedMarkers | None = None,
     ) -> None:
         self._settings = settings
         self._take_producer_id = take_producer_id
@@ -109,7 +109,7 @@ class TransactionCoordinator:
             clock,
             ShardLimits(settings.commit_timeout_ms, settings.record_bytes_max),
             is_compacted=True,
-            after_step=self._look_if_decided,
+            after_step=self._queue_if_decided,
         )
         self._router = Router(self.topic, self.runtime, node_id)
         self._sender = MarkerSender(channel, metadata, note_missed)
@@ -120,10 +120,10 @@ class TransactionCoordinator:
         """The connections of TxnOffsetCommit requests. A producer may have a separate connection to
         the group's coordinator, even if that is the same broker.
         """
-        self._decided = asyncio.Event()
-        self._to_read: set[int] = set()
-        """Partitions with unclaimed transactions. `_decided` is set while there are any."""
-        self.commit_hold = CommitHold(self.runtime, self._look_again_at_all)
+        self._has_decided = asyncio.Event()
+        self._partitions_to_complete: set[int] = set()
+        """Partitions with unclaimed transactions. `_has_decided` is set while there are any."""
+        self.commit_hold = CommitHold(self.runtime, self._requeue_all_partitions)
         self._waiting = WaitingRequests()
         self._backlog = Backlog()
         """The completions that are under way, as (partition, leader epoch, transactional id)."""
@@ -158,7 +158,7 @@ class TransactionCoordinator:
                 f"the broker's transaction.max.timeout.ms; it is {timeout_ms}",
             )
         # An id has one transaction at a time, so only new ids can grow the backlog without end.
-        must_wait = self._backlog.is_behind and self._stored(transactional_id) is None
+        must_wait = self._backlog.is_behind and self._stored_transaction(transactional_id) is None
         if must_wait and not await self._backlog.wait():
             raise ProtocolError(
                 ErrorCode.CONCURRENT_TRANSACTIONS,
@@ -183,7 +183,7 @@ class TransactionCoordinator:
         identity: ProducerIdentity,
         partitions: Sequence[TopicPartition],
         *,
-        client_version: int = VERSION_CLASSIC,
+        client_version: int = TRANSACTION_VERSION_0,
         verify_only: bool = False,
     ) -> asyncio.Future[list[ErrorCode]]:
         """Add or verify partitions. The result has a code for each; see `decide_add`.
@@ -198,7 +198,7 @@ class TransactionCoordinator:
         submit = partial(
             self._submit, transactional_id, lambda m, ticket, turn: m.add(request, ticket, turn)
         )
-        before = None if verify_only else self._stored(transactional_id)
+        before = None if verify_only else self._stored_transaction(transactional_id)
         if before is None or before.state is TransactionState.ONGOING:
             return submit()
         is_early = before.state.is_prepared
@@ -206,16 +206,16 @@ class TransactionCoordinator:
         if not self._backlog.is_behind:
             return added
         # The transaction's time-out runs meanwhile, and would fence the producer.
-        return asyncio.ensure_future(self._delayed(added, before.timeout_ms // 10))
+        return asyncio.ensure_future(self._delay_for_backlog(added, before.timeout_ms // 10))
 
-    async def _delayed(
+    async def _delay_for_backlog(
         self, added: Awaitable[list[ErrorCode]], delay_ms_max: int
     ) -> list[ErrorCode]:
         codes = await added
         await self._backlog.wait(delay_ms_max)
         return codes
 
-    def _stored(self, transactional_id: str) -> StoredTransaction | None:
+    def _stored_transaction(self, transactional_id: str) -> StoredTransaction | None:
         partition = self.partition_of(transactional_id)
         machine = None if partition is None else self.runtime.machine_at(partition.index)
         return None if machine is None else machine.transactions.get(transactional_id)
@@ -236,7 +236,7 @@ class TransactionCoordinator:
             transactional_id,
             ProducerIdentity(producer_id, producer_epoch),
             partitions,
-            client_version=VERSION_BUMPING,
+            client_version=TRANSACTION_VERSION_2,
             verify_only=verify_only,
         )
 
@@ -302,7 +302,7 @@ class TransactionCoordinator:
 
     def _submit(self, transactional_id: str, decide: _Decide) -> asyncio.Future[Any]:
         if not transactional_id or len(transactional_id.encode()) > TEXT_BYTES_MAX:
-            return refusal(
+            return failed_future(
                 ErrorCode.INVALID_REQUEST, "a transactional id has 1 to 32767 bytes of UTF-8"
             )
         return self._router.submit(transactional_id, decide)
@@ -313,34 +313,36 @@ class TransactionCoordinator:
 
     # ---- completion
 
-    def _look_if_decided(self, index: int, machine: TransactionMachine) -> None:
+    def _queue_if_decided(self, index: int, machine: TransactionMachine) -> None:
         """Queue the partition for completions if it has unclaimed transactions.
 
         This runs after each step, so it notices EndTxn, a fence, a time-out and a load alike.
         """
         if machine.has_unclaimed:
-            self._to_read.add(index)
-            self._decided.set()
+            self._partitions_to_complete.add(index)
+            self._has_decided.set()
 
-    def _look_again(self, index: int, transactional_id: str | None = None) -> None:
+    def _requeue_partition(self, index: int, transactional_id: str | None = None) -> None:
         if (machine := self.runtime.machine_at(index)) is not None:
             machine.unclaim(transactional_id)
-            self._look_if_decided(index, machine)
+            self._queue_if_decided(index, machine)
 
-    def _look_again_at_all(self) -> None:
+    def _requeue_all_partitions(self) -> None:
         for index in self.runtime.indexes:
-            self._look_again(index)
+            self._requeue_partition(index)
 
     async def _complete_all(self) -> None:
         """Start the completion of every transaction whose end is decided."""
         async with asyncio.TaskGroup() as tasks:
             while True:
-                await self._decided.wait()
-                self._decided.clear()
-                while self._to_read:
-                    tasks.create_task(self._complete_some(self._to_read.pop(), tasks))
+                await self._has_decided.wait()
+                self._has_decided.clear()
+                while self._partitions_to_complete:
+                    tasks.create_task(
+                        self._complete_partition(self._partitions_to_complete.pop(), tasks)
+                    )
 
-    async def _complete_some(self, index: int, tasks: asyncio.TaskGroup) -> None:
+    async def _complete_partition(self, index: int, tasks: asyncio.TaskGroup) -> None:
         """Claim the decided transactions of a partition, and start their completions.
 
         The claim follows the decision at once, so both wait for the same commit. A skipped
@@ -348,10 +350,12 @@ class TransactionCoordinator:
         """
         leader_epoch = self.runtime.leader_epoch(index) or 0
         try:
-            decided: list[Prepared] = await self.runtime.submit(index, TransactionMachine.claim)
+            decided: list[PreparedTransaction] = await self.runtime.submit(
+                index, TransactionMachine.claim
+            )
         except ProtocolError:  # not committed in time, or the partition is loaded again
             await asyncio.sleep(RETRY_SECONDS)
-            self._look_again(index)
+            self._requeue_partition(index)
             return
         for prepared in decided:
             key = (index, leader_epoch, prepared.transactional_id)
@@ -363,7 +367,7 @@ class TransactionCoordinator:
             else:
                 self._backlog.remove(key)
 
-    async def _complete(self, key: tuple[int, int, str], prepared: Prepared) -> None:
+    async def _complete(self, key: tuple[int, int, str], prepared: PreparedTransaction) -> None:
         """Try once to complete a transaction. If it stays prepared, it is claimed again."""
         index, _, transactional_id = key
         try:
@@ -376,13 +380,13 @@ class TransactionCoordinator:
             await asyncio.sleep(RETRY_SECONDS)
         except Exception:
             logger.exception("transactional id %s: not completed", transactional_id)
-            await asyncio.sleep(FAILED_SECONDS)
+            await asyncio.sleep(UNEXPECTED_ERROR_RETRY_SECONDS)
         finally:
             self._backlog.remove(key)
-            self._look_again(index, transactional_id)
+            self._requeue_partition(index, transactional_id)
 
     async def _write_markers_and_record(
-        self, key: tuple[int, int, str], prepared: Prepared
+        self, key: tuple[int, int, str], prepared: PreparedTransaction
     ) -> None:
         index, leader_epoch, transactional_id = key
 
@@ -402,7 +406,7 @@ class TransactionCoordinator:
         await completed
 
 
-PRODUCER_IDS_LOW: Final = 100
+PRODUCER_IDS_PREFETCH_THRESHOLD: Final = 100
 """A broker replaces its block in advance once fewer producer ids than this are left."""
 
 
@@ -414,7 +418,7 @@ class ProducerIds:
     while `is_outdated` returns True, which the next allocation must end.
     """
 
-    __slots__ = ("_end", "_is_outdated", "_lock", "_next", "_woken", "before_block")
+    __slots__ = ("_end", "_is_outdated", "_lock", "_next", "_prefetch_wanted", "before_block")
 
     def __init__(self, is_outdated: Callable[[], bool] = lambda: False) -> None:
         self._is_outdated = is_outdated
@@ -423,11 +427,11 @@ class ProducerIds:
         self._next = 0
         self._end = 0  # exclusive
         self._lock = asyncio.Lock()
-        self._woken = asyncio.Event()
+        self._prefetch_wanted = asyncio.Event()
 
     @property
     def _is_low(self) -> bool:
-        return self._end - self._next < PRODUCER_IDS_LOW or self._is_outdated()
+        return self._end - self._next < PRODUCER_IDS_PREFETCH_THRESHOLD or self._is_outdated()
 
     @property
     def has_id(self) -> bool:
@@ -452,18 +456,20 @@ class ProducerIds:
         errors are passed on.
         """
         if (producer_id := self.maybe_take()) is not None:
-            return producer_id  # `keep_block` may hold the lock while it waits for a controller
+            return (
+                producer_id  # `prefetch_blocks` may hold the lock while it waits for a controller
+            )
         async with self._lock:
             while (producer_id := self.maybe_take()) is None:
                 await self._replace_block(allocate)
             return producer_id
 
     def wake(self) -> None:
-        """Make `keep_block` check whether it should allocate a block."""
+        """Make `prefetch_blocks` check whether it should allocate a block."""
         if self._is_low:
-            self._woken.set()
+            self._prefetch_wanted.set()
 
-    async def keep_block(
+    async def prefetch_blocks(
         self, allocate: Callable[[], Awaitable[tuple[int, int]]], is_wanted: Callable[[], bool]
     ) -> None:
         """Allocate blocks in advance, so that new producers can start without a controller.
@@ -472,7 +478,7 @@ class ProducerIds:
         have changed.
         """
         while True:
-            self._woken.clear()
+            self._prefetch_wanted.clear()
             backoff = Backoff(first_ms=200, max_ms=5_000)
             while self._is_low and is_wanted():
                 try:
@@ -483,7 +489,7 @@ class ProducerIds:
                 except (ProtocolError, TimeoutError) as error:
                     logger.debug("cannot allocate producer ids in advance: %s", error)
                 await asyncio.sleep(backoff.next_seconds())
-            await self._woken.wait()
+            await self._prefetch_wanted.wait()
 
     async def _replace_block(self, allocate: Callable[[], Awaitable[tuple[int, int]]]) -> None:
         if self.before_block is not None:

@@ -33,7 +33,7 @@ class WaitingRequests:
         submitted = loop.create_future()
         self._waiting[transactional_id][1].append((submit, submitted))
         self._count += 1
-        return loop.create_task(_outcome(submitted))
+        return loop.create_task(_await_response(submitted))
 
     def release(self, transactional_id: str) -> None:
         """Submit the requests in order before returning, so that no EndTxn overtakes them."""
@@ -47,6 +47,6 @@ class WaitingRequests:
                 submitted.set_result(submit())
 
 
-async def _outcome(submitted: asyncio.Future[asyncio.Future[Any]]) -> Any:
+async def _await_response(submitted: asyncio.Future[asyncio.Future[Any]]) -> Any:
     response = await submitted
     return await response

@@ -15,7 +15,7 @@ from broker.api.network.listener import Server
 from broker.api.network.pending import Failed
 from broker.api.network.transfer import Part
 from broker.api.security.session import Session
-from broker.control.commands import for_client
+from broker.control.commands import run_while_client_waits
 from broker.control.metadata_cache import MetadataCache
 from broker.generated.gateway_pb2 import Forward
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
@@ -24,7 +24,7 @@ SESSIONS_MAX: Final = 1_000
 """How many sessions are kept, so that the authorizer remembers its decisions about their users."""
 
 
-class Forwarding:
+class ForwardedRequestHandler:
     """Serves a Kafka request in the name of an HTTP user.
 
     The request passes through the same dispatcher as those of client connections. Rights, quotas,
@@ -42,7 +42,7 @@ class Forwarding:
         Raises NETWORK_EXCEPTION wherever a client would lose its connection.
         """
         if not self._server.is_serving:
-            raise not_serving()
+            raise not_serving_error()
         self._check_admitted(forward.principal)
         dispatcher = self._server.dispatcher
         session = self.session(
@@ -57,7 +57,7 @@ class Forwarding:
             if exchange.reply is None:
                 raise CloseConnection("the request has no response")
             parts = dispatcher.encode(exchange, out)
-            response = out if parts is None else await asyncio.to_thread(_joined, parts)
+            response = out if parts is None else await asyncio.to_thread(_join_parts, parts)
         except (CloseConnection, DecodeError, OSError) as error:
             raise ProtocolError(ErrorCode.NETWORK_EXCEPTION, str(error)) from error
         self._check_admitted(forward.principal)  # a fetch may have waited
@@ -75,17 +75,17 @@ class Forwarding:
         if isinstance(pending, Coroutine):
             # As for a connection that is lost, a task runs to its end, but sends no more commands.
             abandoned = asyncio.Event()
-            if exchange.route.row.is_command:
-                pending = for_client(abandoned.is_set, pending)
+            if exchange.route.api_entry.is_command:
+                pending = run_while_client_waits(abandoned.is_set, pending)
             task = self._server.start_task(pending)
             if task is None:
-                raise not_serving()
+                raise not_serving_error()
             try:
                 await asyncio.wait([task])
             finally:
                 abandoned.set()
             if task.cancelled():
-                raise not_serving()
+                raise not_serving_error()
             response = task.result()
         else:
             try:
@@ -97,7 +97,7 @@ class Forwarding:
         exchange.reply = response
 
 
-def not_serving() -> ProtocolError:
+def not_serving_error() -> ProtocolError:
     return ProtocolError(ErrorCode.NETWORK_EXCEPTION, "the broker is starting or stopping")
 
 
@@ -107,7 +107,7 @@ def _new_session(principal: str, host: str, listener_name: str, groups: frozense
     return session
 
 
-def _joined(parts: list[Part]) -> bytes:
+def _join_parts(parts: list[Part]) -> bytes:
     """Read the slices of log files. Blocks on the disk."""
     pieces = []
     for part in parts:

@@ -28,13 +28,13 @@ from broker.generated.gateway_pb2 import (
     SchemasResponse,
 )
 from broker.http.gateway import reports
-from broker.http.gateway.forwarding import Forwarding, not_serving
+from broker.http.gateway.forwarding import ForwardedRequestHandler, not_serving_error
 from broker.rpc.link_service import LinkService
-from broker.rpc.links import Links
+from broker.rpc.links import BrokerLinks
 from broker.rpc.server import GrpcServer
 from broker.rpc.tls import NodeTls
 from broker.server.broker import Broker
-from broker.tls.certificates import Renewed
+from broker.tls.certificates import Reloadable
 from controller.metadata.rules import level_fault
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
@@ -49,7 +49,7 @@ CALLS_MAX: Final = 4_096
 """The most calls of one other broker that are served at once. Many wait for replicas or records."""
 THROTTLE_SECONDS_MAX: Final = 2.0
 """A request waits this long for its quota. If that is not enough, it is refused."""
-THROTTLED_MAX: Final = 10_000
+THROTTLE_ENTRIES_MAX: Final = 10_000
 
 
 class QuotaExceeded(Exception):
@@ -73,19 +73,19 @@ class Gateway:
     Calls raise ProtocolError NETWORK_EXCEPTION if the broker does not respond.
     """
 
-    def __init__(self, broker: Broker, tls: Renewed[NodeTls]) -> None:
+    def __init__(self, broker: Broker, tls: Reloadable[NodeTls]) -> None:
         self.broker = broker
         services = broker.services
         self._node_id = services.node_id
-        self._links = Links(
+        self._links = BrokerLinks(
             "Gateway",
             services.node_id,
             services.cluster_id,
             services.metadata,
             lambda: tls.current().dialling,
         )
-        self._opened: tuple[Server, Forwarding] | None = None
-        self._throttled: OrderedDict[tuple[str, int, bytes], float] = OrderedDict()
+        self._opened: tuple[Server, ForwardedRequestHandler] | None = None
+        self._throttled_until: OrderedDict[tuple[str, int, bytes], float] = OrderedDict()
         """Until when a principal may not send an API to a broker, in monotonic seconds."""
         self.on_session: Callable[[ConsoleSession], ConsoleSession] | None = None
         """Serves `share_session` of other brokers."""
@@ -99,7 +99,7 @@ class Gateway:
 
     def open(self, server: Server) -> None:
         """Start serving calls. Called once the broker serves clients."""
-        self._opened = server, Forwarding(server, self.broker.services.metadata)
+        self._opened = server, ForwardedRequestHandler(server, self.broker.services.metadata)
 
     def close(self) -> None:
         self._links.close()
@@ -112,13 +112,13 @@ class Gateway:
 
     @property
     def server(self) -> Server:
-        return self._parts()[0]
+        return self._require_open()[0]
 
     def session(
         self, principal: str, host: str, listener_name: str, groups: frozenset[str] = frozenset()
     ) -> Session:
         """Return the session under which this broker serves a user whose token names `groups`."""
-        return self._parts()[1].session(principal, host, listener_name, groups)
+        return self._require_open()[1].session(principal, host, listener_name, groups)
 
     async def is_current(self, *, for_registry: bool = False) -> bool:
         """Whether other nodes confirm this broker's metadata. In doubt, this waits for them."""
@@ -153,7 +153,7 @@ class Gateway:
         Raises QuotaExceeded if the user would have to wait too long for its quota.
         """
         throttle_key = (session.principal, broker_id, frame[:2])
-        await self._obey_quota(throttle_key)
+        await self._wait_for_quota(throttle_key)
         forward = Forward(
             principal=session.principal,
             host=session.host,
@@ -162,7 +162,7 @@ class Gateway:
             groups=session.groups,
         )
         if broker_id == self._node_id:
-            response, throttle_ms = await self._parts()[1].serve(forward)
+            response, throttle_ms = await self._require_open()[1].serve(forward)
         else:
             if session.groups:
                 # An earlier release would ignore the groups, and so the entries that deny to them.
@@ -173,9 +173,9 @@ class Gateway:
             forwarded = Forwarded.FromString(await self._call(broker_id, request))
             response, throttle_ms = memoryview(forwarded.frame), forwarded.throttle_ms
         if throttle_ms:
-            self._throttled[throttle_key] = time.monotonic() + throttle_ms / 1000
-            if len(self._throttled) > THROTTLED_MAX:
-                self._throttled.popitem(last=False)
+            self._throttled_until[throttle_key] = time.monotonic() + throttle_ms / 1000
+            if len(self._throttled_until) > THROTTLE_ENTRIES_MAX:
+                self._throttled_until.popitem(last=False)
         return response
 
     async def pulse(self, broker_id: int) -> Pulse:
@@ -215,13 +215,13 @@ class Gateway:
         payload = await self._call(broker_id, GatewayRequest(schemas=request))
         return SchemasResponse.FromString(payload)
 
-    async def _obey_quota(self, key: tuple[str, int, bytes]) -> None:
-        until = self._throttled.get(key)
+    async def _wait_for_quota(self, key: tuple[str, int, bytes]) -> None:
+        until = self._throttled_until.get(key)
         if until is None:
             return
         seconds = until - time.monotonic()
         if seconds <= 0 or not self.broker.services.metadata.state.quotas:
-            del self._throttled[key]
+            del self._throttled_until[key]
         elif seconds > THROTTLE_SECONDS_MAX:
             raise QuotaExceeded(seconds)
         else:
@@ -236,18 +236,18 @@ class Gateway:
         return await self._respond(GatewayRequest.FromString(payload))
 
     async def _respond(self, request: GatewayRequest) -> bytes:
-        server, forwarding = self._parts()
+        server, forwarding = self._require_open()
         response: Forwarded | Pulse | Logs | ConsoleSession | SchemasResponse
         match request.WhichOneof("kind"):
             case "forward":
                 frame, throttle_ms = await forwarding.serve(request.forward)
                 response = Forwarded(frame=bytes(frame), throttle_ms=throttle_ms)
             case "pulse":
-                response = await run_coroutine(reports.pulse(self.broker, server.dispatcher))
+                response = await run_coroutine(reports.build_pulse(self.broker, server.dispatcher))
             case "logs":
                 if not await self.is_current():  # the caller may not know of a new leader yet
                     raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, UNCONFIRMED)
-                response = await Work(lambda: reports.logs(self.broker, request.logs))
+                response = await Work(lambda: reports.describe_logs(self.broker, request.logs))
             case "session" if self.on_session is not None:
                 response = self.on_session(request.session)
             case "schemas":
@@ -256,7 +256,7 @@ class Gateway:
                 raise ProtocolError(ErrorCode.INVALID_REQUEST, "this release lacks that call")
         return response.SerializeToString()
 
-    def _parts(self) -> tuple[Server, Forwarding]:
+    def _require_open(self) -> tuple[Server, ForwardedRequestHandler]:
         if self._opened is None:
-            raise not_serving()
+            raise not_serving_error()
         return self._opened

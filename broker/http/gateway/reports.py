@@ -28,7 +28,7 @@ LAGS_MAX: Final = 20_000
 DISK_SECONDS_MAX: Final = 0.3
 
 
-async def pulse(broker: Broker, dispatcher: Dispatcher) -> Pulse:
+async def build_pulse(broker: Broker, dispatcher: Dispatcher) -> Pulse:
     state = broker.services.metadata.state
     report = Pulse(
         broker_epoch=broker.client.broker_epoch or 0,
@@ -63,7 +63,7 @@ async def pulse(broker: Broker, dispatcher: Dispatcher) -> Pulse:
             lags[pair] += lag or 0
             unknown[pair] += lag is None
         pause()
-    broker.remote_ends.page_is_made()
+    broker.remote_ends.on_scrape_finished()
     report.has_more_lags = len(lags) > LAGS_MAX
     for pair, lag in islice(lags.items(), LAGS_MAX):
         group_id, topic_name = pair
@@ -111,7 +111,7 @@ async def _add_disks(broker: Broker, report: Pulse) -> None:
                 disk.total_bytes, disk.free_bytes = space
 
 
-def logs(broker: Broker, request: LogsRequest) -> Logs:
+def describe_logs(broker: Broker, request: LogsRequest) -> Logs:
     report = Logs()
     for topic_range in request.topics:
         topic_logs = report.topics.add()

@@ -17,7 +17,7 @@ from broker.http.metrics.coordinators import (
     transaction_families,
 )
 from broker.http.metrics.damage import damage_families
-from broker.http.metrics.families import Family, LeftOut
+from broker.http.metrics.families import Family, OmittedSeriesCounts
 from broker.http.metrics.mirror import mirror_families
 from broker.http.metrics.network import audit_families, network_families, telemetry_families
 from broker.http.metrics.replicas import (
@@ -37,7 +37,7 @@ from storage.work_counts import WorkCounts
 def broker_families(
     broker: Broker, logs: LogManager, server: Server, compaction: WorkCounts, clock: Clock
 ) -> Iterator[Family | None]:
-    left_out = LeftOut()
+    left_out = OmittedSeriesCounts()
     metadata = broker.services.metadata
     yield GaugeMetricFamily(
         "ottla_broker_unfenced",

@@ -27,14 +27,14 @@ PARTITIONS_PER_PAUSE = 300
 
 
 @dataclass(slots=True)
-class _Counts:
+class _PartitionCounts:
     """The result of one pass over all partitions."""
 
     topics: int = 0
     partitions: int = 0
     offline: int = 0
     under_replicated: int = 0
-    led_elsewhere: int = 0
+    without_preferred_leader: int = 0
     replica_brokers: set[int] = field(default_factory=set)
     topic_partitions: list[tuple[str, int]] = field(default_factory=list)
     """(labels, number of partitions) for up to TOPICS_MAX topics."""
@@ -95,7 +95,7 @@ def controller_families(
         [([voter], int(is_absent)) for voter, is_absent in quorum.voter_absences().items()],
     )
     state = service.image.state
-    counts = yield from _count(state)
+    counts = yield from _count_partitions(state)
     yield from _metadata_families(state, counts)
     if epoch is not None:
         yield from _cluster_families(state, counts, epoch)
@@ -124,9 +124,9 @@ def _healing_families(mover: Mover) -> Iterator[Family]:
     )
 
 
-def _count(state: ClusterState) -> Generator[None, None, _Counts]:
+def _count_partitions(state: ClusterState) -> Generator[None, None, _PartitionCounts]:
     topics = [*state.topics.values()]
-    counts = _Counts(topics=len(topics))
+    counts = _PartitionCounts(topics=len(topics))
     demoted = demoted_brokers(state)
     for topic in topics:
         name = "topic", topic.name
@@ -136,7 +136,9 @@ def _count(state: ClusterState) -> Generator[None, None, _Counts]:
             counts.partitions += 1
             counts.replica_brokers.update(partition.replicas)
             counts.under_replicated += bool(lagging_replicas(partition))
-            counts.led_elsewhere += partition.leader_id != preferred_leader(partition, demoted)
+            counts.without_preferred_leader += partition.leader_id != preferred_leader(
+                partition, demoted
+            )
             if partition.leader_id is None:
                 counts.offline += 1
                 if counts.offline <= PARTITIONS_MAX:
@@ -147,7 +149,7 @@ def _count(state: ClusterState) -> Generator[None, None, _Counts]:
     return counts
 
 
-def _metadata_families(state: ClusterState, counts: _Counts) -> Iterator[Family]:
+def _metadata_families(state: ClusterState, counts: _PartitionCounts) -> Iterator[Family]:
     """Yield the counts that every controller reports, as in Kafka. They need no quorum."""
     fenced = sum(broker.fenced for broker in state.brokers.values())
     for name, subject, value in (
@@ -163,7 +165,7 @@ def _metadata_families(state: ClusterState, counts: _Counts) -> Iterator[Family]
         (
             "ottla_controller_known_partitions_led_elsewhere",
             "Partitions without their preferred leader",
-            counts.led_elsewhere,
+            counts.without_preferred_leader,
         ),
     ):
         yield GaugeMetricFamily(name, f"{subject} in the metadata of this controller.", value)
@@ -176,7 +178,7 @@ def _metadata_families(state: ClusterState, counts: _Counts) -> Iterator[Family]
     )
 
 
-def _offline_families(counts: _Counts) -> Iterator[Family]:
+def _offline_families(counts: _PartitionCounts) -> Iterator[Family]:
     """Yield the replica counts of the partitions that have no leader to report them."""
     yield LongFamily(
         GaugeMetricFamily(
@@ -193,7 +195,9 @@ def _offline_families(counts: _Counts) -> Iterator[Family]:
     )
 
 
-def _cluster_families(state: ClusterState, counts: _Counts, epoch: int) -> Iterator[Family]:
+def _cluster_families(
+    state: ClusterState, counts: _PartitionCounts, epoch: int
+) -> Iterator[Family]:
     brokers = [*state.brokers.values()]
     expected = {*state.brokers, *counts.replica_brokers}
     present = {broker_id for broker_id, broker in state.brokers.items() if not broker.fenced}
@@ -235,5 +239,5 @@ def _cluster_families(state: ClusterState, counts: _Counts, epoch: int) -> Itera
     yield GaugeMetricFamily(
         "ottla_controller_partitions_led_elsewhere",
         "Partitions led by another replica than the preferred one, or by none.",
-        counts.led_elsewhere,
+        counts.without_preferred_leader,
     )

@@ -18,18 +18,18 @@ from broker.http.metrics.families import (
     GROUP_PARTITIONS_MAX,
     GROUP_TOPICS_MAX,
     Family,
-    LeftOut,
     LongFamily,
+    OmittedSeriesCounts,
     label_text,
     with_durations,
     with_series,
 )
 from broker.replication.manager import ReplicaManager
-from broker.replication.remote_ends import RemoteEnds
+from broker.replication.remote_ends import RemoteOffsetCache
 from ottla.core.clock import Clock
 
 ENTRIES_PER_PAUSE = 100
-NO_COMMIT = -1
+LAG_WITHOUT_COMMIT = -1
 """The lag that kafka_exporter reports for a partition without a committed offset."""
 REBALANCE_CAUSES = (
     "member_joined",
@@ -51,7 +51,7 @@ def runtime_families(runtimes: list[CoordinatorRuntime[Any]]) -> Iterator[Family
         [
             ([runtime.topic, state], count)
             for runtime in runtimes
-            for state, count in _by_activity(runtime)
+            for state, count in _partition_counts_by_state(runtime)
         ],
     )
     yield with_durations(
@@ -81,7 +81,10 @@ def runtime_families(runtimes: list[CoordinatorRuntime[Any]]) -> Iterator[Family
 
 
 def group_families(
-    groups: GroupCoordinator, replicas: ReplicaManager, remote: RemoteEnds, left_out: LeftOut
+    groups: GroupCoordinator,
+    replicas: ReplicaManager,
+    remote: RemoteOffsetCache,
+    left_out: OmittedSeriesCounts,
 ) -> Iterator[Family | None]:
     states: Counter[tuple[str, str]] = Counter()
     members = offsets = 0
@@ -124,7 +127,10 @@ def group_families(
 
 
 def _lag_families(
-    groups: GroupCoordinator, replicas: ReplicaManager, remote: RemoteEnds, left_out: LeftOut
+    groups: GroupCoordinator,
+    replicas: ReplicaManager,
+    remote: RemoteOffsetCache,
+    left_out: OmittedSeriesCounts,
 ) -> Iterator[Family | None]:
     """Yield the lag metrics, with a series for each group and topic, up to GROUP_TOPICS_MAX.
 
@@ -165,11 +171,11 @@ def _lag_families(
             partitions_left_out += len(metadata.partitions)
             continue
         for index in range(len(metadata.partitions)):
-            if (distance := offset_lag_by_index.get(index, NO_COMMIT)) is not None:
+            if (distance := offset_lag_by_index.get(index, LAG_WITHOUT_COMMIT)) is not None:
                 partition_lags.append((label_text(*pair, ("partition", str(index))), distance))
                 if len(partition_lags) % ENTRIES_PER_PAUSE == 0:
                     yield None
-    remote.page_is_made()
+    remote.on_scrape_finished()
     left_out.note("group_partitions", partitions_left_out)
     left_out.note("group_topics", pairs - GROUP_TOPICS_MAX)
     yield LongFamily(
@@ -244,7 +250,7 @@ def transaction_families(
     )
 
 
-def _by_activity(runtime: CoordinatorRuntime[Any]) -> Iterator[tuple[str, int]]:
+def _partition_counts_by_state(runtime: CoordinatorRuntime[Any]) -> Iterator[tuple[str, int]]:
     active = len(runtime.machines())
     yield "active", active
     yield "loading", len(runtime.indexes) - active

@@ -28,13 +28,15 @@ from broker.http.metrics.families import Family, LongFamily, Registry, label_tex
 UNITS: Final = ("seconds", "bytes", "records")
 SAMPLES_PER_PIECE: Final = 20
 LONG_LINES_PER_PIECE: Final = 50
-HEADS_KEPT: Final = 1_000
+HEAD_CACHE_SIZE: Final = 1_000
 """How many heads are cached. This exceeds the number of families in both formats."""
 
 Encoder: TypeAlias = Callable[[Collector], bytes]
 
-_END: Final = b"# EOF\n"  # the end of an OpenMetrics page
-_go_text: Final[Callable[[float], str]] = floatToGoString  # the function has no type annotations
+_EOF_LINE: Final = b"# EOF\n"  # the end of an OpenMetrics page
+_format_float: Final[Callable[[float], str]] = (
+    floatToGoString  # the function has no type annotations
+)
 
 # The other parameters are ignored: the library fails on "version=x", and the escapings "dots" and
 # "values" would change names that need no escaping.
@@ -45,55 +47,58 @@ _OTHER_PARAMETERS: Final = re.compile(
 
 
 @lru_cache(32)
-def negotiate(accept: str | None) -> tuple[Encoder, str]:
+def negotiate_format(accept: str | None) -> tuple[Encoder, str]:
     """Return the library's encoder and content type for the header `accept`."""
     return choose_encoder(_OTHER_PARAMETERS.sub("", accept or ""))
 
 
-def pieces(families: Iterable[Family | None], encode: Encoder) -> Iterator[bytes]:
+def encode_in_pieces(families: Iterable[Family | None], encode: Encoder) -> Iterator[bytes]:
     """Yield the page in pieces. A None among the families becomes an empty piece."""
     for family in families:
         if family is None:
             yield b""
         elif isinstance(family, LongFamily):
-            yield from _long_pieces(family, encode)
+            yield from _encode_long_family(family, encode)
         else:
-            yield from _pieces(family, encode)
+            yield from _encode_family(family, encode)
     yield encode(Registry())
 
 
-def _pieces(family: Metric, encode: Encoder) -> Iterator[bytes]:
-    piece = _head(family.name, family.documentation, family.type, encode)
+def _encode_family(family: Metric, encode: Encoder) -> Iterator[bytes]:
+    piece = _encode_family_head(family.name, family.documentation, family.type, encode)
     samples = family.samples
     for start in range(0, len(samples), SAMPLES_PER_PIECE):
-        yield piece + "".join(map(_line, samples[start : start + SAMPLES_PER_PIECE])).encode()
+        yield (
+            piece
+            + "".join(map(_format_sample, samples[start : start + SAMPLES_PER_PIECE])).encode()
+        )
         piece = b""
     if piece:
         yield piece
 
 
-def _line(sample: Sample) -> str:
+def _format_sample(sample: Sample) -> str:
     labels = f"{{{label_text(*sample.labels.items())}}}" if sample.labels else ""
-    return f"{sample.name}{labels} {_go_text(sample.value)}\n"
+    return f"{sample.name}{labels} {_format_float(sample.value)}\n"
 
 
-def _long_pieces(family: LongFamily, encode: Encoder) -> Iterator[bytes]:
+def _encode_long_family(family: LongFamily, encode: Encoder) -> Iterator[bytes]:
     head = family.head
-    yield _head(head.name, head.documentation, head.type, encode)
+    yield _encode_family_head(head.name, head.documentation, head.type, encode)
     name = head.name + ("_total" if head.type == "counter" else "")
     samples = iter(family.samples)
     while chunk := list(islice(samples, LONG_LINES_PER_PIECE)):
         yield "".join(
             [
-                f"{name}{{{labels}}} {value if isfinite(value) else _go_text(value)}\n"
+                f"{name}{{{labels}}} {value if isfinite(value) else _format_float(value)}\n"
                 for labels, value in chunk
             ]
         ).encode()
 
 
-@lru_cache(HEADS_KEPT)
-def _head(name: str, documentation: str, kind: str, encode: Encoder) -> bytes:
+@lru_cache(HEAD_CACHE_SIZE)
+def _encode_family_head(name: str, documentation: str, kind: str, encode: Encoder) -> bytes:
     """Return the lines that precede the samples of a family."""
     unit = name.rpartition("_")[2]
     family = Metric(name, documentation, kind, unit if unit in UNITS else "")
-    return encode(Registry(family)).removesuffix(_END)
+    return encode(Registry(family)).removesuffix(_EOF_LINE)

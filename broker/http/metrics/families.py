@@ -21,11 +21,11 @@ from prometheus_client.core import (
     Metric,
 )
 
-from storage.process.measures import Durations
+from storage.process.measures import DurationHistogram
 
 HISTOGRAM_BITS: Final = (18, 20, 22, 24, 26, 28, 30, 32, 34)
 """Upper bounds of durations, 2^n ns each: 0.26 ms, 1 ms, 4.2 ms, … 17 s."""
-LABELS_KEPT: Final = 24_576
+LABEL_CACHE_SIZE: Final = 24_576
 """How many label texts are cached.
 
 This must exceed all caps on series together. Otherwise a page evicts what the next page needs.
@@ -36,7 +36,7 @@ TOPICS_MAX: Final = 1_000
 PARTITIONS_MAX: Final = 2_000
 GROUP_TOPICS_MAX: Final = 1_000
 GROUP_PARTITIONS_MAX: Final = 5_000
-_KINDS: Final = (
+_CAPPED_KINDS: Final = (
     "topics",
     "partitions",
     "group_topics",
@@ -83,21 +83,21 @@ def with_series(
 
 
 def with_durations(
-    family: HistogramMetricFamily, series: Iterable[tuple[Sequence[object], Durations]]
+    family: HistogramMetricFamily, series: Iterable[tuple[Sequence[object], DurationHistogram]]
 ) -> HistogramMetricFamily:
     """Add a histogram in seconds for each (label values, durations)."""
     for labels, durations in series:
         counts = durations.buckets.copy()
         buckets = [
             (bound, sum(counts[: bits + 1]))
-            for bits, bound in zip(HISTOGRAM_BITS, _BOUNDS, strict=True)
+            for bits, bound in zip(HISTOGRAM_BITS, _BUCKET_BOUNDS, strict=True)
         ]
         buckets.append(("+Inf", sum(counts)))
         family.add_metric([str(label) for label in labels], buckets, durations.total_ns / 1e9)
     return family
 
 
-@lru_cache(LABELS_KEPT)
+@lru_cache(LABEL_CACHE_SIZE)
 def label_text(*labels: tuple[str, str]) -> str:
     """Return the text that the library writes between the braces for these (name, value) pairs."""
     family = Metric("x", "", "gauge")
@@ -106,16 +106,16 @@ def label_text(*labels: tuple[str, str]) -> str:
     return line[line.index("{") + 1 : line.rindex("}")]
 
 
-_BOUNDS: Final = tuple(repr(2**bits / 1e9) for bits in HISTOGRAM_BITS)
+_BUCKET_BOUNDS: Final = tuple(repr(2**bits / 1e9) for bits in HISTOGRAM_BITS)
 
 # Caps on series whose number depends on users. The first N are shown, the others only counted.
 
 
-class LeftOut:
+class OmittedSeriesCounts:
     """How many items the caps have left out of one page, by kind. It is written last."""
 
     def __init__(self) -> None:
-        self._counts = dict.fromkeys(_KINDS, 0)
+        self._counts = dict.fromkeys(_CAPPED_KINDS, 0)
 
     def note(self, kind: str, count: int) -> None:
         self._counts[kind] = max(count, 0)

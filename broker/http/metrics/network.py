@@ -27,7 +27,10 @@ def network_families(server: Server, quotas: ClientQuotas) -> Iterator[Family]:
         CounterMetricFamily(
             "ottla_requests", "Requests of clients, by API and version.", labels=["api", "version"]
         ),
-        [([shown(api), version], count) for api, version, count in dispatcher.router.requests()],
+        [
+            ([api_label(api), version], count)
+            for api, version, count in dispatcher.router.requests()
+        ],
     )
     yield with_durations(
         HistogramMetricFamily(
@@ -35,7 +38,7 @@ def network_families(server: Server, quotas: ClientQuotas) -> Iterator[Family]:
             "Time from the dispatch of a request until its response was encoded, with all waits.",
             labels=["api"],
         ),
-        [([shown(api)], durations) for api, durations in dispatcher.router.durations()],
+        [([api_label(api)], durations) for api, durations in dispatcher.router.durations()],
     )
     yield with_series(
         CounterMetricFamily(
@@ -44,7 +47,7 @@ def network_families(server: Server, quotas: ClientQuotas) -> Iterator[Family]:
             labels=["api", "error"],
         ),
         [
-            ([shown(api), code_name(code)], count)
+            ([api_label(api), code_name(code)], count)
             for (api, code), count in dispatcher.errors.counts.items()
         ],
     )
@@ -103,7 +106,7 @@ def network_families(server: Server, quotas: ClientQuotas) -> Iterator[Family]:
     )
 
 
-def shown(api: ApiKey) -> str:
+def api_label(api: ApiKey) -> str:
     """Return the name of an API as Kafka writes it, such as OffsetCommit."""
     return "".join(word.capitalize() for word in api.name.split("_"))
 

@@ -17,7 +17,7 @@ from prometheus_client.core import (
 
 from broker.http.metrics.families import Family, with_durations, with_series
 from broker.http.readiness import Readiness
-from broker.tls.certificates import Renewed
+from broker.tls.certificates import Reloadable
 from ottla import __version__
 from ottla.core.health.problems import ProblemKind
 from ottla.core.system.operating_system import PROCESS_FOLDER
@@ -78,7 +78,7 @@ def node_families(node_id: int, readiness: Readiness, lag: LoopLag) -> Iterator[
 # When the certificates of this node expire.
 
 
-def certificate_families(certificates: Iterable[Renewed[Any]]) -> Iterator[Family]:
+def certificate_families(certificates: Iterable[Reloadable[Any]]) -> Iterator[Family]:
     yield with_series(
         GaugeMetricFamily(
             "ottla_certificate_expiry_timestamp_seconds",
@@ -96,7 +96,7 @@ def certificate_families(certificates: Iterable[Renewed[Any]]) -> Iterator[Famil
 # Metrics of the process, its garbage collector and Python, by prometheus_client's collectors.
 
 
-class ProcessReader:
+class ProcessMetricsReader:
     """Reads the metrics of the process. `read` makes system calls, so it runs in a thread."""
 
     def __init__(self, started: float = 0.0, proc: str = PROCESS_FOLDER) -> None:
@@ -107,10 +107,10 @@ class ProcessReader:
         self._started = started
 
     def read(self) -> list[Metric]:
-        process = [*self._process.collect()] or [*self._without_proc()]
+        process = [*self._process.collect()] or [*self._fallback_metrics()]
         return [*process, *self._python.collect()]
 
-    def _without_proc(self) -> Iterator[Metric]:
+    def _fallback_metrics(self) -> Iterator[Metric]:
         """Yield basic process metrics where the library reports none, as on macOS without /proc."""
         usage = resource.getrusage(resource.RUSAGE_SELF)
         yield CounterMetricFamily(

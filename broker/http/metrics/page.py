@@ -14,11 +14,11 @@ from prometheus_client.core import (
     Metric,
 )
 
-from broker.http.metrics.exposition import Encoder, negotiate, pieces
+from broker.http.metrics.exposition import Encoder, encode_in_pieces, negotiate_format
 from broker.http.metrics.families import Family, with_durations
-from broker.http.metrics.node import ProcessReader
+from broker.http.metrics.node import ProcessMetricsReader
 from broker.http.routes import HttpRequest, HttpResponse
-from storage.process.measures import Durations
+from storage.process.measures import DurationHistogram
 
 SLICE_NS: Final = 1_000_000
 """After this time, a scrape lets the event loop do other work."""
@@ -35,8 +35,8 @@ class MetricsPage:
         """`collectors` may grow later. `started` is when the process started, in seconds."""
         self._collectors = collectors
         self._lock = asyncio.Lock()
-        self._process = ProcessReader(started)
-        self.loop_time = Durations()
+        self._process = ProcessMetricsReader(started)
+        self.loop_time = DurationHistogram()
         """How long the slices of scrapes occupied the event loop."""
         self._longest_ns = 0
         self._cpu_ns = 0
@@ -44,28 +44,28 @@ class MetricsPage:
 
     async def respond(self, request: HttpRequest) -> HttpResponse:
         """Serve the route. Only one page is made at a time, and other requests wait."""
-        encode, content_type = negotiate(request.headers.get("accept"))
+        encode, content_type = negotiate_format(request.headers.get("accept"))
         async with self._lock:
-            body = await self._page(encode)
+            body = await self._render_page(encode)
         return HttpResponse(200, body, content_type)
 
-    async def _page(self, encode: Encoder) -> bytes:
+    async def _render_page(self, encode: Encoder) -> bytes:
         self._scrapes += 1
         process = await asyncio.to_thread(self._process.read)
         chunks: list[bytes] = []
         longest_ns = 0
         began, cpu_began = time.perf_counter_ns(), time.thread_time_ns()
-        for piece in pieces(self._families(process), encode):
+        for piece in encode_in_pieces(self._families(process), encode):
             chunks.append(piece)
             if time.perf_counter_ns() - began >= SLICE_NS:
-                longest_ns = max(longest_ns, self._note_slice(began, cpu_began))
+                longest_ns = max(longest_ns, self._record_slice(began, cpu_began))
                 await asyncio.sleep(0)
                 began, cpu_began = time.perf_counter_ns(), time.thread_time_ns()
         body = b"".join(chunks)
-        self._longest_ns = max(longest_ns, self._note_slice(began, cpu_began))
+        self._longest_ns = max(longest_ns, self._record_slice(began, cpu_began))
         return body
 
-    def _note_slice(self, began_ns: int, cpu_began_ns: int) -> int:
+    def _record_slice(self, began_ns: int, cpu_began_ns: int) -> int:
         """Count a slice. Return how long it occupied the loop, in ns.
 
         On a busy machine, this is more than the CPU time of the slice.

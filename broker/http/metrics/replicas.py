@@ -12,8 +12,8 @@ from broker.http.metrics.families import (
     PARTITIONS_MAX,
     TOPICS_MAX,
     Family,
-    LeftOut,
     LongFamily,
+    OmittedSeriesCounts,
     label_text,
     with_series,
 )
@@ -27,7 +27,7 @@ from ottla.core.health.definitions import lagging_replicas
 from ottla.core.health.lag import lag_of
 from storage.log.log import Log
 
-_TRAFFIC = (
+_TOPIC_COUNTERS = (
     ("ottla_topic_received_bytes", "bytes_in", "Record batches appended for producers."),
     ("ottla_topic_received_records", "records_in", "Records appended for producers."),
     ("ottla_topic_sent_bytes", "bytes_out", "Record batches sent to consumers."),
@@ -49,7 +49,7 @@ _TRAFFIC = (
     ("ottla_topic_isr_shrinks", "isr_shrinks", "Times that an ISR led here lost a member."),
     ("ottla_topic_isr_expands", "isr_expands", "Times that an ISR led here gained a member."),
 )
-_TOTALS = (
+_BROKER_COUNTERS = (
     ("ottla_broker_received_bytes", "bytes_in", "Record batches appended for producers."),
     ("ottla_broker_received_records", "records_in", "Records appended for producers."),
     ("ottla_broker_sent_bytes", "bytes_out", "Record batches sent to consumers."),
@@ -74,7 +74,7 @@ ENTRIES_PER_PAUSE = 200
 
 
 def topic_families(
-    replicas: ReplicaManager, state: Callable[[], ClusterState], left_out: LeftOut
+    replicas: ReplicaManager, state: Callable[[], ClusterState], left_out: OmittedSeriesCounts
 ) -> Iterator[Family | None]:
     """Yield the traffic metrics, with a series for each topic, up to TOPICS_MAX.
 
@@ -94,16 +94,18 @@ def topic_families(
         if number % ENTRIES_PER_PAUSE == 0:
             yield None
     left_out.note("topics", count - TOPICS_MAX)
-    for name, attribute, help in _TRAFFIC:
+    for name, attribute, help in _TOPIC_COUNTERS:
         read = attrgetter(attribute)
         yield LongFamily(
             CounterMetricFamily(name, help), ((label, read(traffic)) for label, traffic in labelled)
         )
-    for name, attribute, help in _TOTALS:
+    for name, attribute, help in _BROKER_COUNTERS:
         yield CounterMetricFamily(name, help, getattr(total, attribute))
 
 
-def replica_families(replicas: ReplicaManager, left_out: LeftOut) -> Iterator[Family | None]:
+def replica_families(
+    replicas: ReplicaManager, left_out: OmittedSeriesCounts
+) -> Iterator[Family | None]:
     """Yield the broker's totals, and then a series for each partition, up to PARTITIONS_MAX."""
     partitions = replicas.partitions
     roles: list[Role] = []

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from broker.http.routes import HttpRequest, HttpResponse
-from broker.ports.fair_share import Budget
+from broker.ports.fair_share import FairShareBudget
 
 if TYPE_CHECKING:
     from broker.api.network.listener import Server
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from broker.http.metrics.page import MetricsPage
     from broker.http.readiness import Readiness
     from broker.server.broker import Broker
-    from broker.tls.certificates import Renewed
+    from broker.tls.certificates import Reloadable
     from controller.quorum.raft_log import RaftMetadataLog
     from controller.service import ControllerService
     from ottla.core.clock import Clock
@@ -47,7 +47,7 @@ class MetricsRoute:
 
     def __init__(self, token: str | None = None) -> None:
         self._token = None if token is None else token.strip().encode()
-        self._scrapes = Budget(SCRAPES_MAX)
+        self._scrapes = FairShareBudget(SCRAPES_MAX)
         self._collectors: list[Collector] = []
         self._disks: list[Callable[[], Iterable[Headroom]]] = []
         self._page: MetricsPage | None = None
@@ -84,7 +84,7 @@ class MetricsRoute:
 
         self._collectors.append(collect)
 
-    def add_certificates(self, certificates: Sequence[Renewed[Any]]) -> None:
+    def add_certificates(self, certificates: Sequence[Reloadable[Any]]) -> None:
         def collect() -> Iterable[Family | None]:
             from broker.http.metrics.node import certificate_families
 

@@ -14,10 +14,16 @@ from typing import TYPE_CHECKING, Final
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
-from broker.http.metrics.families import GROUP_TOPICS_MAX, Family, LeftOut, LongFamily, label_text
+from broker.http.metrics.families import (
+    GROUP_TOPICS_MAX,
+    Family,
+    LongFamily,
+    OmittedSeriesCounts,
+    label_text,
+)
 
 if TYPE_CHECKING:
-    from broker.replication.remote_ends import Bounds
+    from broker.replication.remote_ends import OffsetBounds
     from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
     from broker.shares.delivery.loaded import LoadedPartitions
     from broker.shares.state.machine import ShareStateMachine
@@ -43,7 +49,7 @@ _COUNTERS: Final = (
 
 
 def delivery_families(
-    loaded: LoadedPartitions | None, left_out: LeftOut
+    loaded: LoadedPartitions | None, left_out: OmittedSeriesCounts
 ) -> Iterator[Family | None]:
     """Yield the delivery metrics of share groups. At the cap, groups that fetch come first.
 
@@ -74,8 +80,8 @@ def delivery_families(
 def share_lag_families(
     machines: Iterable[ShareStateMachine],
     cluster: ClusterState,
-    bounds_of: Callable[[str, int], Bounds | None],
-    left_out: LeftOut,
+    bounds_of: Callable[[str, int], OffsetBounds | None],
+    left_out: OmittedSeriesCounts,
 ) -> Iterator[Family | None]:
     """Yield the lag metrics, with a series for each group and topic, up to GROUP_TOPICS_MAX."""
     lags: dict[tuple[str, str], int] = {}

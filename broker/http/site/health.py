@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
-from broker.api.security.visible_topics import WITHHELD, VisibleTopics
+from broker.api.security.visible_topics import WITHHELD_STEP, VisibleTopics
 from broker.http.site.history import Snapshot
 from broker.http.site.messages import BrokerRow
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, TopicMetadata
 from controller.partitions.demotion import drained_brokers
 from ottla.core.configs.broker_configs import DRAINED
@@ -23,7 +23,7 @@ from ottla.tools.local.diagnosis.partitions import UNCLEAN
 from ottla.tools.local.doctor import AddressFacts, BrokerPlace, ClusterFacts
 from storage.process.slicing import paced
 
-_WITH_PLAIN_LISTS: Final = ("archive_", "mirror_", "restore_")
+_FILTERABLE_KIND_PREFIXES: Final = ("archive_", "mirror_", "restore_")
 """The kinds of problems from whose text `VisibleTopics.text` can remove every hidden topic name."""
 
 
@@ -104,7 +104,7 @@ def metadata_facts(
         topic_settings=unclean,
         targets=targets,
         eligible=eligible,
-        has_goals=rules_of(state) >= Level.GOALS,
+        has_goals=finalized_level(state) >= Level.GOALS,
         fenced_brokers={i: row.address for i, row in rows.items() if i not in members},
     )
 
@@ -142,16 +142,18 @@ def with_reports(
         if report is None:
             unseen.append(Unseen(f"the problems of node {node_id}", Reason.OLD_VERSION))
         else:
-            problems += _problems(f"node {node_id}", report, visible)
+            problems += _visible_problems(f"node {node_id}", report, visible)
     return replace(
         facts, problems=problems, voters=voters, silent_voters=silent_voters, unseen=unseen
     )
 
 
-def _problems(node: str, report: str, visible: VisibleTopics | None) -> Iterator[ReportedProblem]:
+def _visible_problems(
+    node: str, report: str, visible: VisibleTopics | None
+) -> Iterator[ReportedProblem]:
     for problem in decode_problems(report if visible is None else visible.report(report), node):
-        if visible is None or problem.kind.startswith(_WITH_PLAIN_LISTS):
+        if visible is None or problem.kind.startswith(_FILTERABLE_KIND_PREFIXES):
             yield problem
         else:
             cause = f"it reports the problem {problem.kind}"
-            yield replace(problem, cause=cause).with_steps(WITHHELD)
+            yield replace(problem, cause=cause).with_steps(WITHHELD_STEP)

@@ -17,7 +17,7 @@ from typing import Final
 
 from broker.generated.gateway_pb2 import Pulse
 from broker.http.gateway.gateway import Gateway
-from broker.http.site.logs import REPORT_SECONDS_MAX, ask_all
+from broker.http.site.logs import REPORT_SECONDS_MAX, query_all_brokers
 from broker.http.site.samples import Sample, sample_between
 from controller.generated.control_pb2 import DescribeQuorumResponse
 from ottla.core.errors import ProtocolError
@@ -26,8 +26,8 @@ from storage.process.slicing import Work, paced
 logger = logging.getLogger(__name__)
 
 PERIOD_SECONDS: Final = 2.0
-KEPT_SECONDS: Final = 300.0
-WATCH_SECONDS: Final = 60.0
+HISTORY_SECONDS: Final = 300.0
+IDLE_TIMEOUT_SECONDS: Final = 60.0
 FIRST_WAIT_SECONDS: Final = 0.6
 """How long a page waits for the first pulses. Without them it shows the rest."""
 
@@ -50,21 +50,21 @@ class Snapshot:
 class History:
     """The recent past of the cluster, from the pulses of all brokers.
 
-    A broker asks for pulses only while somebody looks at its console, and for `WATCH_SECONDS` after
+    A broker asks for pulses only while somebody looks at its console, and for `IDLE_TIMEOUT_SECONDS` after
     that. Prometheus is the place for a longer history.
     """
 
     def __init__(self, gateway: Gateway) -> None:
         self._gateway = gateway
-        self._wanted_seconds = 0.0
-        self._is_wanted = asyncio.Event()
+        self._last_request_seconds = 0.0
+        self._is_requested = asyncio.Event()
         self._has_snapshot = asyncio.Event()
         self._latest: Snapshot | None = None
-        self.samples: deque[Sample] = deque(maxlen=int(KEPT_SECONDS / PERIOD_SECONDS))
+        self.samples: deque[Sample] = deque(maxlen=int(HISTORY_SECONDS / PERIOD_SECONDS))
 
     async def latest(self) -> Snapshot | None:
-        self._wanted_seconds = time.monotonic()
-        self._is_wanted.set()
+        self._last_request_seconds = time.monotonic()
+        self._is_requested.set()
         if self._latest is None:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(FIRST_WAIT_SECONDS):
@@ -73,26 +73,26 @@ class History:
 
     async def run(self) -> None:
         while True:
-            await self._is_wanted.wait()
-            while time.monotonic() - self._wanted_seconds < WATCH_SECONDS:
+            await self._is_requested.wait()
+            while time.monotonic() - self._last_request_seconds < IDLE_TIMEOUT_SECONDS:
                 try:
-                    await self._take()
+                    await self._take_snapshot()
                 except Exception:  # the console must not end the broker
                     logger.exception("the console cannot collect the pulses of the brokers")
                 await asyncio.sleep(PERIOD_SECONDS if self.samples else PERIOD_SECONDS / 4)
-            self._is_wanted.clear()
+            self._is_requested.clear()
             self._has_snapshot.clear()
             self._latest = None
             self.samples.clear()
 
-    async def _take(self) -> None:
+    async def _take_snapshot(self) -> None:
         taken_seconds = time.monotonic()
         responses, quorum = await asyncio.gather(
-            ask_all(self._gateway, self._gateway.pulse), self._describe_quorum()
+            query_all_brokers(self._gateway, self._gateway.pulse), self._describe_quorum()
         )
         pulses = {broker_id: pulse for broker_id, pulse in responses.items() if pulse is not None}
         earlier = self._latest
-        snapshot = await Work(partial(_snapshot, taken_seconds, pulses, [*responses], quorum))
+        snapshot = await Work(partial(_build_snapshot, taken_seconds, pulses, [*responses], quorum))
         if earlier is not None:
             lag = sum(sum(topics.values()) for topics in snapshot.lags.values())
             seconds = snapshot.taken_seconds - earlier.taken_seconds
@@ -113,7 +113,7 @@ class History:
             return None
 
 
-def _snapshot(
+def _build_snapshot(
     taken_seconds: float,
     pulses: Mapping[int, Pulse],
     broker_ids: list[int],

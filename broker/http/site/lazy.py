@@ -40,7 +40,7 @@ class LazySite:
         self._exposure = exposure_of(settings)
         self._base = settings.web.base()
         self._opened: tuple[Gateway, Listener, Sessions] | None = None
-        self._is_wanted = asyncio.Event()
+        self._is_requested = asyncio.Event()
         self._is_loaded = asyncio.Event()
         self._site: WebSite | None = None
         self._failure = 500, "the node's log has the cause"
@@ -75,7 +75,7 @@ class LazySite:
 
     async def run(self) -> None:
         """Load the site when it is wanted, and do its background work until cancelled."""
-        await self._is_wanted.wait()
+        await self._is_requested.wait()
         try:
             self._site = await compute_in_thread(self._load)
         except Exception as error:  # the broker serves on
@@ -96,7 +96,7 @@ class LazySite:
         if self._opened is None:
             await self._refuse(scope, send, 503, "the broker is starting; try again")
             return
-        self._is_wanted.set()
+        self._is_requested.set()
         await self._is_loaded.wait()
         if self._site is None:
             await self._refuse(scope, send, *self._failure)

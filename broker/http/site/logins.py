@@ -14,23 +14,28 @@ from dataclasses import dataclass
 from typing import Final
 
 from broker.api.network.listener import Listener
-from broker.api.security.sasl.credentials import Credentials, Derivations
-from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck, Challenge, Proof
+from broker.api.security.sasl.credentials import Credentials, KeyDeriver
+from broker.api.security.sasl.exchange import (
+    AuthenticationFailed,
+    AuthenticationUnavailable,
+    Challenge,
+    Proof,
+)
 from broker.api.security.sasl.plain import PlainExchange
 from broker.api.security.session import ANONYMOUS, Session
 from broker.generated.gateway_pb2 import ConsoleSession
 from broker.http.gateway.gateway import Gateway
 from broker.http.site.problems import Problem
-from broker.ports.fair_share import Holders
+from broker.ports.fair_share import ItemsByOwner
 from ottla.core.clock import client_timestamp_ms, node_timestamp_ms
 from ottla.protocol.api import ApiKey
 
-REMEMBERED_MAX: Final = 1_000
+CACHED_CHECKS_MAX: Final = 1_000
 """The most checks of passwords and tokens that are cached. Each check costs milliseconds."""
-REMEMBERED_MS: Final = 60_000
-SIGN_ON: Final = "OIDC"
+CHECK_CACHE_MS: Final = 60_000
+SIGN_ON_MECHANISM: Final = "OIDC"
 """The name that single sign-on uses in place of a SASL mechanism's name."""
-_CUT_OFF: Final = "an administrator has cut this user off"
+_CUT_OFF_MESSAGE: Final = "an administrator has cut this user off"
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +69,7 @@ class Login:
         )
 
 
-class Logins:
+class Authenticator:
     """Authenticates requests in the same ways as the chosen client listener.
 
     Methods raise Problem 401, or 503 if the broker cannot check at present.
@@ -76,10 +81,10 @@ class Logins:
         self._clock = gateway.broker.services.clock
         self._metadata = gateway.broker.services.metadata
         self._credentials = Credentials(self._metadata)
-        self._derivations = Derivations()
+        self._derivations = KeyDeriver()
         self._secret = secrets.token_bytes()
         self._checks: dict[bytes, tuple[int, asyncio.Task[Login | Problem]]] = {}
-        self._senders: Holders[bytes] = Holders()
+        self._checks_by_host: ItemsByOwner[bytes] = ItemsByOwner()
         offered = {} if listener.sasl is None else listener.sasl.mechanisms
         self._bearer = offered.get("OAUTHBEARER")
         self.accepts_tokens = self._bearer is not None
@@ -113,15 +118,15 @@ class Logins:
             raise self.refusal(str(error)) from None
         expires = ssl.cert_time_to_seconds(str((tls.getpeercert() or {})["notAfter"]))
         if not self._metadata.state.admits(principal):
-            raise self.refusal(_CUT_OFF)
-        login = self._login(Proof(principal, expires_timestamp_ms=expires * 1000))
+            raise self.refusal(_CUT_OFF_MESSAGE)
+        login = self._create_login(Proof(principal, expires_timestamp_ms=expires * 1000))
         if not login.is_valid():
             raise self.refusal("the client's certificate has expired")
-        self._note_login(principal, "SSL", host)
+        self._audit_login(principal, "SSL", host)
         return login
 
     def anonymous(self) -> Login:
-        return self._login(Proof(ANONYMOUS))
+        return self._create_login(Proof(ANONYMOUS))
 
     def resume(self, session: ConsoleSession, is_open: Callable[[], bool]) -> Login | None:
         """Return the login of a session, or None if it has ended.
@@ -130,7 +135,7 @@ class Logins:
         """
         login = Login(
             session.principal,
-            lambda: is_open() and self._holds(login),
+            lambda: is_open() and self._is_login_valid(login),
             frozenset(session.groups),
             session.cut_off_timestamp_ms,
             session.ends_timestamp_ms,
@@ -150,11 +155,11 @@ class Logins:
         until_ms, check = self._checks.get(key, (0, None))
         if check is None or now_ms >= until_ms or (check.done() and not _is_valid(check.result())):
             check = asyncio.create_task(self._check_header(authorization, host))
-            self._checks[key] = now_ms + REMEMBERED_MS, check
-            self._senders.add(key, host)
-            if len(self._checks) > REMEMBERED_MAX:
-                oldest = next(iter(self._senders.of_largest_owner()))
-                self._senders.discard(oldest)
+            self._checks[key] = now_ms + CHECK_CACHE_MS, check
+            self._checks_by_host.add(key, host)
+            if len(self._checks) > CACHED_CHECKS_MAX:
+                oldest = next(iter(self._checks_by_host.items_of_largest_owner()))
+                self._checks_by_host.discard(oldest)
                 del self._checks[oldest]
         outcome = await asyncio.shield(check)
         if isinstance(outcome, Problem):
@@ -164,20 +169,22 @@ class Logins:
     async def by_password(self, user: str, password: str, host: str) -> Login:
         if not self.accepts_passwords:
             raise self.refusal()
-        digest = self._digest(user)  # first, since the password may change during the check
+        digest = self._credential_digest(
+            user
+        )  # first, since the password may change during the check
         exchange = PlainExchange(self._credentials, self._derivations, host)
         step = exchange.step(f"\0{user}\0{password}".encode(errors="replace"))
-        return self._login(await self._prove(step, "PLAIN", host, user), digest)
+        return self._create_login(await self._authenticate(step, "PLAIN", host, user), digest)
 
     async def by_token(self, token: str, host: str) -> Login:
         if self._bearer is None:
             raise self.refusal()
         message = f"n,,\x01auth=Bearer {token}\x01\x01"
         step = self._bearer().step(message.encode(errors="replace"))
-        return self._login(await self._prove(step, "OAUTHBEARER", host))
+        return self._create_login(await self._authenticate(step, "OAUTHBEARER", host))
 
     async def by_provider(self, proving: Awaitable[Proof], host: str) -> Login:
-        return self._login(await self._prove(proving, SIGN_ON, host))
+        return self._create_login(await self._authenticate(proving, SIGN_ON_MECHANISM, host))
 
     async def _check_header(self, authorization: str, host: str) -> Login | Problem:
         scheme, _, value = authorization.partition(" ")
@@ -193,7 +200,7 @@ class Logins:
         except Problem as problem:
             return problem
 
-    async def _prove(
+    async def _authenticate(
         self, step: Awaitable[Challenge | Proof], mechanism: str, host: str, user: str | None = None
     ) -> Proof:
         """Await an authentication step, apply its delay, and log and count its outcome.
@@ -203,23 +210,23 @@ class Logins:
         try:
             proof = await step
             assert isinstance(proof, Proof)
-            await self._delay(host, user, is_right=True)
+            await self._apply_login_delay(host, user, is_right=True)
             self._check_admitted(proof)
-        except CannotCheck as error:
+        except AuthenticationUnavailable as error:
             reason = f"the login cannot be checked at present: {error}"
             self._gateway.server.client_log.warning(host, f"client at {host}", reason)
             raise Problem(503, reason) from None
         except AuthenticationFailed as error:
-            self._count(mechanism, is_right=False)
+            self._count_outcome(mechanism, is_right=False)
             session = Session("http", self._listener.name, host)
             reason = f"authentication over HTTP failed: {error.cause}"
             server = self._gateway.server
             server.dispatcher.note_refused_login(session, ApiKey.SASL_AUTHENTICATE, reason)
             server.client_log.warning(host, f"client at {host}", reason)
-            await self._delay(host, user, is_right=False)
+            await self._apply_login_delay(host, user, is_right=False)
             raise self.refusal(str(error)) from None
-        self._count(mechanism, is_right=True)
-        self._note_login(proof.principal, mechanism, host)
+        self._count_outcome(mechanism, is_right=True)
+        self._audit_login(proof.principal, mechanism, host)
         return proof
 
     def _check_admitted(self, proof: Proof) -> None:
@@ -229,7 +236,7 @@ class Logins:
         """
         state, issued_ms = self._metadata.state, proof.issued_timestamp_ms
         if not state.admits(proof.principal):
-            raise AuthenticationFailed(_CUT_OFF, f"{proof.principal!r} is cut off")
+            raise AuthenticationFailed(_CUT_OFF_MESSAGE, f"{proof.principal!r} is cut off")
         if issued_ms is not None and not state.admits(
             proof.principal, node_timestamp_ms(self._clock, issued_ms)
         ):
@@ -238,7 +245,7 @@ class Logins:
                 f"the token of {proof.principal!r} was issued before its cut-off",
             )
 
-    async def _delay(self, host: str, user: str | None, *, is_right: bool) -> None:
+    async def _apply_login_delay(self, host: str, user: str | None, *, is_right: bool) -> None:
         sasl = self._listener.sasl
         base_ms = 0 if sasl is None else sasl.failure_delay_ms
         delay_ms = 0 if is_right else base_ms
@@ -249,19 +256,19 @@ class Logins:
             )
         await asyncio.sleep(delay_ms / 1000)
 
-    def _note_login(self, principal: str, mechanism: str, host: str) -> None:
+    def _audit_login(self, principal: str, mechanism: str, host: str) -> None:
         if (audit := self._gateway.broker.audit) is not None:
             session = self._gateway.session(principal, host, self._listener.name)
             audit.note_login(session, "HTTP", mechanism)
 
-    def _count(self, mechanism: str, *, is_right: bool) -> None:
-        if self._listener.sasl is not None and mechanism != SIGN_ON:
+    def _count_outcome(self, mechanism: str, *, is_right: bool) -> None:
+        if self._listener.sasl is not None and mechanism != SIGN_ON_MECHANISM:
             self._listener.sasl.outcomes[mechanism, is_right] += 1
 
-    def _login(self, proof: Proof, credential_digest: bytes = b"") -> Login:
+    def _create_login(self, proof: Proof, credential_digest: bytes = b"") -> Login:
         login = Login(
             proof.principal,
-            lambda: self._holds(login),
+            lambda: self._is_login_valid(login),
             proof.groups,
             self._metadata.state.cut_off_timestamp_ms(proof.principal),
             proof.expires_timestamp_ms,
@@ -269,16 +276,19 @@ class Logins:
         )
         return login
 
-    def _holds(self, login: Login) -> bool:
+    def _is_login_valid(self, login: Login) -> bool:
         ends_ms, digest = login.ends_timestamp_ms, login.credential_digest
         return (
             not self.is_cut_off(login)
             and (ends_ms is None or client_timestamp_ms(self._clock) < ends_ms)
-            and (not digest or digest == self._digest(login.principal.removeprefix("User:")))
+            and (
+                not digest
+                or digest == self._credential_digest(login.principal.removeprefix("User:"))
+            )
         )
 
-    def _digest(self, user: str) -> bytes:
-        credential = self._credentials.for_password(user)[1]
+    def _credential_digest(self, user: str) -> bytes:
+        credential = self._credentials.strongest_credential(user)[1]
         return hashlib.sha256(b"" if credential is None else credential.stored_key).digest()
 
 

@@ -17,7 +17,9 @@ T = TypeVar("T")
 REPORT_SECONDS_MAX: Final = 3.0
 
 
-async def ask_all(gateway: Gateway, ask: Callable[[int], Awaitable[T]]) -> dict[int, T | None]:
+async def query_all_brokers(
+    gateway: Gateway, ask: Callable[[int], Awaitable[T]]
+) -> dict[int, T | None]:
     """Return the report of each unfenced broker, or None for a broker that fails or is late."""
 
     async def ask_one(broker_id: int) -> T | None:
@@ -32,14 +34,14 @@ async def ask_all(gateway: Gateway, ask: Callable[[int], Awaitable[T]]) -> dict[
     return dict(zip(broker_ids, await asyncio.gather(*map(ask_one, broker_ids)), strict=True))
 
 
-async def log_facts(
+async def collect_log_facts(
     gateway: Gateway, ranges: Mapping[str, tuple[int, int]], *, details: bool, with_sizes: bool
 ) -> LogFacts:
     request = LogsRequest()
     for name, (first, end) in paced(ranges.items()):
         request.topics.append(TopicRange(topic=name, first=first, end=end))
     facts = LogFacts()
-    reports = await ask_all(gateway, lambda broker_id: gateway.logs(broker_id, request))
+    reports = await query_all_brokers(gateway, lambda broker_id: gateway.logs(broker_id, request))
     for broker_id, report in reports.items():
         for name, logs in zip(ranges, report.topics if report else (), strict=False):
             topic = gateway.broker.services.metadata.state.topic_named(name)

@@ -15,20 +15,20 @@ from broker.http.routes import REGISTRY_JSON
 from ottla.core.security.acls import Operation
 from ottla.schemas.state import RegistryState, Version, references_of, scopes_of
 
-PLAIN_CHARACTERS_MAX: Final = 100_000
-PLAIN_BODY_BYTES_MAX: Final = 20_000
-PLAIN_SUBJECTS_MAX: Final = 100
+FAST_PATH_CHARACTERS_MAX: Final = 100_000
+FAST_PATH_BODY_BYTES_MAX: Final = 20_000
+FAST_PATH_SUBJECTS_MAX: Final = 100
 """With these limits, a look-up takes the node's loop less than a millisecond."""
-_PLAIN_PATH: Final = re.compile(
+_GET_SCHEMA_PATH: Final = re.compile(
     r"/schemas/ids/(?P<id>[0-9]{1,9})"
     r"|/subjects/(?P<subject>[^/]+)/versions/(?P<version>latest|[1-9][0-9]{0,8})"
 )
-_OFFER_PATH: Final = re.compile(r"/subjects/(?P<subject>[^/]+)(?P<registers>/versions)?")
-_PLAIN_QUERY: Final = re.compile(rb"(?>(?:\w+=[fF]alse|subject=[\w.-]*)(?:&|\Z))*")
+_POST_SCHEMA_PATH: Final = re.compile(r"/subjects/(?P<subject>[^/]+)(?P<registers>/versions)?")
+_DEFAULT_OPTIONS_QUERY: Final = re.compile(rb"(?>(?:\w+=[fF]alse|subject=[\w.-]*)(?:&|\Z))*")
 """Matches the queries that serializers send. A subject without a context changes no response."""
 encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
-May = Callable[[Operation, str], bool]
+PermissionCheck = Callable[[Operation, str], bool]
 """A function that returns whether the user may perform an operation on a subject."""
 
 
@@ -37,7 +37,7 @@ def media_type(accept: str) -> str:
     return next((candidate for candidate in offered if candidate in accept), REGISTRY_JSON)
 
 
-def fields_of(version: Version, *, by_id: bool = False) -> dict[str, Any]:
+def response_fields(version: Version, *, by_id: bool = False) -> dict[str, Any]:
     """Return a version's fields for a response. With `by_id`, only those that its id determines."""
     content = version.content
     version_fields = {
@@ -58,26 +58,28 @@ def fields_of(version: Version, *, by_id: bool = False) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value is not None}
 
 
-def is_plain(method: str, path: str, query: bytes) -> bool:
+def is_simple_lookup(method: str, path: str, query: bytes) -> bool:
     """Whether a request asks for one id or version, or sends a schema, without any option."""
-    paths = {"GET": _PLAIN_PATH, "POST": _OFFER_PATH}.get(method)
-    return bool(paths and paths.fullmatch(path) and _PLAIN_QUERY.fullmatch(query))
+    paths = {"GET": _GET_SCHEMA_PATH, "POST": _POST_SCHEMA_PATH}.get(method)
+    return bool(paths and paths.fullmatch(path) and _DEFAULT_OPTIONS_QUERY.fullmatch(query))
 
 
-def plain_response(state: RegistryState, path: str, body: bytes, may: May) -> bytes | None:
-    """Return the response body for a request that `is_plain`.
+def simple_lookup_response(
+    state: RegistryState, path: str, body: bytes, may: PermissionCheck
+) -> bytes | None:
+    """Return the response body for a request that `is_simple_lookup`.
 
     Returns None if the web process must respond instead, for example with an error.
     """
-    get_match, operation = _PLAIN_PATH.fullmatch(path), Operation.READ
+    get_match, operation = _GET_SCHEMA_PATH.fullmatch(path), Operation.READ
     by_id = bool(get_match and get_match["id"])
     if get_match is None:
-        post_match = _OFFER_PATH.fullmatch(path)
+        post_match = _POST_SCHEMA_PATH.fullmatch(path)
         assert post_match is not None
         operation = Operation.WRITE if post_match["registers"] else Operation.READ
-        versions = _with_same_text(state, unquote(post_match["subject"]), body)[-1:]
+        versions = _versions_with_same_text(state, unquote(post_match["subject"]), body)[-1:]
     elif by_id:
-        versions = state.with_id(int(get_match["id"]))[:PLAIN_SUBJECTS_MAX]
+        versions = state.with_id(int(get_match["id"]))[:FAST_PATH_SUBJECTS_MAX]
     else:
         subject = unquote(get_match["subject"])
         version = state.version(
@@ -86,21 +88,21 @@ def plain_response(state: RegistryState, path: str, body: bytes, may: May) -> by
         is_alias = state.alias_target(subject) is not None
         versions = [] if version is None or version.deleted or is_alias else [version]
     found = next((candidate for candidate in versions if may(operation, candidate.subject)), None)
-    if found is None or len(found.content.text) > PLAIN_CHARACTERS_MAX:
+    if found is None or len(found.content.text) > FAST_PATH_CHARACTERS_MAX:
         return None
     if found.content.metadata or found.content.rule_set:  # their size is not known
         return None
-    return encode(fields_of(found, by_id=by_id)).encode()
+    return encode(response_fields(found, by_id=by_id)).encode()
 
 
-def _with_same_text(state: RegistryState, subject: str, body: bytes) -> list[Version]:
+def _versions_with_same_text(state: RegistryState, subject: str, body: bytes) -> list[Version]:
     """Return the subject's versions that equal the schema in `body` and have no references.
 
     White space in JSON is ignored.
     """
     configs = (state.configs.get(scope, {}) for scope in scopes_of(subject))
     has_options = any(config.get("alias") or config.get("normalize") for config in configs)
-    if has_options or len(body) > PLAIN_BODY_BYTES_MAX or subject not in state.subjects:
+    if has_options or len(body) > FAST_PATH_BODY_BYTES_MAX or subject not in state.subjects:
         return []
     try:
         fields = {name: value for name, value in json.loads(body).items() if value}

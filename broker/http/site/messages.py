@@ -19,15 +19,15 @@ from ottla.core.security.acls import Operation, ResourceType
 
 T = TypeVar("T")
 
-THIS_BROKER: Final = "this-broker.invalid:1"
+THIS_BROKER_ADDRESS: Final = "this-broker.invalid:1"
 """The bootstrap address of the web process's clients. It is never resolved."""
 BODY_BYTES_MAX: Final = 2 * 1024 * 1024
 LENGTH_BYTES: Final = 4
-SIGNED_ON: Final = "/login/callback"
+SIGN_ON_CALLBACK_PATH: Final = "/login/callback"
 """The page of the console that an OpenID provider knows as its redirect URI."""
 
 
-def frame_of(request_id: int, call_id: int, message: Struct) -> bytearray:
+def encode_frame(request_id: int, call_id: int, message: Struct) -> bytearray:
     frame = bytearray(LENGTH_BYTES)
     _ENCODER.encode_into((request_id, call_id, message), frame, LENGTH_BYTES)
     frame[:LENGTH_BYTES] = (len(frame) - LENGTH_BYTES).to_bytes(LENGTH_BYTES)
@@ -79,7 +79,7 @@ class Request(Struct, tag=True):
     groups: frozenset[str] = frozenset()
     """The groups that the user's token names."""
     has_all_rights: bool = False
-    """Whether the user has every right, so that no `May` call is needed."""
+    """Whether the user has every right, so that no `CheckRights` call is needed."""
     schemas_end: tuple[bytes, int] | None = None
     """The log id and end offset of the schemas topic, if known. Only registry requests have it."""
 
@@ -103,7 +103,7 @@ class Cancel(Struct, tag=True):
     """Cancels a request whose response nobody awaits. The web process echoes this to confirm."""
 
 
-FromNode: TypeAlias = Settings | Request | Reply | Cancel
+NodeMessage: TypeAlias = Settings | Request | Reply | Cancel
 
 # ---- results of calls
 
@@ -246,7 +246,7 @@ class LogIn(Call[None]):
 
 
 class BeginSignOn(Call[str]):
-    """Returns the URL at which the user logs in. The provider sends the browser to `SIGNED_ON`."""
+    """Returns the URL at which the user logs in. The provider sends the browser to `SIGN_ON_CALLBACK_PATH`."""
 
     returns = str
     target: str
@@ -262,7 +262,7 @@ class LogOut(Call[None]):
     pass
 
 
-class May(Call[list[bool]], tag="May"):
+class CheckRights(Call[list[bool]], tag="May"):
     """Returns, for each name, whether the user has the right.
 
     The name None asks whether the user has the right for any name. With http.read.only, nobody has
@@ -275,7 +275,7 @@ class May(Call[list[bool]], tag="May"):
     names: list[str | None]
 
 
-class Require(Call[None], tag="Require"):
+class RequireRight(Call[None], tag="Require"):
     """Fails with 403 unless the user has the right. The audit log gets the refusal."""
 
     operation: Operation
@@ -321,7 +321,7 @@ class ReadSchemas(Call[SchemaRecords]):
     """Returns the records of the schemas topic from `offset` on.
 
     Without `has_more`, they include every acknowledged write. They belong to all subjects, so the
-    web process shows a user only what `May` allows.
+    web process shows a user only what `CheckRights` allows.
     """
 
     returns = SchemaRecords
@@ -342,7 +342,7 @@ class AppendSchemas(Call[SchemaRecords]):
     records: list[tuple[bytes | None, bytes | None]]
 
 
-FromWeb: TypeAlias = (
+WebMessage: TypeAlias = (
     Cancel
     | Respond
     | Forward
@@ -350,8 +350,8 @@ FromWeb: TypeAlias = (
     | BeginSignOn
     | FinishSignOn
     | LogOut
-    | May
-    | Require
+    | CheckRights
+    | RequireRight
     | ListTopics
     | DescribeLogs
     | DescribeHealth

@@ -29,16 +29,16 @@ from joserfc import jwk, jws, jwt
 from joserfc.errors import JoseError
 
 from broker.api.security.sasl.claims import lacks_verification, proof_of, with_user_info
-from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck, Proof
+from broker.api.security.sasl.exchange import AuthenticationFailed, AuthenticationUnavailable, Proof
 from broker.api.security.sasl.key_sets import BYTES_MAX, USER_AGENT
 from broker.api.security.sasl.settings import OAuthSettings
-from broker.server.settings.exposure import is_protected
+from broker.server.settings.exposure import is_secure_url
 from broker.settings.node import SignOnSettings
 from ottla.client.security import client_context
 from ottla.client.settings.cluster_settings import read_secret
 from ottla.core.errors import ConfigError
 
-SECONDS_MAX: Final = 5.0
+REQUEST_SECONDS_MAX: Final = 5.0
 """The time limit for one request to the provider, and for each step of that request."""
 CLOCK_SKEW_SECONDS: Final = 60
 _ALGORITHMS: Final = (
@@ -46,11 +46,11 @@ _ALGORITHMS: Final = (
     *("EdDSA", "Ed25519"),
 )
 """The accepted signature algorithms, which are only those with a public key."""
-_MALFORMED: Final = (JoseError, ValueError, TypeError, KeyError, RecursionError)
+_MALFORMED_TOKEN_ERRORS: Final = (JoseError, ValueError, TypeError, KeyError, RecursionError)
 
 
 @dataclass(frozen=True, slots=True)
-class Attempt:
+class LoginAttempt:
     """One login. The browser keeps its secret in a cookie, so that any broker can complete it."""
 
     redirect_uri: str
@@ -74,7 +74,7 @@ class Provider:
         self._settings = settings
         self._issuer = settings.issuer.rstrip("/")
         self._client_id = settings.client_id
-        self._naming = OAuthSettings(
+        self._principal_settings = OAuthSettings(
             name_claim=settings.user_claim,
             requires_verified_email=requires_verified_email,
             name_prefix=settings.user_prefix,
@@ -82,10 +82,10 @@ class Provider:
             groups_prefix=settings.group_prefix,
         )
 
-    def login_url(self, attempt: Attempt) -> str:
+    def login_url(self, attempt: LoginAttempt) -> str:
         scopes = " ".join(("openid", *self._settings.scopes)).split()
         return prepare_grant_uri(
-            self._configuration()["authorization_endpoint"],
+            self._fetch_configuration()["authorization_endpoint"],
             self._client_id,
             "code",
             attempt.redirect_uri,
@@ -96,57 +96,63 @@ class Provider:
             code_challenge_method="S256",
         )
 
-    def prove(self, attempt: Attempt, response: Mapping[str, str]) -> Proof:
+    def prove(self, attempt: LoginAttempt, response: Mapping[str, str]) -> Proof:
         """Redeem the code in `response`, and return the proof of the user's identity.
 
         `response` is the query with which the browser has returned. The caller has checked its
         state.
         """
         if "code" not in response:
-            raise _failed(f"the provider reports {_error_in(response)}")
-        provider = self._configuration()
+            raise _login_error(f"the provider reports {_error_text(response)}")
+        provider = self._fetch_configuration()
         if response.get("iss", provider["issuer"]) != provider["issuer"]:
-            raise _failed("the response comes from another provider")
-        tokens = self._redeem(provider, attempt, response["code"])
-        claims = self._claims(provider, attempt, tokens)
+            raise _login_error("the response comes from another provider")
+        tokens = self._redeem_code(provider, attempt, response["code"])
+        claims = self._verify_claims(provider, attempt, tokens)
         settings = self._settings
         wanted = filter(None, (settings.user_claim, settings.groups_claim))
         if "userinfo_endpoint" in provider and (
-            not all(_has(claims, claim) for claim in wanted)
+            not all(_has_claim(claims, claim) for claim in wanted)
             or lacks_verification(claims, settings.user_claim)  # as in Okta's short ID tokens
         ):
             user_info = self._user_info(provider, tokens)
             if user_info.get("sub") != claims["sub"]:
-                raise _failed("the provider's UserInfo describes another user")
+                raise _login_error("the provider's UserInfo describes another user")
             claims = with_user_info(claims, user_info, settings.user_claim)
         try:
-            proof = proof_of(claims, self._naming)
+            proof = proof_of(claims, self._principal_settings)
         except AuthenticationFailed as error:
-            raise _failed(error.cause) from None
+            raise _login_error(error.cause) from None
         # An ID token lasts for minutes and proves only this login, so its times do not count.
         return Proof(proof.principal, groups=proof.groups)
 
-    def _configuration(self) -> dict[str, Any]:
+    def _fetch_configuration(self) -> dict[str, Any]:
         configuration = self._fetch(self._issuer + "/.well-known/openid-configuration")
         issuer = configuration.get("issuer")
         if not isinstance(issuer, str) or issuer.rstrip("/") != self._issuer:
-            raise CannotCheck(f"the provider calls itself {issuer!r}; correct http.oidc.issuer")
+            raise AuthenticationUnavailable(
+                f"the provider calls itself {issuer!r}; correct http.oidc.issuer"
+            )
         optional = {"userinfo_endpoint"} & configuration.keys()
         for name in ("authorization_endpoint", "token_endpoint", "jwks_uri", *optional):
             url = configuration.get(name)
-            if not isinstance(url, str) or not is_protected(url):
-                raise CannotCheck(f"the provider's {name} is {url!r}, not an https:// address")
+            if not isinstance(url, str) or not is_secure_url(url):
+                raise AuthenticationUnavailable(
+                    f"the provider's {name} is {url!r}, not an https:// address"
+                )
             if self._issuer.startswith("https:") and not url.startswith("https:"):
-                raise CannotCheck(f"the provider's {name} lacks TLS: {url!r}")
+                raise AuthenticationUnavailable(f"the provider's {name} lacks TLS: {url!r}")
         return configuration
 
-    def _redeem(self, provider: Mapping[str, Any], attempt: Attempt, code: str) -> dict[str, Any]:
+    def _redeem_code(
+        self, provider: Mapping[str, Any], attempt: LoginAttempt, code: str
+    ) -> dict[str, Any]:
         secret, method = self._settings.client_secret, "client_secret_basic"
         if path := self._settings.client_secret_file:
             try:
                 secret = read_secret(path, lambda warning: None)  # the node warns when it starts
             except ConfigError as error:
-                raise CannotCheck(f"http.oidc.client.secret.file: {error}") from None
+                raise AuthenticationUnavailable(f"http.oidc.client.secret.file: {error}") from None
         if not secret:
             method = "none"
         elif method not in (provider.get("token_endpoint_auth_methods_supported") or [method]):
@@ -161,14 +167,14 @@ class Provider:
         url, headers, form = client.prepare("POST", provider["token_endpoint"], {}, form)
         return self._fetch(url, headers, form.encode())
 
-    def _claims(
-        self, provider: Mapping[str, Any], attempt: Attempt, tokens: Mapping[str, Any]
+    def _verify_claims(
+        self, provider: Mapping[str, Any], attempt: LoginAttempt, tokens: Mapping[str, Any]
     ) -> dict[str, Any]:
         if not isinstance(tokens.get("id_token"), str):
-            raise _failed("the provider has sent no ID token; allow the scope openid there")
+            raise _login_error("the provider has sent no ID token; allow the scope openid there")
         key_set = self._fetch(provider["jwks_uri"])
         try:
-            token = _verified(tokens["id_token"], key_set)
+            token = _verify_token(tokens["id_token"], key_set)
             claims = CodeIDToken(
                 token.claims,
                 token.header,
@@ -180,8 +186,8 @@ class Provider:
                 },
             )
             claims.validate(leeway=CLOCK_SKEW_SECONDS)
-        except _MALFORMED as error:
-            raise _failed(f"the provider's ID token is not valid ({error})") from None
+        except _MALFORMED_TOKEN_ERRORS as error:
+            raise _login_error(f"the provider's ID token is not valid ({error})") from None
         return dict(claims)
 
     def _user_info(self, provider: Mapping[str, Any], tokens: Mapping[str, Any]) -> dict[str, Any]:
@@ -192,17 +198,17 @@ class Provider:
         url = provider["userinfo_endpoint"]
         response = self._request(url, {"Authorization": f"Bearer {tokens.get('access_token')}"})
         if (response.status, response.content_type) != (200, "application/jwt"):
-            return _json(url, response)
+            return _parse_json(url, response)
         key_set = self._fetch(provider["jwks_uri"])
         try:
-            claims = dict(_verified(response.body.decode().strip(), key_set).claims)
+            claims = dict(_verify_token(response.body.decode().strip(), key_set).claims)
             jwt.JWTClaimsRegistry(
                 leeway=CLOCK_SKEW_SECONDS,
                 iss={"value": provider["issuer"]},
                 aud={"value": self._client_id},
             ).validate(claims)
-        except _MALFORMED as error:
-            raise _failed(
+        except _MALFORMED_TOKEN_ERRORS as error:
+            raise _login_error(
                 f"the provider's UserInfo is not valid ({error}); let the provider sign it with a "
                 "public key or not at all, and not encrypt it"
             ) from None
@@ -211,18 +217,18 @@ class Provider:
     def _fetch(
         self, url: str, headers: Mapping[str, str] | None = None, form: bytes | None = None
     ) -> dict[str, Any]:
-        return _json(url, self._request(url, headers, form), may_refuse=form is not None)
+        return _parse_json(url, self._request(url, headers, form), may_refuse=form is not None)
 
     def _request(
         self, url: str, headers: Mapping[str, str] | None, form: bytes | None = None
     ) -> _Response:
         headers = {"Accept": "application/json", "User-Agent": USER_AGENT, **(headers or {})}
-        deadline_s, body = time.monotonic() + SECONDS_MAX, bytearray()
+        deadline_s, body = time.monotonic() + REQUEST_SECONDS_MAX, bytearray()
         try:
             tls = urllib.request.HTTPSHandler(context=client_context(self._settings.authority))
-            opener = urllib.request.build_opener(_AnyStatus, tls)
+            opener = urllib.request.build_opener(_PassThroughErrorProcessor, tls)
             request = urllib.request.Request(url, form, headers)
-            with opener.open(request, timeout=SECONDS_MAX) as response:
+            with opener.open(request, timeout=REQUEST_SECONDS_MAX) as response:
                 while piece := response.read1(64 * 1024):
                     body += piece
                     if len(body) > BYTES_MAX or time.monotonic() > deadline_s:
@@ -230,9 +236,9 @@ class Provider:
         except OSError as error:
             reason = error.reason if isinstance(error, urllib.error.URLError) else error
             hint = "; set http.oidc.ca.location" if "CERTIFICATE_VERIFY" in str(reason) else ""
-            raise CannotCheck(f"cannot read {url}: {reason}{hint}") from None
+            raise AuthenticationUnavailable(f"cannot read {url}: {reason}{hint}") from None
         except (HTTPException, ValueError) as error:  # its text may contain a header
-            raise CannotCheck(f"cannot read {url}: {type(error).__name__}") from None
+            raise AuthenticationUnavailable(f"cannot read {url}: {type(error).__name__}") from None
         return _Response(response.status, response.headers.get_content_type(), bytes(body))
 
 
@@ -243,7 +249,7 @@ class _Response:
     body: bytes = field(repr=False)
 
 
-def _json(url: str, response: _Response, *, may_refuse: bool = False) -> dict[str, Any]:
+def _parse_json(url: str, response: _Response, *, may_refuse: bool = False) -> dict[str, Any]:
     """Return the JSON object in a successful response, or raise CannotCheck.
 
     With `may_refuse`, the response may be an OAuth error, which ends the login.
@@ -254,13 +260,15 @@ def _json(url: str, response: _Response, *, may_refuse: bool = False) -> dict[st
         document = None
     if isinstance(document, dict):
         if may_refuse and "error" in document:
-            raise _failed(f"the provider reports {_error_in(document)}")
+            raise _login_error(f"the provider reports {_error_text(document)}")
         if response.status == 200:
             return document
-    raise CannotCheck(f"{url} responds with status {response.status} and no usable JSON")
+    raise AuthenticationUnavailable(
+        f"{url} responds with status {response.status} and no usable JSON"
+    )
 
 
-class _AnyStatus(urllib.request.HTTPErrorProcessor):
+class _PassThroughErrorProcessor(urllib.request.HTTPErrorProcessor):
     """Returns errors as responses, and follows no redirect, which would pass the secret on."""
 
     def http_response(self, request: urllib.request.Request, response: Any) -> Any:
@@ -269,7 +277,7 @@ class _AnyStatus(urllib.request.HTTPErrorProcessor):
     https_response = http_response
 
 
-def _verified(id_token: str, key_set: Mapping[str, Any]) -> jwt.Token:
+def _verify_token(id_token: str, key_set: Mapping[str, Any]) -> jwt.Token:
     """Return the token if a key of `key_set` has signed it, or raise ValueError.
 
     A set may repeat a key id, and may contain keys of unknown kinds.
@@ -281,19 +289,19 @@ def _verified(id_token: str, key_set: Mapping[str, Any]) -> jwt.Token:
         if isinstance(entry, dict) and key_id in (None, entry.get("kid")):
             try:
                 return jwt.decode(id_token, jwk.import_key(entry), registry=registry)
-            except _MALFORMED:
+            except _MALFORMED_TOKEN_ERRORS:
                 continue
     raise ValueError("no public key of the provider has signed it")
 
 
-def _has(claims: Mapping[str, Any], name: str) -> bool:
+def _has_claim(claims: Mapping[str, Any], name: str) -> bool:
     return name in claims or name.partition(".")[0] in claims
 
 
-def _error_in(response: Mapping[str, Any]) -> str:
+def _error_text(response: Mapping[str, Any]) -> str:
     parts = (response.get("error", "no result"), response.get("error_description"))
     return repr(": ".join(str(part) for part in parts if part)[:300])
 
 
-def _failed(cause: str) -> AuthenticationFailed:
+def _login_error(cause: str) -> AuthenticationFailed:
     return AuthenticationFailed(f"the login has failed: {cause}", cause)

@@ -19,7 +19,7 @@ from ottla.core.text.positions import UnknownPartitionError
 PROBLEM_JSON: Final = "application/problem+json"
 DETAIL_CHARACTERS_MAX: Final = 1_000
 
-_STATUS: Final = {
+_STATUS_BY_ERROR_CODE: Final = {
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: 404,
     ErrorCode.UNKNOWN_TOPIC_ID: 404,
     ErrorCode.GROUP_ID_NOT_FOUND: 404,
@@ -38,7 +38,7 @@ _STATUS: Final = {
     ErrorCode.UNKNOWN_SERVER_ERROR: 500,
 }
 
-EXPECTED: Final = (OttlaError, TimeoutError)
+EXPECTED_ERRORS: Final = (OttlaError, TimeoutError)
 """The exceptions that `problem_of` accepts."""
 
 
@@ -89,7 +89,7 @@ def problem_of(error: Exception) -> Problem:
         case Problem():
             return error
         case ProtocolError():
-            status = _STATUS.get(error.code, 503 if error.retriable else 422)
+            status = _STATUS_BY_ERROR_CODE.get(error.code, 503 if error.retriable else 422)
             if error.code.name.endswith("_AUTHORIZATION_FAILED"):
                 status = 403
             return Problem(status, sentence(error), error.code.name)

@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from broker.http.site import messages
-from broker.http.site.messages import LENGTH_BYTES, Cancel, Reply, Request, Respond, frame_of
+from broker.http.site.messages import LENGTH_BYTES, Cancel, Reply, Request, Respond, encode_frame
 from broker.http.site.problems import Problem
 from ottla import __version__
 from ottla.core.system.child_process import inherited_descriptors, python_command
@@ -31,8 +31,8 @@ START_SECONDS_MAX: Final = 120.0
 With the shorter limit, every start on a busy machine would be cut short.
 """
 FRAMES_PER_TURN: Final = 8
-_START: Final = "from broker.web.main import main; main(sys.argv[1])"
-_ALLOCATOR: Final = {
+_START_CODE: Final = "from broker.web.main import main; main(sys.argv[1])"
+_ALLOCATOR_ENVIRONMENT: Final = {
     "MALLOC_MMAP_THRESHOLD_": "4194304",
     "MALLOC_TRIM_THRESHOLD_": "8388608",
     "MALLOC_ARENA_MAX": "2",
@@ -43,7 +43,7 @@ Without the thresholds, glibc returns the buffers of each fetch to the kernel. T
 the next fetch then take a third of a search's time. Each arena keeps that much freed memory, and by
 default the threads get eight arenas for each core.
 """
-_DECODER: Final = msgspec.msgpack.Decoder(tuple[int, int, messages.FromWeb])
+_DECODER: Final = msgspec.msgpack.Decoder(tuple[int, int, messages.WebMessage])
 
 Inbox = asyncio.Queue[tuple[int, Any] | None]
 """The queue of (call id, call) for one request. It receives None when the process has ended."""
@@ -54,11 +54,11 @@ class WebProcess:
 
     def __init__(self, settings: messages.Settings) -> None:
         self._settings = settings
-        self._is_wanted = asyncio.Event()
+        self._is_requested = asyncio.Event()
         self._started: asyncio.Future[asyncio.StreamWriter | None] | None = None
         self._inboxes: dict[int, Inbox] = {}
         self._request_ids = itertools.count(1)
-        self._silence: asyncio.Timeout | None = None
+        self._silence_timeout: asyncio.Timeout | None = None
         self.is_ready = False
         """Whether the process runs and has sent its first frame."""
 
@@ -78,7 +78,7 @@ class WebProcess:
         """
         if self._started is None:
             self._started = asyncio.get_running_loop().create_future()
-            self._is_wanted.set()
+            self._is_requested.set()
         writer = await asyncio.shield(self._started)
         request_id = next(self._request_ids)
         inbox = self._inboxes[request_id] = Inbox()
@@ -88,7 +88,7 @@ class WebProcess:
             if writer is None or writer.is_closing():
                 inbox.put_nowait(None)
                 return
-            writer.write(frame_of(request_id, call_id, message))
+            writer.write(encode_frame(request_id, call_id, message))
             with contextlib.suppress(OSError):  # `run` notices the end of the process
                 await writer.drain()
 
@@ -114,14 +114,14 @@ class WebProcess:
             for task in tasks:
                 task.cancel()
             if not is_complete and writer is not None and not writer.is_closing():
-                writer.write(frame_of(request_id, 0, Cancel()))
-                self._expect_a_frame()
+                writer.write(encode_frame(request_id, 0, Cancel()))
+                self._start_silence_timeout()
 
     async def run(self) -> None:
         loop = asyncio.get_running_loop()
         while True:
-            await self._is_wanted.wait()
-            self._is_wanted.clear()
+            await self._is_requested.wait()
+            self._is_requested.clear()
             next_start = loop.time() + RESTART_SECONDS_MIN
             try:
                 await self._run_once()
@@ -134,8 +134,8 @@ class WebProcess:
         ours, theirs = socket.socketpair()
         with ours, theirs:
             process = await asyncio.create_subprocess_exec(
-                *python_command(_START, __version__),
-                env={**_ALLOCATOR, **os.environ},
+                *python_command(_START_CODE, __version__),
+                env={**_ALLOCATOR_ENVIRONMENT, **os.environ},
                 stdin=theirs.fileno(),
                 stdout=asyncio.subprocess.DEVNULL,
                 stderr=asyncio.subprocess.PIPE,
@@ -159,11 +159,11 @@ class WebProcess:
     async def _exchange_frames(self, connected: socket.socket) -> None:
         reader, writer = await asyncio.open_unix_connection(sock=connected)
         try:
-            writer.write(frame_of(request_id=0, call_id=0, message=self._settings))
+            writer.write(encode_frame(request_id=0, call_id=0, message=self._settings))
             assert self._started is not None
             self._started.set_result(writer)
-            async with asyncio.timeout(None) as self._silence:
-                await self._receive(reader, self._silence)
+            async with asyncio.timeout(None) as self._silence_timeout:
+                await self._receive(reader, self._silence_timeout)
         except TimeoutError:
             logger.error("the web process has not responded for %g s", self._silent_seconds_max)
         except (OSError, EOFError, msgspec.DecodeError) as error:
@@ -184,14 +184,16 @@ class WebProcess:
             if count % FRAMES_PER_TURN == 0:
                 await asyncio.sleep(0)
 
-    def _expect_a_frame(self) -> None:
-        if self._silence is not None and self._silence.when() is None:
-            self._silence.reschedule(asyncio.get_running_loop().time() + self._silent_seconds_max)
+    def _start_silence_timeout(self) -> None:
+        if self._silence_timeout is not None and self._silence_timeout.when() is None:
+            self._silence_timeout.reschedule(
+                asyncio.get_running_loop().time() + self._silent_seconds_max
+            )
 
     def _end_requests(self) -> None:
         if self._started is not None and not self._started.done():
             self._started.set_result(None)
-        self._started = self._silence = None
+        self._started = self._silence_timeout = None
         self.is_ready = False
         for inbox in self._inboxes.values():
             inbox.put_nowait(None)

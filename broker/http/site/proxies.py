@@ -19,11 +19,17 @@ from starlette.datastructures import Headers
 from broker.http.site.problems import Problem
 from broker.settings.node import Network
 
-_FOR: Final = "x-forwarded-for"
-_PROTO: Final = "x-forwarded-proto"
-_HOST: Final = "x-forwarded-host"
-_SIGNS: Final = (_FOR, _PROTO, _HOST, "forwarded", "x-real-ip")
-_WITH_PORT: Final = re.compile(r"\[(?P<ipv6>[^\]]+)\](?::\d+)?|(?P<ipv4>[\d.]+):\d+")
+_FORWARDED_FOR: Final = "x-forwarded-for"
+_FORWARDED_PROTO: Final = "x-forwarded-proto"
+_FORWARDED_HOST: Final = "x-forwarded-host"
+_PROXY_HEADERS: Final = (
+    _FORWARDED_FOR,
+    _FORWARDED_PROTO,
+    _FORWARDED_HOST,
+    "forwarded",
+    "x-real-ip",
+)
+_ADDRESS_WITH_PORT: Final = re.compile(r"\[(?P<ipv6>[^\]]+)\](?::\d+)?|(?P<ipv4>[\d.]+):\d+")
 _AUTHORITY: Final = re.compile(r"(?:[\w.-]+|\[[0-9a-fA-F:.]+\])(?::\d{1,5})?", re.ASCII)
 
 
@@ -52,17 +58,19 @@ def sender_of(peer: str, scheme: str, headers: Headers, trusted: Sequence[Networ
     Raises Problem 400 if those headers are invalid, because rights may depend on the address.
     """
     authority = headers.get("host", "")
-    if not (trusted and may_come_from_proxy(headers) and _is_in(peer, trusted)):
+    if not (trusted and may_come_from_proxy(headers) and _is_in_networks(peer, trusted)):
         return Sender(peer, scheme, authority)
     address = peer
-    for text in reversed(_values(headers, _FOR)):
-        address = _address(text)
-        if not _is_in(address, trusted):
+    for text in reversed(_header_values(headers, _FORWARDED_FOR)):
+        address = _forwarded_address(text)
+        if not _is_in_networks(address, trusted):
             break
-    scheme = next(iter(_values(headers, _PROTO)), scheme).lower()
+    scheme = next(iter(_header_values(headers, _FORWARDED_PROTO)), scheme).lower()
     if scheme not in ("http", "https"):
         raise Problem(400, f"the proxy's X-Forwarded-Proto is '{scheme}'; send http or https")
-    return Sender(address, scheme, next(iter(_values(headers, _HOST)), authority), True)
+    return Sender(
+        address, scheme, next(iter(_header_values(headers, _FORWARDED_HOST)), authority), True
+    )
 
 
 def proxy_fault(peer: str, headers: Headers, trusted: Sequence[Network], origin: str) -> str | None:
@@ -70,42 +78,42 @@ def proxy_fault(peer: str, headers: Headers, trusted: Sequence[Network], origin:
     referer = headers.get("referer")
     if referer is not None and referer.startswith(origin + "/"):
         return None
-    if not _is_in(peer, trusted):
+    if not _is_in_networks(peer, trusted):
         is_proxy = may_come_from_proxy(headers)
         return f"the proxy at {peer} is not in http.trusted.proxies" if is_proxy else None
     faults = []
-    if _PROTO not in headers:
+    if _FORWARDED_PROTO not in headers:
         faults.append("sends no X-Forwarded-Proto")
     authority = origin.partition("://")[2]
-    if _HOST not in headers and referer is not None and f"://{authority}/" not in referer:
+    if _FORWARDED_HOST not in headers and referer is not None and f"://{authority}/" not in referer:
         faults.append("sends neither the browser's Host header nor X-Forwarded-Host")
     return f"the proxy at {peer} {' and '.join(faults)}" if faults else None
 
 
 def may_come_from_proxy(headers: Headers) -> bool:
-    return any(name in headers for name in _SIGNS)
+    return any(name in headers for name in _PROXY_HEADERS)
 
 
-def _values(headers: Headers, name: str) -> list[str]:
+def _header_values(headers: Headers, name: str) -> list[str]:
     """Return the comma-separated values of a header, from all of its lines."""
     return [value.strip() for value in ",".join(headers.getlist(name)).split(",") if value.strip()]
 
 
-def _address(text: str) -> str:
+def _forwarded_address(text: str) -> str:
     """Return the IP address in an X-Forwarded-For entry, without the port that some proxies add."""
     host = text
-    if with_port := _WITH_PORT.fullmatch(text):
+    if with_port := _ADDRESS_WITH_PORT.fullmatch(text):
         host = with_port["ipv6"] or with_port["ipv4"]
     try:
-        return str(_parsed(host))
+        return str(_parse_ip(host))
     except ValueError:
         raise Problem(400, f"X-Forwarded-For has '{text}', which is no IP address") from None
 
 
-def _parsed(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
+def _parse_ip(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
     address = ipaddress.ip_address(text.partition("%")[0])
     return getattr(address, "ipv4_mapped", None) or address
 
 
-def _is_in(address: str, networks: Sequence[Network]) -> bool:
-    return bool(address) and any(_parsed(address) in network for network in networks)
+def _is_in_networks(address: str, networks: Sequence[Network]) -> bool:
+    return bool(address) and any(_parse_ip(address) in network for network in networks)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from broker.api.handlers.calls.old_form import call_in
+from broker.api.handlers.calls.old_form import embedded_call
 from broker.http.site.problems import Problem
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.protocol.api import ApiKey, request_header_version
@@ -36,17 +36,17 @@ def is_change(operation: Operation, resource: ResourceType) -> bool:
     return operation not in (Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS)
 
 
-def only_reads(frame: bytes) -> bool:
+def is_read_only_request(frame: bytes) -> bool:
     """Whether a Kafka request, without its length, leaves the cluster as it is."""
     key = int.from_bytes(frame[:2])
     version = int.from_bytes(frame[2:4])
     if key == ApiKey.OTTLA_CALL:
         position = _body_position(frame, key, version)
-        return _is_report(OttlaCallRequest.decode(frame, version, position))
+        return _is_read_only_call(OttlaCallRequest.decode(frame, version, position))
     if key == ApiKey.INCREMENTAL_ALTER_CONFIGS and MIRROR.encode() in frame:
         position = _body_position(frame, key, version)
-        call = call_in(IncrementalAlterConfigsRequest.decode(frame, version, position))
-        return call is not None and _is_report(call)
+        call = embedded_call(IncrementalAlterConfigsRequest.decode(frame, version, position))
+        return call is not None and _is_read_only_call(call)
     if key != ApiKey.METADATA:
         return key in _READING_APIS
     position = _body_position(frame, key, version)
@@ -54,7 +54,7 @@ def only_reads(frame: bytes) -> bool:
     return not (request.topics and request.allow_auto_topic_creation)
 
 
-def _is_report(request: OttlaCallRequest) -> bool:
+def _is_read_only_call(request: OttlaCallRequest) -> bool:
     """Whether the call changes nothing, and needs no right to alter the cluster."""
     call = CALLS.get(request.name)
     is_report = call is not None and not call.changes and call.right is not Operation.ALTER

@@ -11,15 +11,15 @@ from broker.http.gateway.gateway import Gateway
 from broker.http.routes import REGISTRY_ID, REGISTRY_VERSION
 from broker.http.site import look_ups
 from broker.http.site.messages import Reply, Request, Respond
-from broker.http.site.problems import EXPECTED, Problem
+from broker.http.site.problems import EXPECTED_ERRORS, Problem
 from broker.http.site.process import WebProcess
 from ottla import __version__
 from ottla.core.security.acls import Operation, ResourceType
 
-KEPT_BYTES_MAX: Final = 8 * 1024 * 1024
-ENTRY_BYTES: Final = 1_000
+CACHE_BYTES_MAX: Final = 8 * 1024 * 1024
+CACHE_ENTRY_OVERHEAD_BYTES: Final = 1_000
 """The memory that a cached response and its key use besides their texts."""
-END_SECONDS_MAX: Final = 2.0
+LOG_END_QUERY_SECONDS_MAX: Final = 2.0
 
 
 def asks_for_json(headers: Mapping[str, str]) -> bool:
@@ -40,9 +40,9 @@ class RegistryRelay:
         self._listener_name = listener_name
         self._gateway = gateway
         self._process = process
-        self._basis: object = None
-        self._kept: dict[object, Respond] = {}
-        self._kept_bytes = 0
+        self._cache_version: object = None
+        self._cache: dict[object, Respond] = {}
+        self._cache_bytes = 0
 
     async def relay(
         self,
@@ -50,23 +50,25 @@ class RegistryRelay:
         serve: Callable[[Any], Awaitable[Reply]],
         respond: Callable[[Respond], Awaitable[None]],
     ) -> None:
-        is_plain = look_ups.is_plain(request.method, request.path, request.query)
-        body = self._description(request)
+        is_plain = look_ups.is_simple_lookup(request.method, request.path, request.query)
+        body = self._server_info_response(request)
         if body is None:
-            with contextlib.suppress(*EXPECTED):  # the web process asks again and reports the cause
-                async with asyncio.timeout(END_SECONDS_MAX):
+            with contextlib.suppress(
+                *EXPECTED_ERRORS
+            ):  # the web process asks again and reports the cause
+                async with asyncio.timeout(LOG_END_QUERY_SECONDS_MAX):
                     request.schemas_end = await self._gateway.schemas.end()
-                    body = await self._plain_response(request) if is_plain else None
+                    body = await self._simple_lookup_response(request) if is_plain else None
         accept = request.headers.get("accept", "")
         if body is not None:
             headers = {"content-type": look_ups.media_type(accept)}
             await respond(Respond(200, headers, body, has_more=False))
             return
         cache_version = (request.schemas_end, request.metadata_offset)
-        if cache_version != self._basis or self._kept_bytes > KEPT_BYTES_MAX:
-            self._basis = cache_version
-            self._kept, self._kept_bytes = {}, 0
-        cache = self._kept
+        if cache_version != self._cache_version or self._cache_bytes > CACHE_BYTES_MAX:
+            self._cache_version = cache_version
+            self._cache, self._cache_bytes = {}, 0
+        cache = self._cache
         user = (request.principal, request.groups, request.host)
         key = (user, request.method, request.path, request.query, accept, request.body)
         if (cached := cache.get(key)) is not None:
@@ -74,15 +76,15 @@ class RegistryRelay:
             return
 
         async def keep_and_respond(part: Respond) -> None:
-            if part.status == 200 and request.schemas_end is not None and cache is self._kept:
+            if part.status == 200 and request.schemas_end is not None and cache is self._cache:
                 cache[key] = part
                 texts = (part.body, request.body, request.path, request.query, accept)
-                self._kept_bytes += ENTRY_BYTES + sum(map(len, texts))
+                self._cache_bytes += CACHE_ENTRY_OVERHEAD_BYTES + sum(map(len, texts))
             await respond(part)
 
         await self._process.relay(request, serve, keep_and_respond)
 
-    def _description(self, request: Request) -> bytes | None:
+    def _server_info_response(self, request: Request) -> bytes | None:
         """Return the response to a request about the registry itself, or None for
         other requests."""
         path = request.path.strip("/")
@@ -99,7 +101,7 @@ class RegistryRelay:
             fields = {"id": "", "scope": {"path": [], "clusters": clusters}}
         return look_ups.encode(fields).encode()
 
-    async def _plain_response(self, request: Request) -> bytes | None:
+    async def _simple_lookup_response(self, request: Request) -> bytes | None:
         """Return the response to a simple look-up, or None if the web process must respond.
 
         The round trip to the web process would add two thirds to the cost of a consumer's look-up.
@@ -117,7 +119,7 @@ class RegistryRelay:
             return services.authorizer.allows(session, operation, ResourceType.SUBJECT, subject)
 
         def response() -> bytes | None:
-            return look_ups.plain_response(follower.state, request.path, request.body, may)
+            return look_ups.simple_lookup_response(follower.state, request.path, request.body, may)
 
         if follower.position != request.schemas_end:
             if request.method == "POST" and follower.position is not None and response() is None:

@@ -20,7 +20,7 @@ from collections import OrderedDict
 from typing import TYPE_CHECKING, Final
 
 from broker.generated.gateway_pb2 import ConsoleSession
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from ottla.core.clock import client_timestamp_ms
 from ottla.core.errors import ProtocolError
 from ottla.core.levels import Level
@@ -29,8 +29,8 @@ if TYPE_CHECKING:
     from broker.http.gateway.gateway import Gateway
 
 SESSIONS_MAX: Final = 5_000
-SESSIONS_OF_USER_MAX: Final = 20
-ENDED_MAX: Final = 20_000
+SESSIONS_PER_USER_MAX: Final = 20
+ENDED_SESSIONS_MAX: Final = 20_000
 RECHECK_MS: Final = 5_000
 SHARE_SECONDS_MAX: Final = 2.0
 """How long a request waits for a broker that hangs and is not fenced yet."""
@@ -44,7 +44,7 @@ class SessionTable:
 
     def __init__(self) -> None:
         self._sessions: dict[bytes, ConsoleSession] = {}
-        self._of_user: dict[str, list[bytes]] = {}
+        self._ids_by_user: dict[str, list[bytes]] = {}
         self._ended: OrderedDict[bytes, None] = OrderedDict()
         self._checked_ms: dict[bytes, int] = {}
 
@@ -59,13 +59,13 @@ class SessionTable:
         if update.has_ended:
             self._end(update.id)
         elif update.principal and update.id not in self._sessions and update.id not in self._ended:
-            user_session_ids = self._of_user.get(update.principal, [])
-            if len(user_session_ids) >= SESSIONS_OF_USER_MAX:
+            user_session_ids = self._ids_by_user.get(update.principal, [])
+            if len(user_session_ids) >= SESSIONS_PER_USER_MAX:
                 self._end(user_session_ids[0])
             elif len(self._sessions) >= SESSIONS_MAX:
-                self._end(max(self._of_user.values(), key=len)[0])
+                self._end(max(self._ids_by_user.values(), key=len)[0])
             self._sessions[update.id] = update
-            self._of_user.setdefault(update.principal, []).append(update.id)
+            self._ids_by_user.setdefault(update.principal, []).append(update.id)
         return self.find(update.id) or ConsoleSession(
             id=update.id, has_ended=update.id in self._ended
         )
@@ -83,11 +83,11 @@ class SessionTable:
     def _end(self, session_id: bytes) -> None:
         self._checked_ms.pop(session_id, None)
         if (session := self._sessions.pop(session_id, None)) is not None:
-            self._of_user[session.principal].remove(session_id)
-            if not self._of_user[session.principal]:
-                del self._of_user[session.principal]
+            self._ids_by_user[session.principal].remove(session_id)
+            if not self._ids_by_user[session.principal]:
+                del self._ids_by_user[session.principal]
         self._ended[session_id] = None
-        if len(self._ended) > ENDED_MAX:
+        if len(self._ended) > ENDED_SESSIONS_MAX:
             self._ended.popitem(last=False)
 
 
@@ -118,21 +118,21 @@ class Sessions:
     async def begin(self, session: ConsoleSession) -> str:
         """Give the session its id, and return the value of its cookie."""
         cookie = secrets.token_urlsafe()
-        session.id = _id_of(cookie)
-        await self._share(session)
+        session.id = _session_id_of(cookie)
+        await self._sync_with_brokers(session)
         return cookie
 
     async def find(self, cookie: str) -> ConsoleSession | None:
-        session_id = _id_of(cookie)
+        session_id = _session_id_of(cookie)
         if cookie and self.table.is_due(session_id, self._services.clock.now_ms()):
-            await self._share(ConsoleSession(id=session_id))
+            await self._sync_with_brokers(ConsoleSession(id=session_id))
         return self.table.find(session_id)
 
     async def end(self, cookie: str) -> None:
-        if self.table.find(session_id := _id_of(cookie)) is not None:
-            await self._share(ConsoleSession(id=session_id, has_ended=True))
+        if self.table.find(session_id := _session_id_of(cookie)) is not None:
+            await self._sync_with_brokers(ConsoleSession(id=session_id, has_ended=True))
 
-    async def _share(self, update: ConsoleSession) -> None:
+    async def _sync_with_brokers(self, update: ConsoleSession) -> None:
         services, known = self._services, self.table.merge(update)
 
         async def compare(broker_id: int) -> None:
@@ -141,7 +141,7 @@ class Sessions:
                     self.table.merge(await self._gateway.share_session(broker_id, known))
 
         state = services.metadata.state
-        if rules_of(state) >= Level.SHARED_SESSIONS:
+        if finalized_level(state) >= Level.SHARED_SESSIONS:
             others = [
                 broker.broker_id
                 for broker in state.brokers.values()
@@ -151,7 +151,7 @@ class Sessions:
         self.table.on_checked(update.id, services.clock.now_ms())
 
 
-def _id_of(cookie: str) -> bytes:
+def _session_id_of(cookie: str) -> bytes:
     """Return the hash of a cookie. Brokers keep and send only this, which cannot yield
     the cookie."""
     return hashlib.sha256(cookie.encode(errors="replace")).digest()

@@ -15,7 +15,7 @@ from typing import Final, TypeVar
 from urllib.parse import quote, unquote
 
 from broker.api.security.sasl.exchange import Proof
-from broker.http.site.openid import Attempt, Provider
+from broker.http.site.openid import LoginAttempt, Provider
 from broker.http.site.problems import Problem
 from broker.settings.node import SignOnSettings
 
@@ -24,7 +24,7 @@ T = TypeVar("T")
 TARGET_CHARACTERS_MAX: Final = 1_500
 """The longest target in a cookie. nginx refuses a response whose headers exceed 4 KiB."""
 THREADS_MAX: Final = 8
-THREADS_OF_ADDRESS_MAX: Final = 4
+THREADS_PER_ADDRESS_MAX: Final = 4
 """Anyone can begin a login, so one address must not occupy all threads."""
 
 
@@ -40,7 +40,7 @@ class SignOn:
 
     async def begin(self, redirect_uri: str, target: str, host: str) -> tuple[str, str, str]:
         """Return the provider's URL, and the name and the value of the attempt's cookie."""
-        attempt, target = Attempt(redirect_uri), quote(target, errors="replace")
+        attempt, target = LoginAttempt(redirect_uri), quote(target, errors="replace")
         url = await self._run(host, lambda: self._provider.login_url(attempt))
         value = f"{attempt.secret}:{target if len(target) <= TARGET_CHARACTERS_MAX else ''}"
         return url, self.cookie_name(attempt.value("state")), value
@@ -49,7 +49,7 @@ class SignOn:
         self, redirect_uri: str, query: Mapping[str, str], cookie: str, host: str
     ) -> Proof:
         """Find the user who has returned from the provider with `query`."""
-        attempt = Attempt(redirect_uri, cookie.partition(":")[0])
+        attempt = LoginAttempt(redirect_uri, cookie.partition(":")[0])
         state = query.get("state", "")
         expected = attempt.value("state")
         if not attempt.secret or not hmac.compare_digest(expected.encode(), state.encode()):
@@ -65,7 +65,7 @@ class SignOn:
         return "ottla-login-" + state.encode().hex()[:24]
 
     async def _run(self, host: str, work: Callable[[], T]) -> T:
-        if self._running[host] >= THREADS_OF_ADDRESS_MAX:
+        if self._running[host] >= THREADS_PER_ADDRESS_MAX:
             raise Problem(429, "too many logins from your address are in progress; try again")
         self._running[host] += 1
 

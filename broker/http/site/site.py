@@ -15,8 +15,8 @@ from starlette.requests import Request
 from starlette.types import Receive, Scope, Send
 
 from broker.api.network.listener import Listener
-from broker.api.security.sasl.exchange import CannotCheck
-from broker.control.commands import for_client
+from broker.api.security.sasl.exchange import AuthenticationUnavailable
+from broker.control.commands import run_while_client_waits
 from broker.http.connection import CONNECTION
 from broker.http.gateway.gateway import Gateway, QuotaExceeded
 from broker.http.needs import needs_confirmation
@@ -25,20 +25,20 @@ from broker.http.site import messages, read_only
 from broker.http.site.base_path import without_base
 from broker.http.site.guards import check_host, check_origin
 from broker.http.site.history import History
-from broker.http.site.logins import Login, Logins
-from broker.http.site.messages import BODY_BYTES_MAX, SIGNED_ON, Failure, Reply, Respond
-from broker.http.site.problems import EXPECTED, PROBLEM_JSON, Problem, problem_of
+from broker.http.site.logins import Authenticator, Login
+from broker.http.site.messages import BODY_BYTES_MAX, SIGN_ON_CALLBACK_PATH, Failure, Reply, Respond
+from broker.http.site.problems import EXPECTED_ERRORS, PROBLEM_JSON, Problem, problem_of
 from broker.http.site.process import WebProcess
 from broker.http.site.proxies import Sender, may_come_from_proxy, proxy_fault, sender_of
 from broker.http.site.registry import RegistryRelay, asks_for_json
 from broker.http.site.sessions import Sessions
 from broker.http.site.views import UserView
-from broker.ports.fair_share import Budget, owner_of
+from broker.ports.fair_share import FairShareBudget, owner_of
 from broker.server.settings import NodeSettings
 from broker.server.settings.exposure import Exposure
 from ottla.core.clock import client_timestamp_ms
 from ottla.protocol.api import ApiKey
-from storage.process.memory import Use, budget
+from storage.process.memory import BufferKind, budget
 
 if TYPE_CHECKING:
     from broker.http.site.sign_on import SignOn
@@ -48,7 +48,7 @@ logger = logging.getLogger(__name__)
 ALL_BODIES_BYTES_MAX: Final = 64 * 1024 * 1024
 LOGIN_FORM_BYTES_MAX: Final = 64 * 1024
 """The largest body of a request without a login."""
-_HEADERS: Final = {
+_SECURITY_HEADERS: Final = {
     "content-security-policy": "default-src 'none'; script-src 'self'; style-src 'self'; "
     "img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; "
     "frame-ancestors 'none'",
@@ -57,7 +57,7 @@ _HEADERS: Final = {
     "cache-control": "no-store",
 }
 _STATIC: Final = CONSOLE + "/static/"
-_CREDENTIALS: Final = ("authorization", "cookie")
+_CREDENTIAL_HEADERS: Final = ("authorization", "cookie")
 
 
 class WebSite:
@@ -76,7 +76,7 @@ class WebSite:
         self.settings = settings
         self.base = settings.web.base()
         self.proxies = settings.web.proxy_networks()
-        self.logins = Logins(gateway, listener)
+        self.logins = Authenticator(gateway, listener)
         self.sessions = sessions
         self.sign_on: SignOn | None = None
         if settings.web.sign_on.issuer:
@@ -90,8 +90,8 @@ class WebSite:
         self.history = History(gateway)
         # Browsers send a cookie to all ports of a host.
         self.cookie_name = f"ottla-{settings.cluster_id[:8]}"
-        self._bodies = Budget(
-            max(budget.bytes_for(Use.HTTP_BODIES, ALL_BODIES_BYTES_MAX), BODY_BYTES_MAX)
+        self._body_budget = FairShareBudget(
+            max(budget.bytes_for(BufferKind.HTTP_BODIES, ALL_BODIES_BYTES_MAX), BODY_BYTES_MAX)
         )
         self._process = WebProcess(
             messages.Settings(
@@ -105,7 +105,7 @@ class WebSite:
                 read_only=settings.web.read_only,
                 base_path=self.base,
                 has_sign_on=self.sign_on is not None,
-                readers_bytes_max=budget.bytes_for(Use.HTTP_READERS),
+                readers_bytes_max=budget.bytes_for(BufferKind.HTTP_READERS),
             )
         )
         self._registry = RegistryRelay(gateway, self._process, exposure.listener_name)
@@ -128,13 +128,13 @@ class WebSite:
                 await exchange.respond(Respond(307, {"location": location}, b"", has_more=False))
                 return
             if needs_confirmation(exchange.path):
-                await self._confirm(exchange)
+                await self._require_current_metadata(exchange)
             await exchange.find_user()
             bytes_max = LOGIN_FORM_BYTES_MAX if exchange.login is None else BODY_BYTES_MAX
             principal = None if exchange.login is None else exchange.login.principal
             owner = owner_of(principal, exchange.sender.address)
-            scope["state"][CONNECTION].belongs_to(owner)
-            async with self._body_of(request, bytes_max, owner) as body:
+            scope["state"][CONNECTION].set_owner(owner)
+            async with self._receive_body(request, bytes_max, owner) as body:
                 relay = self._registry.relay if exchange.is_registry else self._process.relay
                 await relay(exchange.message(body), exchange.serve, exchange.respond)
         except Problem as problem:
@@ -157,7 +157,7 @@ class WebSite:
         key = self.settings.cluster_id if principal is None else cookie or self._secret
         return hmac.digest(key.encode(), repr(principal).encode(), "sha256").hex()
 
-    async def _confirm(self, exchange: _Exchange) -> None:
+    async def _require_current_metadata(self, exchange: _Exchange) -> None:
         """Raise Problem 503 unless the metadata is current. A login also depends on
         the metadata."""
         if not await self.gateway.is_current(for_registry=exchange.is_registry):
@@ -176,7 +176,7 @@ class WebSite:
         direct, headers = exchange.sender, request.headers
         sender = exchange.sender = sender_of(direct.address, direct.scheme, headers, self.proxies)
         if sender.scheme != "https" and self.exposure.needs_tls:
-            return self._address_with_tls(request, exchange)
+            return self._https_redirect_url(request, exchange)
         # A proxy may respond to any name, so its TLS does not replace this check without a login.
         if direct.scheme != "https" and not (
             sender.scheme == "https" and self.exposure.needs_login
@@ -187,7 +187,7 @@ class WebSite:
         check_origin(request.method, {**headers, "host": sender.authority}, is_page=not is_api)
         return f"{self.base}{CONSOLE}/" if exchange.path in ("/", CONSOLE) and not is_api else None
 
-    def _address_with_tls(self, request: Request, exchange: _Exchange) -> str:
+    def _https_redirect_url(self, request: Request, exchange: _Exchange) -> str:
         """Return the https:// address to which a browser is redirected.
 
         Raises Problem 403 for a program, and wherever a redirect could lead back to this request.
@@ -220,7 +220,9 @@ class WebSite:
         return f"https://{sender.authority}{self.base}{CONSOLE}/"
 
     @contextlib.asynccontextmanager
-    async def _body_of(self, request: Request, bytes_max: int, owner: str) -> AsyncIterator[bytes]:
+    async def _receive_body(
+        self, request: Request, bytes_max: int, owner: str
+    ) -> AsyncIterator[bytes]:
         """Receive the body, which counts against the memory budget until the block ends.
 
         Raises Problem 413, 415 or 503.
@@ -236,27 +238,27 @@ class WebSite:
             async for piece in request.stream():
                 pieces.append(piece)
                 size_bytes += len(piece)
-                self._bodies.add(owner, len(piece))
+                self._body_budget.add(owner, len(piece))
                 if size_bytes > bytes_max:
                     raise Problem(413, too_large)
-                if piece and not self._bodies.allows(owner, 0):
+                if piece and not self._body_budget.allows(owner, 0):
                     raise Problem(
                         503,
-                        f"the broker serves {self._bodies.total} bytes of requests already; "
+                        f"the broker serves {self._body_budget.total} bytes of requests already; "
                         "try again, or ask another broker",
                     )
             pieces[:] = [b"".join(pieces)]
             yield pieces[0]
         finally:
-            self._bodies.add(owner, -size_bytes)
+            self._body_budget.add(owner, -size_bytes)
 
 
-def _may_be_late(call: object) -> bool:
+def _is_unsafe_after_disconnect(call: object) -> bool:
     """Whether the call could undo what a client did after it had left (SAFETY.md, rule 57).
 
     The web process retries a change at other brokers. Producing undoes nothing, so it is allowed.
     """
-    if not isinstance(call, messages.Forward) or read_only.only_reads(call.frame):
+    if not isinstance(call, messages.Forward) or read_only.is_read_only_request(call.frame):
         return False
     return int.from_bytes(call.frame[:2]) not in (ApiKey.PRODUCE, ApiKey.INIT_PRODUCER_ID)
 
@@ -323,7 +325,7 @@ class _Exchange:
             method=request.method,
             path=self.path,
             query=request.scope["query_string"],
-            headers={name: value for name, value in headers if name not in _CREDENTIALS},
+            headers={name: value for name, value in headers if name not in _CREDENTIAL_HEADERS},
             body=body,
             host=self._host,
             principal=principal,
@@ -341,13 +343,13 @@ class _Exchange:
         result = failure = None
         try:
             closed = self._request.scope["state"][CONNECTION].closed
-            if closed.is_set() and _may_be_late(call):
+            if closed.is_set() and _is_unsafe_after_disconnect(call):
                 raise Problem(400, "the client has closed its connection")
-            result = await for_client(closed.is_set, self._result(call))
+            result = await run_while_client_waits(closed.is_set, self._execute_call(call))
         except QuotaExceeded as error:
             detail = f"you have exceeded your quota; try again in {error.seconds} s"
             failure = Failure(429, detail, code=None, headers={"retry-after": str(error.seconds)})
-        except EXPECTED as error:
+        except EXPECTED_ERRORS as error:
             problem = problem_of(error)
             failure = Failure(problem.status, problem.detail, problem.code, problem.headers)
         except Exception:
@@ -357,7 +359,7 @@ class _Exchange:
         encoded = msgspec.Raw(msgspec.msgpack.encode(result))
         return Reply(self._services.metadata.applied_offset, encoded, failure)
 
-    async def _result(self, call: Any) -> object:
+    async def _execute_call(self, call: Any) -> object:
         site = self._site
         match call:
             case Respond():
@@ -405,18 +407,18 @@ class _Exchange:
             log.warning(self._host, f"client at {self._host}", reason)
         try:
             url, name, value = await sign_on.begin(redirect_uri, target, self._host)
-        except CannotCheck as error:
+        except AuthenticationUnavailable as error:
             reason = f"single sign-on is not available: {error}"
             log.warning(self._host, f"client at {self._host}", reason)
             raise Problem(503, reason) from None
-        self._set_cookie(name, value, SIGNED_ON, sign_on.ATTEMPT_SECONDS)
+        self._set_cookie(name, value, SIGN_ON_CALLBACK_PATH, sign_on.ATTEMPT_SECONDS)
         return url
 
     async def _finish_sign_on(self) -> str:
         sign_on, redirect_uri = self._sign_on()
         query = dict(self._request.query_params)
         name = sign_on.cookie_name(query.get("state", ""))
-        self._set_cookie(name, "", SIGNED_ON, seconds=0)
+        self._set_cookie(name, "", SIGN_ON_CALLBACK_PATH, seconds=0)
         cookie = self._request.cookies.get(name, "")
         proving = sign_on.prove(redirect_uri, query, cookie, self._host)
         await self._begin_session(await self._site.logins.by_provider(proving, self._host))
@@ -427,7 +429,10 @@ class _Exchange:
         it knows."""
         if self._site.sign_on is None:
             raise Problem(404, "this broker has no single sign-on; set http.oidc.issuer")
-        return self._site.sign_on, f"{self.sender.origin()}{self._site.base}{CONSOLE}{SIGNED_ON}"
+        return (
+            self._site.sign_on,
+            f"{self.sender.origin()}{self._site.base}{CONSOLE}{SIGN_ON_CALLBACK_PATH}",
+        )
 
     def _set_cookie(
         self, name: str, value: str, path: str = "", seconds: int | None = None
@@ -444,7 +449,7 @@ class _Exchange:
             cookie += "; Secure"
         self._new_cookies.append(cookie)
 
-    def _note_read(self) -> None:
+    def _audit_read(self) -> None:
         site, login = self._site, self.login
         audit = site.gateway.broker.audit
         if audit is not None and login is not None and not self.path.startswith(_STATIC):
@@ -457,16 +462,16 @@ class _Exchange:
         if not self.has_begun:
             self.has_begun = True
             if self._request.method == "GET" and part.status < 300:
-                self._note_read()
-            headers = {**part.headers, **_HEADERS}
+                self._audit_read()
+            headers = {**part.headers, **_SECURITY_HEADERS}
             if not part.has_more and part.status != 204:
                 headers["content-length"] = str(len(part.body))
             cookies = [(b"set-cookie", cookie.encode()) for cookie in self._new_cookies]
-            start = {"status": part.status, "headers": _encoded(headers) + cookies}
+            start = {"status": part.status, "headers": _encode_headers(headers) + cookies}
             await self._send({"type": "http.response.start", **start})
         body = {"body": part.body, "more_body": part.has_more}
         await self._send({"type": "http.response.body", **body})
 
 
-def _encoded(headers: Mapping[str, str]) -> list[tuple[bytes, bytes]]:
+def _encode_headers(headers: Mapping[str, str]) -> list[tuple[bytes, bytes]]:
     return [(name.encode(), value.encode("latin-1")) for name, value in headers.items()]

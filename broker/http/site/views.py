@@ -23,7 +23,7 @@ from broker.http.gateway.gateway import Gateway
 from broker.http.site import messages, read_only
 from broker.http.site.health import broker_rows, count_replicas, metadata_facts, with_reports
 from broker.http.site.history import History, Snapshot
-from broker.http.site.logs import log_facts
+from broker.http.site.logs import collect_log_facts
 from broker.http.site.messages import AccessRules, Disk, Health, Lags, TopicRow
 from broker.http.site.problems import Problem
 from broker.server.settings import NodeSettings
@@ -56,7 +56,7 @@ class UserView:
         ProtocolError.
         """
         if isinstance(call, messages.Forward):
-            if self._settings.web.read_only and not read_only.only_reads(call.frame):
+            if self._settings.web.read_only and not read_only.is_read_only_request(call.frame):
                 raise read_only.refusal()
             broker_id = self._broker_at(call.address)
             return await self._gateway.forward(broker_id, self._session, call.frame)
@@ -93,23 +93,29 @@ class UserView:
 
     async def _report(self, call: Any) -> object:
         match call:
-            case messages.May(operation, resource, names) if self._is_barred(operation, resource):
+            case messages.CheckRights(operation, resource, names) if self._is_blocked_by_read_only(
+                operation, resource
+            ):
                 return [False] * len(names)
-            case messages.Require(operation, resource) if self._is_barred(operation, resource):
+            case messages.RequireRight(operation, resource) if self._is_blocked_by_read_only(
+                operation, resource
+            ):
                 raise read_only.refusal()
-            case messages.May(operation, resource, names):
-                return [self._may(operation, resource, name) for name in paced(names)]
-            case messages.Require(operation, resource, name):
+            case messages.CheckRights(operation, resource, names):
+                return [self._is_allowed(operation, resource, name) for name in paced(names)]
+            case messages.RequireRight(operation, resource, name):
                 self._require(operation, resource, name)
                 return None
             case messages.ListTopics():
-                return [_topic_row(topic) for topic in self._topics()]
+                return [_topic_row(topic) for topic in self._visible_topics()]
             case messages.DescribeLogs(ranges, details):
                 visible_ranges = {
-                    n: r for n, r in paced(ranges.items()) if self._sees(ResourceType.TOPIC, n)
+                    n: r
+                    for n, r in paced(ranges.items())
+                    if self._may_describe(ResourceType.TOPIC, n)
                 }
-                sizes = self._sees(ResourceType.CLUSTER)
-                return await log_facts(
+                sizes = self._may_describe(ResourceType.CLUSTER)
+                return await collect_log_facts(
                     self._gateway, visible_ranges, details=details, with_sizes=sizes
                 )
             case messages.DescribeHealth():
@@ -119,7 +125,7 @@ class UserView:
             case messages.DescribeAccess():
                 self._require(Operation.DESCRIBE, ResourceType.CLUSTER)
                 super_principals = None
-                if self._may(Operation.DESCRIBE_CONFIGS, ResourceType.CLUSTER):
+                if self._is_allowed(Operation.DESCRIBE_CONFIGS, ResourceType.CLUSTER):
                     super_principals = sorted(self._settings.access.super_principals())
                 return AccessRules(self._services.authorizer.allows_all, super_principals)
             case messages.ReadAuditFile():
@@ -129,23 +135,23 @@ class UserView:
                 return b"" if path is None else await asyncio.to_thread(_last_lines, path)
         raise TypeError(f"there is no call {type(call).__name__}")
 
-    def _is_barred(self, operation: Operation, resource: ResourceType) -> bool:
+    def _is_blocked_by_read_only(self, operation: Operation, resource: ResourceType) -> bool:
         return self._settings.web.read_only and read_only.is_change(operation, resource)
 
-    def _may(
+    def _is_allowed(
         self, operation: Operation, resource: ResourceType, name: str | None = CLUSTER_NAME
     ) -> bool:
         if name is None:
             return self._services.authorizer.allows_any(self._session, operation, resource)
         return self._services.authorizer.allows(self._session, operation, resource, name)
 
-    def _sees(self, resource: ResourceType, name: str = CLUSTER_NAME) -> bool:
-        return self._may(Operation.DESCRIBE, resource, name)
+    def _may_describe(self, resource: ResourceType, name: str = CLUSTER_NAME) -> bool:
+        return self._is_allowed(Operation.DESCRIBE, resource, name)
 
     def _require(
         self, operation: Operation, resource: ResourceType, name: str = CLUSTER_NAME
     ) -> None:
-        if self._may(operation, resource, name):
+        if self._is_allowed(operation, resource, name):
             return
         if self._gateway.broker.audit is not None:
             self._gateway.broker.audit.note_refused_http(self._session, operation, resource, name)
@@ -158,7 +164,7 @@ class UserView:
         )
 
     def _broker_at(self, address: str) -> int:
-        if address == messages.THIS_BROKER:
+        if address == messages.THIS_BROKER_ADDRESS:
             return self._services.node_id
         for broker in self._services.metadata.state.brokers.values():
             if not broker.fenced and self._address_of(broker) == address:
@@ -180,19 +186,19 @@ class UserView:
             "",
         )
 
-    def _topics(self) -> Iterator[TopicMetadata]:
+    def _visible_topics(self) -> Iterator[TopicMetadata]:
         for topic in paced([*self._services.metadata.state.topics.values()]):
-            if self._sees(ResourceType.TOPIC, topic.name):
+            if self._may_describe(ResourceType.TOPIC, topic.name):
                 yield topic
 
     def _lags(self, snapshot: Snapshot | None) -> Lags:
         lags = Lags()
         for group_id, topics in paced(snapshot.lags.items() if snapshot else ()):
-            if snapshot is not None and self._sees(ResourceType.GROUP, group_id):
+            if snapshot is not None and self._may_describe(ResourceType.GROUP, group_id):
                 lags.by_group[group_id] = {
                     name: lag
                     for name, lag in paced(topics.items())
-                    if self._sees(ResourceType.TOPIC, name)
+                    if self._may_describe(ResourceType.TOPIC, name)
                 }
                 if group_id in snapshot.incomplete:
                     lags.incomplete.add(group_id)
@@ -207,7 +213,9 @@ class UserView:
         rows = broker_rows(state, snapshot, addresses)
         all_topics = [*state.topics.values()]
         topics = [
-            topic for topic in paced(all_topics) if self._sees(ResourceType.TOPIC, topic.name)
+            topic
+            for topic in paced(all_topics)
+            if self._may_describe(ResourceType.TOPIC, topic.name)
         ]
         facts = metadata_facts(
             state,
@@ -219,7 +227,7 @@ class UserView:
         )
         count_replicas(rows, facts.partitions)
         health = Health(state.cluster_id, controller_id, snapshot is not None, [*rows.values()], [])
-        if self._sees(ResourceType.CLUSTER):
+        if self._may_describe(ResourceType.CLUSTER):
             pulses = snapshot.pulses if snapshot else {}
             health.disks = [
                 Disk(broker_id, disk.path, disk.offline, disk.total_bytes, disk.free_bytes)

@@ -35,10 +35,10 @@ from ottla.record.compression import Buffer
 from storage.producers.state import DERIVED_ID_MIN, MIRRORED_ID_MIN
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
 
-PIECE_BYTES: Final = 1 << 20
-PIECE_BATCHES_MAX: Final = 512
+APPEND_BYTES_MAX: Final = 1 << 20
+APPEND_BATCHES_MAX: Final = 512
 """This limit and PIECE_BYTES bound the work in one turn of the event loop. A batch that
-`_add_ordinary` does not handle counts twice.
+`_add_batches_fast` does not handle counts twice.
 """
 BATCH_BYTES_MAX: Final = 100 << 20
 """The largest batch that followers accept. `max.message.bytes` does not apply to a copy."""
@@ -46,10 +46,10 @@ GAP_MAX: Final = 1 << 40
 """The largest gap that is filled, in offsets. A gap needs a segment for each 2**31 offsets."""
 _PRODUCER_ID_POSITION: Final = 43
 _MIRRORED_BIT_POSITION: Final = _PRODUCER_ID_POSITION + 1
-"""`renumber` changes an id below MIRRORED_ID_MIN only in this byte, from 0 to 1."""
+"""`renumber_producer_id` changes an id below MIRRORED_ID_MIN only in this byte, from 0 to 1."""
 _PRODUCER_ID: Final = Struct(">q")
 _CRC: Final = Struct(">I")
-_FIELDS: Final = Struct(">qiibI2xi16xq6xi")
+_HEADER_FIELDS: Final = Struct(">qiibI2xi16xq6xi")
 _EPOCH_TO_CRC: Final = Struct(">ibI")
 
 
@@ -58,7 +58,7 @@ class CannotCopy(Exception):
 
 
 @dataclass(slots=True)
-class Piece:
+class CopiedBatches:
     """The batches of one append."""
 
     end_offset: int
@@ -70,7 +70,7 @@ class Piece:
     record_count: int = 0
 
 
-def renumber(producer_id: int) -> int:
+def renumber_producer_id(producer_id: int) -> int:
     """Return the id that a source's producer has in the copy. No two ids have the same result.
 
     Each link of a chain adds MIRRORED_ID_MIN. The ids of restores and of HTTP idempotency keys stay
@@ -107,26 +107,28 @@ def fill_gap(base_offset: int, end_offset: int, leader_epoch: int) -> bytearray:
     )
 
 
-def next_piece(
+def convert_batches(
     data: memoryview, offset: int, *, source_end: int, leader_epoch: int, open_ids: Container[int]
-) -> Piece:
+) -> CopiedBatches:
     """Convert the first batches of `data` for a log that ends at `offset`.
 
     `source_end` is the source's high watermark. `open_ids` are the producers with an open
     transaction in the log. A piece ends before a bad batch. If that is the first one, this raises
     DecodeError or CannotCopy.
     """
-    piece = Piece(offset)
-    left = (PIECE_BATCHES_MAX - _add_ordinary(piece, data, source_end, leader_epoch)) // 2
+    piece = CopiedBatches(offset)
+    left = (APPEND_BATCHES_MAX - _add_batches_fast(piece, data, source_end, leader_epoch)) // 2
     try:
         for position, header in islice(whole_batches(data, piece.source_bytes), left):
-            is_full = piece.batches and position + header.size > PIECE_BYTES
+            is_full = piece.batches and position + header.size > APPEND_BYTES_MAX
             if is_full or header.next_offset > source_end:
                 break
             if header.last_offset_delta < 0 or not crc_matches(data, position, header):
                 raise DecodeError(f"the batch at offset {header.base_offset} has a wrong CRC")
             if header.next_offset > offset or piece.batches:
-                _add(piece, data[position : position + header.size], header, leader_epoch, open_ids)
+                _add_batch(
+                    piece, data[position : position + header.size], header, leader_epoch, open_ids
+                )
             piece.source_bytes = position + header.size
     except (DecodeError, CannotCopy):
         if not piece.batches:
@@ -134,15 +136,17 @@ def next_piece(
     return piece
 
 
-def _add_ordinary(piece: Piece, data: memoryview, source_end: int, leader_epoch: int) -> int:
-    """Begin a piece with the batches that are intact, leave no gap and need no `_local_id`.
+def _add_batches_fast(
+    piece: CopiedBatches, data: memoryview, source_end: int, leader_epoch: int
+) -> int:
+    """Begin a piece with the batches that are intact, leave no gap and need no `_local_producer_id`.
 
-    Returns their number. A small batch costs half as much here as with `_add`.
+    Returns their number. A small batch costs half as much here as with `_add_batch`.
     """
-    out, size, unpack = piece.batches, min(len(data), PIECE_BYTES), _FIELDS.unpack_from
+    out, size, unpack = piece.batches, min(len(data), APPEND_BYTES_MAX), _HEADER_FIELDS.unpack_from
     offset, source_epoch = piece.end_offset, piece.source_leader_epoch
     start = batch_count = record_count = 0
-    while batch_count < PIECE_BATCHES_MAX and start + HEADER_SIZE <= size:
+    while batch_count < APPEND_BATCHES_MAX and start + HEADER_SIZE <= size:
         base, length, epoch, magic, crc, delta, producer, count = unpack(data, start)
         end, covered = start + LENGTH_OVERHEAD + length, start + ATTRIBUTES_POSITION
         if not (
@@ -166,8 +170,8 @@ def _add_ordinary(piece: Piece, data: memoryview, source_end: int, leader_epoch:
     return batch_count
 
 
-def _add(
-    piece: Piece,
+def _add_batch(
+    piece: CopiedBatches,
     batch: memoryview,
     header: BatchHeader,
     leader_epoch: int,
@@ -190,14 +194,16 @@ def _add(
         out += batch
         patch_offset_and_epoch(out, start, base_offset=base_offset, leader_epoch=leader_epoch)
         if header.producer_id >= 0:
-            _PRODUCER_ID.pack_into(out, start + _PRODUCER_ID_POSITION, _local_id(header, open_ids))
+            _PRODUCER_ID.pack_into(
+                out, start + _PRODUCER_ID_POSITION, _local_producer_id(header, open_ids)
+            )
             crc = crc32c(memoryview(out)[start + ATTRIBUTES_POSITION :])
             _CRC.pack_into(out, start + CRC_POSITION, crc)
     piece.end_offset, piece.source_leader_epoch = header.next_offset, header.leader_epoch
     piece.record_count += header.record_count
 
 
-def _local_id(header: BatchHeader, open_ids: Container[int]) -> int:
+def _local_producer_id(header: BatchHeader, open_ids: Container[int]) -> int:
     """Return the producer id that this batch gets in the copy.
 
     A transaction that is open in the copy keeps its id, even if the source has changed the id.
@@ -205,9 +211,9 @@ def _local_id(header: BatchHeader, open_ids: Container[int]) -> int:
     producer_id = header.producer_id
     if producer_id >= MIRRORED_ID_MIN and header.is_transactional:
         if producer_id >= DERIVED_ID_MIN:  # the source was restored from its backup
-            if (earlier_id := renumber(producer_id - DERIVED_ID_MIN)) in open_ids:
+            if (earlier_id := renumber_producer_id(producer_id - DERIVED_ID_MIN)) in open_ids:
                 return earlier_id
         elif (own_id := producer_id - MIRRORED_ID_MIN) < MIRRORED_ID_MIN and own_id in open_ids:
             # The link is reversed, and the other side's failover has aborted the transaction.
             return own_id
-    return renumber(producer_id)
+    return renumber_producer_id(producer_id)

@@ -63,8 +63,8 @@ def compare(
     With `is_compacted`, a record that only one side has is no difference. This can take long, so
     call it in a thread. Raises DecodeError if a batch is damaged.
     """
-    source_batches, source_end = _with_records(source, start_offset, end_offset)
-    copy_batches, copy_end = _with_records(copy, start_offset, end_offset)
+    source_batches, source_end = _nonempty_batches(source, start_offset, end_offset)
+    copy_batches, copy_end = _nonempty_batches(copy, start_offset, end_offset)
     offsets, equal = range(start_offset, min(end_offset, source_end, copy_end)), 0
     while source_batches or copy_batches:
         sides = sorted(
@@ -84,7 +84,7 @@ def compare(
     return Comparison(offsets.stop, equal)
 
 
-def _with_records(
+def _nonempty_batches(
     data: Buffer, start_offset: int, end_offset_max: int
 ) -> tuple[deque[_Batch], int]:
     """Return the batches that have records, and the end offset of all batches."""

@@ -11,12 +11,12 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from broker.control.commands import ask
+from broker.control.commands import await_controller
 from broker.mirror.copying.partition_copy import MISSED_DELETIONS, CopyReport, PartitionCopy
 from broker.mirror.copying.routing import Router
 from broker.mirror.source import Source
-from broker.mirror.source_network import slow_bytes
-from broker.replication.leader.record_deletion import advance_start, needs_floor
+from broker.mirror.source_network import slow_response_bytes
+from broker.replication.leader.record_deletion import advance_start, needs_start_offset_in_metadata
 from broker.replication.throttle import UNLIMITED
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
 from ottla.core.errors import ProtocolError
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 TICK_MS: Final = 250
-_SETTLE_MS: Final = 50
+_DEBOUNCE_MS: Final = 50
 _COMMAND_MS_MAX: Final = 5_000
 
 
@@ -46,10 +46,10 @@ class Copier:
         self._context = context
         self._open_source = open_source
         self._copies: dict[Partition, tuple[PartitionCopy, MirroredTopic]] = {}
-        self._due: set[Partition] = set()
+        self._due_partitions: set[Partition] = set()
         """The partitions whose start must move, or whose stop must be stored."""
         self._routers: dict[str, tuple[Router, asyncio.Task[None]]] = {}
-        self._earlier_bytes: Counter[str] = Counter()
+        self._ended_copies_bytes: Counter[str] = Counter()
         self._has_changed = asyncio.Event()
         context.replicas.add_leadership_listener(lambda _: self._has_changed.set())
 
@@ -57,8 +57,10 @@ class Copier:
         """Return a report for each partition that this broker leads, unless its topic is
         promoted.
         """
-        arriving = slow_bytes(link)
-        return [copy.report(arriving) for copy in self._of_link(link) if copy.partition.is_leader]
+        arriving = slow_response_bytes(link)
+        return [
+            copy.report(arriving) for copy in self._copies_of_link(link) if copy.partition.is_leader
+        ]
 
     async def confirm(self, link: str) -> str:
         """Ask the link's source to confirm its leaders. Return why they are in doubt, or ""."""
@@ -66,7 +68,9 @@ class Copier:
 
     def copied_bytes(self, link: str) -> int:
         """Return how many bytes this process has appended for the link as a leader."""
-        return self._earlier_bytes[link] + sum(copy.copied_bytes for copy in self._of_link(link))
+        return self._ended_copies_bytes[link] + sum(
+            copy.copied_bytes for copy in self._copies_of_link(link)
+        )
 
     async def run(self) -> None:
         """Copy until cancelled."""
@@ -77,9 +81,9 @@ class Copier:
                 while True:
                     self._has_changed.clear()
                     partitions = dict.fromkeys([*self._copies, *self._context.replicas.partitions])
-                    await for_each(partitions, self._update)
-                    self._assign(group)
-                    await asyncio.sleep(_SETTLE_MS / 1000)
+                    await for_each(partitions, self._update_copy)
+                    self._assign_to_routers(group)
+                    await asyncio.sleep(_DEBOUNCE_MS / 1000)
                     await self._has_changed.wait()
         except Exception:
             for copy, _ in self._copies.values():
@@ -89,7 +93,7 @@ class Copier:
             unsubscribe()
             self._routers.clear()
 
-    def _of_link(self, link: str) -> list[PartitionCopy]:
+    def _copies_of_link(self, link: str) -> list[PartitionCopy]:
         return [copy for copy, topic in self._copies.values() if topic.link == link]
 
     def _may_copy(self, topic_id: Uuid, link_name: str) -> bool:
@@ -99,13 +103,13 @@ class Copier:
             return False
         return topic.state is MirrorState.MIRRORING and not link.is_paused
 
-    def _update(self, partition: Partition) -> None:
+    def _update_copy(self, partition: Partition) -> None:
         state, topic = self._context.state, None
         if partition.is_leader and state.is_mirrored(partition.topic_id):
             topic = state.mirrored_topics[partition.topic_id]
         if partition in self._copies:
             copy, before = self._copies.pop(partition)
-            if topic is not None and _origin(topic) == _origin(before):
+            if topic is not None and _source_identity(topic) == _source_identity(before):
                 if topic.revision != before.revision:
                     # If the reason still applies, the next response sets it again.
                     copy.stop_reason = ""
@@ -113,15 +117,15 @@ class Copier:
                         copy.lag.begin_first_pass(self._context.clock.now_ms())
                 self._copies[partition] = copy, topic
                 return
-            self._earlier_bytes[before.link] += copy.copied_bytes
+            self._ended_copies_bytes[before.link] += copy.copied_bytes
             copy.interrupt()
         if topic is not None:
             may_copy = partial(self._may_copy, topic.topic_id, topic.link)
             since_ms = 0 if topic.is_adopted else topic.since_timestamp_ms
-            copy = PartitionCopy(partition, may_copy, since_ms, self._due.add)
+            copy = PartitionCopy(partition, may_copy, since_ms, self._due_partitions.add)
             self._copies[partition] = copy, topic
 
-    def _assign(self, group: asyncio.TaskGroup) -> None:
+    def _assign_to_routers(self, group: asyncio.TaskGroup) -> None:
         state = self._context.state
         wanted: defaultdict[str, dict[PartitionCopy, bytes]] = defaultdict(dict)
         for copy, topic in self._copies.values():
@@ -131,8 +135,8 @@ class Copier:
             if name not in wanted or not router.source.fits(state.mirror_links[name]):
                 task.cancel()
                 del self._routers[name]
-        for name in self._earlier_bytes.keys() - state.mirror_links.keys():
-            del self._earlier_bytes[name]
+        for name in self._ended_copies_bytes.keys() - state.mirror_links.keys():
+            del self._ended_copies_bytes[name]
         for name, copies in wanted.items():
             link = state.mirror_links[name]
             if name not in self._routers:
@@ -140,9 +144,9 @@ class Copier:
                 self._routers[name] = router, group.create_task(router.run())
             router, _ = self._routers[name]
             router.assign(copies)
-            router.limits.throttle.set_rate(self._rate(link, len(copies)))
+            router.limits.throttle.set_rate(self._rate_share(link, len(copies)))
 
-    def _rate(self, link: MirrorLink, partition_count: int) -> int:
+    def _rate_share(self, link: MirrorLink, partition_count: int) -> int:
         """Return this broker's share of the link's rate, in bytes per second.
 
         The share is proportional to the number of the link's partitions that the broker leads.
@@ -160,41 +164,51 @@ class Copier:
     async def _tick(self) -> None:
         while True:
             await asyncio.sleep(TICK_MS / 1000)
-            await for_each([*self._due], self._forget_if_done)
-            if not self._due:
+            await for_each([*self._due_partitions], self._forget_if_done)
+            if not self._due_partitions:
                 continue
-            for step in (self._follow_starts, self._store_stops):
+            for step in (self._advance_start_offsets, self._store_stop_reasons):
                 with contextlib.suppress(ProtocolError):  # the next tick repeats the step
                     await step()
 
     def _forget_if_done(self, partition: Partition) -> None:
         if partition in self._copies:
             copy, topic = self._copies[partition]
-            if copy.starts_too_low or (copy.stop_reason and topic.state is MirrorState.MIRRORING):
+            if copy.starts_below_source or (
+                copy.stop_reason and topic.state is MirrorState.MIRRORING
+            ):
                 return
-        self._due.discard(partition)
+        self._due_partitions.discard(partition)
 
     def _due_copies(self) -> list[tuple[PartitionCopy, MirroredTopic]]:
-        return [self._copies[partition] for partition in self._due if partition in self._copies]
+        return [
+            self._copies[partition]
+            for partition in self._due_partitions
+            if partition in self._copies
+        ]
 
-    async def _store_stops(self) -> None:
+    async def _store_stop_reasons(self) -> None:
         stopped = {
             copy.partition.topic: replace(topic, state=MirrorState.STOPPED, reason=copy.stop_reason)
             for copy, topic in self._due_copies()
             if copy.stop_reason and topic.state is MirrorState.MIRRORING
         }
         if stopped:
-            await ask(self._context.admin.change_topics([*stopped.values()]), _COMMAND_MS_MAX)
+            await await_controller(
+                self._context.admin.change_topics([*stopped.values()]), _COMMAND_MS_MAX
+            )
         for name, topic in stopped.items():
             logger.error("the mirror of topic '%s' stops: %s", name, topic.reason)
 
-    async def _follow_starts(self) -> None:
+    async def _advance_start_offsets(self) -> None:
         floors: dict[tuple[Uuid, int], int] = {}
 
         def follow(copy: PartitionCopy) -> None:
             if (offset := copy.due_start_offset()) is None:
                 return
-            if needs_floor(partition := copy.partition):  # the local start follows the floor
+            if needs_start_offset_in_metadata(
+                partition := copy.partition
+            ):  # the local start follows the floor
                 floors[partition.topic_id, partition.index] = offset
             if not partition.usable_log.config.is_tiered:
                 advance_start(partition, offset, "the mirror's source has deleted them")
@@ -202,8 +216,8 @@ class Copier:
         await for_each((copy for copy, _ in self._due_copies()), follow)
         if floors:
             archive = self._context.controller.archive
-            await ask(archive.delete_before(floors, _COMMAND_MS_MAX), _COMMAND_MS_MAX)
+            await await_controller(archive.delete_before(floors, _COMMAND_MS_MAX), _COMMAND_MS_MAX)
 
 
-def _origin(topic: MirroredTopic) -> tuple[str, bytes, int]:
+def _source_identity(topic: MirroredTopic) -> tuple[str, bytes, int]:
     return topic.link, topic.source_topic_id, topic.since_timestamp_ms

@@ -26,14 +26,14 @@ TRUNCATED_AFTER_MS: Final = 3_000
 """How long the source may refuse the copy's end offset. A replaced leader refuses it briefly."""
 GAP_AFTER_MS: Final = 10_000
 """Empty responses prove a gap only after this time. Ottla sends them for 5 s during a repair."""
-BEGIN_MS_MAX: Final = 10_000
+EMPTY_SOURCE_AGE_MS_MAX: Final = 10_000
 """An empty source that is a new copy itself skips to its first offset. If a source was last seen
 empty longer ago than this, a higher start means that it has deleted records."""
-COPY_ANEW: Final = "copy it anew with 'ottla mirror resume NAME --topic TOPIC --copy-anew'"
-_REMEDY: Final = f"The copy is unchanged. Fail over to it, or {COPY_ANEW}"
+RECOPY_REMEDY: Final = "copy it anew with 'ottla mirror resume NAME --topic TOPIC --copy-anew'"
+_REMEDY: Final = f"The copy is unchanged. Fail over to it, or {RECOPY_REMEDY}"
 
 
-class Span(NamedTuple):
+class OffsetRange(NamedTuple):
     """The offsets [start, end) of a log. A source's log ends at its high watermark."""
 
     start: int
@@ -85,37 +85,41 @@ class Cursor:
     """
 
     def __init__(self) -> None:
-        self.source: Span | None = None
+        self.source: OffsetRange | None = None
         """The source's offsets in the last response."""
         self.deleted_below = 0
         """The start offset that the source reported in the last response."""
-        self._lost: Span | None = None  # offsets that the source refuses without a deletion
+        self._lost_offsets: OffsetRange | None = (
+            None  # offsets that the source refuses without a deletion
+        )
         self._source_start = 0
         self._last_batch = (-1, -1)  # its end offset, and its leader epoch at the source
         self._refused_since_ms: int | None = None
-        self._unwritten_ms: int | None = None  # when the source last ended at offset 0
+        self._source_empty_ms: int | None = None  # when the source last ended at offset 0
         self.on_interrupted()
 
     def on_interrupted(self) -> None:
         """Compare again before copying, because the next response may have another history."""
         self.is_verified = False
         self._phase = _Phase.COMPARING
-        self._range: Span | None = None  # the compared range, or None for the last offset
+        self._compared_range: OffsetRange | None = (
+            None  # the compared range, or None for the last offset
+        )
         self._compared_end = 0
         self._has_match = False
         self._empty_since_ms: int | None = None
 
-    def fetch_offset(self, copy: Span) -> int:
+    def fetch_offset(self, copy: OffsetRange) -> int:
         if self._phase is _Phase.PROBING_GAP and self.source is not None:
             return self.source.end - 1
         if copy.start == copy.end:
             return max(copy.end, self._source_start)
         if self._phase is not _Phase.COMPARING:
             return copy.end
-        offset = copy.end - 1 if self._range is None else self._compared_end
+        offset = copy.end - 1 if self._compared_range is None else self._compared_end
         return min(max(offset, copy.start, self._source_start), copy.end)
 
-    def last_fetched_epoch(self, copy: Span, offset: int) -> int:
+    def last_fetched_epoch(self, copy: OffsetRange, offset: int) -> int:
         end_offset, leader_epoch = self._last_batch
         return leader_epoch if not self.is_verified and offset == copy.end == end_offset else -1
 
@@ -125,9 +129,9 @@ class Cursor:
     def on_unchanged(self, now_ms: int) -> None:
         """Note that at `now_ms` the source was unchanged since its last response."""
         if self.source is not None and not self.source.end:
-            self._unwritten_ms = now_ms
+            self._source_empty_ms = now_ms
 
-    def on_diverging(self, copy: Span, epoch_end_offset: int) -> None:
+    def on_diverging(self, copy: OffsetRange, epoch_end_offset: int) -> None:
         if epoch_end_offset < copy.end:
             raise CannotCopy(
                 f"the source was truncated to offset {epoch_end_offset}, and the copy ends at "
@@ -135,15 +139,17 @@ class Cursor:
             )
         self._last_batch = (-1, -1)
 
-    def on_out_of_range(self, copy: Span, offset: int, source_start: int, now_ms: int) -> Action:
+    def on_out_of_range(
+        self, copy: OffsetRange, offset: int, source_start: int, now_ms: int
+    ) -> Action:
         self.on_interrupted()
         self._source_start = source_start
         if self.source is not None and self.deleted_below <= offset < source_start:
-            self._lost = Span(self.deleted_below, source_start)
-        elif self._lost is not None and self._lost.end != source_start:
-            self._lost = None
+            self._lost_offsets = OffsetRange(self.deleted_below, source_start)
+        elif self._lost_offsets is not None and self._lost_offsets.end != source_start:
+            self._lost_offsets = None
         if copy.start < copy.end < source_start:
-            raise _overtaken(copy, source_start)
+            raise _deleted_before_copy_error(copy, source_start)
         if offset < source_start or offset > copy.end:
             return None
         self._last_batch = (-1, -1)  # a source also refuses an epoch that it does not know
@@ -156,9 +162,9 @@ class Cursor:
 
     def on_response(
         self,
-        copy: Span,
+        copy: OffsetRange,
         offset: int,
-        source: Span,
+        source: OffsetRange,
         first_offset: int | None,
         *,
         had_room: bool,
@@ -171,13 +177,13 @@ class Cursor:
         is false, a limit on the response's size may explain a missing batch.
         """
         self.deleted_below = source.start
-        if self._lost is not None and self._lost.start == source.start:
-            source = Span(self._lost.end, source.end)
+        if self._lost_offsets is not None and self._lost_offsets.start == source.start:
+            source = OffsetRange(self._lost_offsets.end, source.end)
         else:
-            self._lost = None
+            self._lost_offsets = None
         before, self.source, self._source_start = self.source, source, source.start
         if not source.end:
-            self._unwritten_ms = now_ms
+            self._source_empty_ms = now_ms
         if max(offset, source.end) >= copy.end:
             self._refused_since_ms = None
         if source.end < copy.end:
@@ -191,11 +197,15 @@ class Cursor:
         if self._phase is _Phase.PROBING_GAP:
             self._phase = _Phase.COPYING
             if first_offset is not None or not had_room:
-                return _no_records(copy.end)
+                return _wait_for_records(copy.end)
             self._empty_since_ms = None
             if source != before:
                 return None
-            return self._begin(copy, source.start, now_ms) if source.start > copy.end else FillGap()
+            return (
+                self._skip_to_start(copy, source.start, now_ms)
+                if source.start > copy.end
+                else FillGap()
+            )
         if offset > max(copy.end, source.start):
             return None  # an election has lowered the source's start
         if first_offset is None and offset < source.end:
@@ -203,33 +213,37 @@ class Cursor:
         if offset < copy.end:
             return Compare()
         base_offset = source.start if first_offset is None else min(first_offset, source.start)
-        action = self._begin(copy, base_offset, now_ms) if base_offset > copy.end else Append()
+        action = (
+            self._skip_to_start(copy, base_offset, now_ms) if base_offset > copy.end else Append()
+        )
         self._phase, self._empty_since_ms, self.is_verified = _Phase.COPYING, None, True
         return action
 
-    def on_compared(self, copy: Span, comparison: Comparison) -> None:
+    def on_compared(self, copy: OffsetRange, comparison: Comparison) -> None:
         if comparison.difference is not None:
             raise CannotCopy(
                 f"the source has other records at offset {comparison.difference}: it was truncated "
                 f"or recreated. {_REMEDY}"
             )
         self._has_match |= comparison.equal_records > 0
-        start, end = self._range = self._range or Span(copy.end - 1, copy.end)
+        start, end = self._compared_range = self._compared_range or OffsetRange(
+            copy.end - 1, copy.end
+        )
         if comparison.end_offset < end:
             self._compared_end = comparison.end_offset
         elif self._has_match or start <= max(copy.start, self._source_start):
             self._phase, self._empty_since_ms = _Phase.COPYING, None
         else:
-            self._range = Span(start - 8 * (end - start), start)
-            self._compared_end = self._range.start
+            self._compared_range = OffsetRange(start - 8 * (end - start), start)
+            self._compared_end = self._compared_range.start
 
-    def _begin(self, copy: Span, offset: int, now_ms: int) -> Append:
-        seen_ms = self._unwritten_ms
-        if copy.end or (seen_ms is not None and now_ms - seen_ms > BEGIN_MS_MAX):
-            raise _overtaken(copy, self._source_start)
+    def _skip_to_start(self, copy: OffsetRange, offset: int, now_ms: int) -> Append:
+        seen_ms = self._source_empty_ms
+        if copy.end or (seen_ms is not None and now_ms - seen_ms > EMPTY_SOURCE_AGE_MS_MAX):
+            raise _deleted_before_copy_error(copy, self._source_start)
         return Append(offset)
 
-    def _on_empty(self, copy: Span, offset: int, is_compacted: bool, now_ms: int) -> Action:
+    def _on_empty(self, copy: OffsetRange, offset: int, is_compacted: bool, now_ms: int) -> Action:
         """Handle an empty response for an offset below the source's high watermark."""
         if self._empty_since_ms is None:
             self._empty_since_ms = now_ms
@@ -240,14 +254,14 @@ class Cursor:
             return None
         if is_compacted:
             self._phase = _Phase.PROBING_GAP
-        return _no_records(offset)
+        return _wait_for_records(offset)
 
 
-def _no_records(offset: int) -> Wait:
+def _wait_for_records(offset: int) -> Wait:
     return Wait(f"the source returns no records at offset {offset}, below its end")
 
 
-def _overtaken(copy: Span, source_start: int) -> CannotCopy:
+def _deleted_before_copy_error(copy: OffsetRange, source_start: int) -> CannotCopy:
     return CannotCopy(
         f"the source deleted offsets {copy.end} to {source_start - 1} before they were copied. "
         f"{_REMEDY}"

@@ -13,18 +13,18 @@ from dataclasses import dataclass, field, replace
 from itertools import groupby, islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from broker.mirror.copying.cursor import Span
-from broker.mirror.copying.follow_ups import add_divergences, add_starts
+from broker.mirror.copying.cursor import OffsetRange
+from broker.mirror.copying.follow_ups import add_diverging_epochs, add_log_start_offsets
 from broker.mirror.copying.partition_copy import (
-    COMPARED_BYTES,
+    COMPARISON_READ_BYTES,
     POLL_MS_MAX,
     UNEXPECTED_RETRY_MS,
-    Fetched,
+    FetchedPartition,
     IdlePeriod,
     PartitionCopy,
     unexpected_problem,
 )
-from broker.mirror.source import Source, SourceError, lacks_right
+from broker.mirror.source import Source, SourceError, missing_right_text
 from broker.replication.throttle import UNLIMITED, Throttle
 from ottla.client.errors import ConnectionLostError, check_code, protocol_error, sentence
 from ottla.core.errors import ErrorCode
@@ -44,7 +44,7 @@ RESPONSE_BYTES_MAX: Final = 8 << 20
 LINK_BYTES_MAX: Final = 24 << 20
 """Bounds the responses of all fetchers of a link on one broker, and also its recent appends that
 are not committed."""
-RECENT_MS: Final = 2_000
+RECENT_APPEND_MS: Final = 2_000
 """How long an append counts as recent. An older uncommitted one delays only its own partition."""
 WAIT_MS_MAX: Final = 500
 TIERED_WAIT_MS: Final = 8_000
@@ -86,16 +86,16 @@ class LinkLimits:
     fetcher_count: int = 1
 
     @property
-    def share_bytes(self) -> int:
+    def bytes_per_fetcher(self) -> int:
         return LINK_BYTES_MAX // self.fetcher_count
 
     @property
     def response_bytes(self) -> int:
         by_rate = self.throttle.bytes_per_second // (4 * self.fetcher_count)
-        return max(1, min(RESPONSE_BYTES_MAX, self.share_bytes, by_rate))
+        return max(1, min(RESPONSE_BYTES_MAX, self.bytes_per_fetcher, by_rate))
 
 
-class _Asked(NamedTuple):
+class _PartitionFetch(NamedTuple):
     """One partition of a Fetch request to the source."""
 
     copy: PartitionCopy
@@ -103,7 +103,7 @@ class _Asked(NamedTuple):
     request: FetchPartition
 
     @property
-    def cannot_wait(self) -> bool:
+    def is_time_critical(self) -> bool:
         """Whether the partition must be fetched again soon: it has a backlog or short-lived
         records.
 
@@ -114,7 +114,7 @@ class _Asked(NamedTuple):
 
 def source_problem(code: int, topic: str) -> str:
     if code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-        return lacks_right("Read", f"topic '{topic}'")
+        return missing_right_text("Read", f"topic '{topic}'")
     return "at the source, " + sentence(protocol_error(code, f"topic '{topic}'"))
 
 
@@ -147,11 +147,11 @@ class Fetcher:
         self._session_id = 0
         self._was_idle = False
         """Whether the last full response had nothing new."""
-        self._idle = IdlePeriod(0)
+        self._idle_period = IdlePeriod(0)
 
     def wake(self) -> None:
         """Make the next request a full one, because `routes` or the local metadata have changed."""
-        self._idle.is_over = True
+        self._idle_period.is_over = True
 
     async def run(self) -> None:
         """Fetch until cancelled."""
@@ -176,11 +176,11 @@ class Fetcher:
             return min(wait_ms, WAIT_MS_MAX)
         # A request costs both sides time for each partition, so small responses are spaced out.
         interval_ms = min(5 + len(self.routes) // 5, WAIT_MS_MAX)
-        recent = sum(copy.uncommitted_bytes(began_ms - RECENT_MS) for copy in self.routes)
-        if recent >= limits.share_bytes:
+        recent = sum(copy.uncommitted_bytes(began_ms - RECENT_APPEND_MS) for copy in self.routes)
+        if recent >= limits.bytes_per_fetcher:
             return interval_ms / 4
-        self._idle = IdlePeriod(began_ms)
-        fetches, is_urgent = await self._ask(began_ms)
+        self._idle_period = IdlePeriod(began_ms)
+        fetches, is_urgent = await self._select_partitions(began_ms)
         if not fetches:
             return interval_ms if is_urgent else _IDLE_MS
         poll_ms = min(max(WAIT_MS_MAX, 2 * len(fetches)), POLL_MS_MAX)
@@ -190,19 +190,19 @@ class Fetcher:
             request.max_wait_ms, request.min_bytes = TIERED_WAIT_MS, 0
         elif any(fetch.copy.may_read_tiered for fetch in fetches):
             request.max_wait_ms = TIERED_WAIT_MS
-        responses, quota_ms = await self._source.call(self._exchange, fetches, request)
-        self._idle.confirmed_ms = self._clock.now_ms()
-        size = await self._apply(fetches, responses, bytes_max, is_throttled=quota_ms > 0)
+        responses, quota_ms = await self._source.call(self._send_full_fetch, fetches, request)
+        self._idle_period.confirmed_ms = self._clock.now_ms()
+        size = await self._apply_response(fetches, responses, bytes_max, is_throttled=quota_ms > 0)
         self._was_idle = (
             not (size or quota_ms or is_urgent)
             and len(responses) == len(self.routes)
             and all(copy.is_complete for copy in self.routes)
         )
-        if self._was_idle and self._session_id and not self._idle.is_over:
+        if self._was_idle and self._session_id and not self._idle_period.is_over:
             quota_ms = await self._wait_for_change(poll_ms)
         left_ms = 0
-        if size < COMPARED_BYTES:
-            if not (is_urgent or any(fetch.cannot_wait for fetch in fetches)):
+        if size < COMPARISON_READ_BYTES:
+            if not (is_urgent or any(fetch.is_time_critical for fetch in fetches)):
                 interval_ms = max(interval_ms, STEADY_INTERVAL_MS)
             left_ms, self._all_due_ms = began_ms + interval_ms - self._clock.now_ms(), began_ms
         elif self._all_due_ms == began_ms:  # this request named all partitions
@@ -214,7 +214,7 @@ class Fetcher:
 
         Return the delay that a quota demands, in ms.
         """
-        period, session_epoch = self._idle, 0
+        period, session_epoch = self._idle_period, 0
         until_ms = period.confirmed_ms + IDLE_PERIOD_MS_MAX
         for copy in self.routes:
             copy.begin_idle(period)
@@ -228,9 +228,9 @@ class Fetcher:
             await asyncio.sleep(max(0, began_ms + STEADY_INTERVAL_MS - now_ms) / 1000)
         return 0
 
-    async def _ask(self, now_ms: int) -> tuple[list[_Asked], bool]:
+    async def _select_partitions(self, now_ms: int) -> tuple[list[_PartitionFetch], bool]:
         """Return the partitions to fetch, and whether one of them needs another request soon."""
-        fetches: list[_Asked] = []
+        fetches: list[_PartitionFetch] = []
         is_urgent = False
 
         def add(copy: PartitionCopy) -> None:
@@ -241,7 +241,7 @@ class Fetcher:
             is_urgent |= is_busy or not copy.is_verified
             if not is_busy:
                 topic = copy.partition.topic, route.topic_id
-                fetches.append(_Asked(copy, topic, copy.request(route.leader_epoch)))
+                fetches.append(_PartitionFetch(copy, topic, copy.request(route.leader_epoch)))
 
         if now_ms < self._all_due_ms and len(self.routes) > BACKLOG_PARTITIONS_MAX:
             behind = (copy for copy in self.routes if copy.has_backlog)
@@ -251,9 +251,9 @@ class Fetcher:
             await for_each(self.routes, add)
         return fetches, is_urgent
 
-    async def _apply(
+    async def _apply_response(
         self,
-        fetches: Sequence[_Asked],
+        fetches: Sequence[_PartitionFetch],
         responses: dict[TopicPartition, PartitionData],
         bytes_max: int,
         *,
@@ -270,7 +270,7 @@ class Fetcher:
             if data.error_code not in (ErrorCode.NONE, ErrorCode.OFFSET_OUT_OF_RANGE):
                 self._fail(copy, source_problem(data.error_code, name))
                 continue
-            fetched = _fetched(
+            fetched = _to_fetched_partition(
                 data,
                 had_room=not (size or is_throttled),
                 is_crowded_out=size + request.partition_max_bytes > bytes_max,
@@ -293,7 +293,7 @@ class Fetcher:
             copy.interrupt(problem)
             self._on_failure()
 
-    def _take_connection(self, cluster: Cluster) -> Connection:
+    def _check_out_connection(self, cluster: Cluster) -> Connection:
         """Return the connection and forget it. The caller stores it again after a successful
         exchange.
         """
@@ -306,7 +306,7 @@ class Fetcher:
 
     def _poll_session(self, cluster: Cluster, session_epoch: int, wait_ms: int) -> FetchResponse:
         """Poll the fetch session, in the source's thread. The response has at most one batch."""
-        connection = self._take_connection(cluster)
+        connection = self._check_out_connection(cluster)
         request = FetchRequest(max_wait_ms=wait_ms, min_bytes=1, max_bytes=1)
         request.session_id, request.session_epoch = self._session_id, session_epoch
         sent = connection.send(ApiKey.FETCH, request, version=_TOPIC_ID_VERSION)
@@ -314,14 +314,14 @@ class Fetcher:
         self._connection = connection
         return response
 
-    def _exchange(
-        self, cluster: Cluster, fetches: Sequence[_Asked], request: FetchRequest
+    def _send_full_fetch(
+        self, cluster: Cluster, fetches: Sequence[_PartitionFetch], request: FetchRequest
     ) -> tuple[dict[TopicPartition, PartitionData], int]:
         """Send a full request, in the source's thread.
 
         Returns the data of each partition, and the delay in ms that the source's quota demands.
         """
-        connection = self._take_connection(cluster)
+        connection = self._check_out_connection(cluster)
         topics = [
             FetchTopic(name, topic_id, [fetch.request for fetch in run])
             for (name, topic_id), run in groupby(fetches, lambda fetch: fetch.topic)
@@ -348,9 +348,9 @@ class Fetcher:
             for topic in response.responses
             for data in topic.partitions
         }
-        add_starts(connection, topics, responses)
+        add_log_start_offsets(connection, topics, responses)
         if not has_last_epochs:
-            add_divergences(connection, topics, responses)
+            add_diverging_epochs(connection, topics, responses)
         self._connection = connection
         return responses, response.throttle_time_ms
 
@@ -363,10 +363,12 @@ def _without_last_epochs(topic: FetchTopic) -> FetchTopic:
     return replace(topic, partitions=partitions)
 
 
-def _fetched(data: PartitionData, *, had_room: bool, is_crowded_out: bool) -> Fetched:
+def _to_fetched_partition(
+    data: PartitionData, *, had_room: bool, is_crowded_out: bool
+) -> FetchedPartition:
     records, diverging = data.records, data.diverging_epoch
-    return Fetched(
-        Span(max(data.log_start_offset, 0), data.high_watermark),
+    return FetchedPartition(
+        OffsetRange(max(data.log_start_offset, 0), data.high_watermark),
         memoryview(records if isinstance(records, (memoryview, bytes, bytearray)) else b""),
         had_room=had_room,
         is_crowded_out=is_crowded_out,

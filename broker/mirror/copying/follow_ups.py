@@ -28,14 +28,18 @@ from ottla.protocol.messages.offset_for_leader_epoch_request import (
 )
 from ottla.protocol.messages.offset_for_leader_epoch_response import OffsetForLeaderEpochResponse
 
-Found: TypeAlias = Mapping[TopicPartition, PartitionData]
+PartitionResponses: TypeAlias = Mapping[TopicPartition, PartitionData]
 
 
-def add_starts(connection: Connection, fetch_topics: Sequence[FetchTopic], found: Found) -> None:
+def add_log_start_offsets(
+    connection: Connection, fetch_topics: Sequence[FetchTopic], found: PartitionResponses
+) -> None:
     """Add the log start offset, which a response with OFFSET_OUT_OF_RANGE does not report."""
     topics: dict[str, ListOffsetsTopic] = {}
     refused: dict[TopicPartition, PartitionData] = {}
-    for name, requested in _with_code(ErrorCode.OFFSET_OUT_OF_RANGE, fetch_topics, found):
+    for name, requested in _partitions_with_code(
+        ErrorCode.OFFSET_OUT_OF_RANGE, fetch_topics, found
+    ):
         refused[name, requested.partition] = found[name, requested.partition]
         refused[name, requested.partition].error_code = ErrorCode.OFFSET_NOT_AVAILABLE
         topics.setdefault(name, ListOffsetsTopic(name)).partitions.append(
@@ -54,8 +58,8 @@ def add_starts(connection: Connection, fetch_topics: Sequence[FetchTopic], found
                 data.log_start_offset = listed.offset
 
 
-def add_divergences(
-    connection: Connection, fetch_topics: Sequence[FetchTopic], found: Found
+def add_diverging_epochs(
+    connection: Connection, fetch_topics: Sequence[FetchTopic], found: PartitionResponses
 ) -> None:
     """Add the diverging epochs, which Fetch does not report before Kafka 2.7.
 
@@ -65,7 +69,7 @@ def add_divergences(
     key = ApiKey.OFFSET_FOR_LEADER_EPOCH
     topics: dict[str, OffsetForLeaderTopic] = {}
     offsets: dict[TopicPartition, int] = {}
-    for name, requested in _with_code(ErrorCode.NONE, fetch_topics, found):
+    for name, requested in _partitions_with_code(ErrorCode.NONE, fetch_topics, found):
         if requested.last_fetched_epoch >= 0:
             offsets[name, requested.partition] = requested.fetch_offset
             topics.setdefault(name, OffsetForLeaderTopic(name)).partitions.append(
@@ -88,8 +92,8 @@ def add_divergences(
                 found[partition].diverging_epoch = EpochEndOffset(end.leader_epoch, end.end_offset)
 
 
-def _with_code(
-    code: ErrorCode, fetch_topics: Sequence[FetchTopic], found: Found
+def _partitions_with_code(
+    code: ErrorCode, fetch_topics: Sequence[FetchTopic], found: PartitionResponses
 ) -> Iterator[tuple[str, FetchPartition]]:
     for topic in fetch_topics:
         for partition in topic.partitions:

@@ -8,24 +8,30 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from broker.mirror.copying.batches import CannotCopy, Piece, fill_gap, first_offset, next_piece
+from broker.mirror.copying.batches import (
+    CannotCopy,
+    CopiedBatches,
+    convert_batches,
+    fill_gap,
+    first_offset,
+)
 from broker.mirror.copying.comparison import Comparison, compare
 from broker.mirror.copying.cursor import (
-    COPY_ANEW,
+    RECOPY_REMEDY,
     Action,
     Append,
     Compare,
     Cursor,
     FillGap,
-    Span,
+    OffsetRange,
     Wait,
 )
 from broker.mirror.copying.lag import Lag
-from broker.replication.leader.copied_batches import append_copied, begin_at
+from broker.replication.leader.copied_batches import append_mirrored, begin_at
 from ottla.core.errors import DecodeError, ProtocolError
 from ottla.protocol.messages.fetch_request import FetchPartition
-from storage.log.expiry import time_of
-from storage.lookups import when_cached
+from storage.log.expiry import age_start_ms
+from storage.lookups import run_lookup
 
 if TYPE_CHECKING:
     from broker.replication.partition import Partition
@@ -39,7 +45,7 @@ UNCOMMITTED_BYTES_MAX: Final = 4 << 20
 """A partition with this many uncommitted bytes is not fetched. Followers read that much from the
 leader's memory.
 """
-COMPARED_BYTES: Final = 256 << 10
+COMPARISON_READ_BYTES: Final = 256 << 10
 LAST_BATCH_BYTES_MIN: Final = 4 << 10
 """The first guess at the size of a copy's last batch. With small parts, one response has the last
 batches of all partitions. The guess grows until the batch fits."""
@@ -48,7 +54,7 @@ UNEXPECTED_RETRY_MS: Final = 5_000
 POLL_MS_MAX: Final = 2_000
 """How long an idle source may delay its response to a request for many partitions."""
 MISSED_DELETIONS: Final = "the copy fell behind by more than delete.retention.ms"
-_APPENDS_KEPT: Final = 16
+_TRACKED_APPENDS_MAX: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,10 +87,10 @@ class CopyReport:
 
 
 @dataclass(frozen=True, slots=True)
-class Fetched:
+class FetchedPartition:
     """One partition's part of a response."""
 
-    source: Span
+    source: OffsetRange
     data: memoryview
     had_room: bool = True
     """False if a limit on the response's size may explain that it has no batch."""
@@ -162,7 +168,7 @@ class PartitionCopy:
         return self.is_verified and not (self.has_backlog or self.problem)
 
     @property
-    def starts_too_low(self) -> bool:
+    def starts_below_source(self) -> bool:
         partition = self.partition
         if not (self.is_verified and partition.is_leader):
             return False
@@ -172,7 +178,7 @@ class PartitionCopy:
         """Join an idle period. The next request or interruption ends the period."""
         self._idle = period
 
-    def _note_idle(self, *, is_over: bool) -> None:
+    def _apply_idle_period(self, *, is_over: bool) -> None:
         """Apply the last confirmation of the idle period like a response without records."""
         if (period := self._idle) is None:
             return
@@ -183,12 +189,12 @@ class PartitionCopy:
             self._idle, period.is_over = None, True
 
     @property
-    def _span(self) -> Span:
-        return Span(self.partition.consumer_view.start_offset, self.partition.log_end_offset)
+    def _span(self) -> OffsetRange:
+        return OffsetRange(self.partition.consumer_view.start_offset, self.partition.log_end_offset)
 
     def interrupt(self, problem: str = "") -> None:
         """Drop the response that is under way, and compare with the source before the next copy."""
-        self._note_idle(is_over=True)
+        self._apply_idle_period(is_over=True)
         self._request, self.problem = None, problem
         self.cursor.on_interrupted()
 
@@ -230,7 +236,7 @@ class PartitionCopy:
 
     def request(self, source_leader_epoch: int) -> FetchPartition:
         """Return the partition's part of the next Fetch request. `is_due` must be true."""
-        self._note_idle(is_over=True)
+        self._apply_idle_period(is_over=True)
         if self._leader_epoch != self.partition.leader_epoch:
             self._leader_epoch = self.partition.leader_epoch
             self.interrupt()
@@ -241,7 +247,7 @@ class PartitionCopy:
         elif offset == copy.end - 1:
             bytes_max = self._last_batch_bytes
         else:
-            bytes_max = max(COMPARED_BYTES, self._last_batch_bytes)
+            bytes_max = max(COMPARISON_READ_BYTES, self._last_batch_bytes)
         self._request = FetchPartition(
             partition=self.partition.index,
             current_leader_epoch=source_leader_epoch,
@@ -262,7 +268,7 @@ class PartitionCopy:
             and self.may_copy()
         )
 
-    async def apply(self, request: FetchPartition, fetched: Fetched) -> None:
+    async def apply(self, request: FetchPartition, fetched: FetchedPartition) -> None:
         if not self.expects(request):
             return
         self._contact_ms = now_ms = self._clock.now_ms()
@@ -298,12 +304,12 @@ class PartitionCopy:
                 source_end = fetched.source.end
                 self.lag.note(position=self._end_offset, source_end=source_end, now_ms=now_ms)
         finally:
-            if self.starts_too_low:
+            if self.starts_below_source:
                 self._on_due(self.partition)
 
     def due_start_offset(self) -> int | None:
         """Return the offset to which the copy's start must rise to follow the source, or None."""
-        if not self.starts_too_low:
+        if not self.starts_below_source:
             return None
         partition = self.partition
         offset = min(self.cursor.deleted_below, partition.high_watermark)
@@ -311,7 +317,7 @@ class PartitionCopy:
 
     def report(self, arriving_bytes: int) -> CopyReport:
         """Report the state of the copy. Raises KAFKA_STORAGE_ERROR if the replica is offline."""
-        self._note_idle(is_over=False)
+        self._apply_idle_period(is_over=False)
         partition, source, now_ms = self.partition, self.cursor.source, self._clock.now_ms()
         contact_age_ms = None if self._contact_ms is None else now_ms - self._contact_ms
         behind_ms = now_ms - self.lag.complete_ms
@@ -348,7 +354,7 @@ class PartitionCopy:
         if has_advanced or (self.problem and not self._has_cleared_problem):
             self.problem, self._has_cleared_problem = "", not has_advanced
 
-    def _decide(self, offset: int, fetched: Fetched, now_ms: int) -> Action:
+    def _decide(self, offset: int, fetched: FetchedPartition, now_ms: int) -> Action:
         copy = self._span
         if copy.start == copy.end:
             self.lag.begin_first_pass(now_ms)
@@ -370,7 +376,7 @@ class PartitionCopy:
     async def _compare(self, request: FetchPartition, data: memoryview) -> None:
         offset, end_offset = request.fetch_offset, self._end_offset
         comparison = Comparison(end_offset, 0)
-        if local := await read_local(self.partition, offset, COMPARED_BYTES, wait_ms_max=0):
+        if local := await read_local(self.partition, offset, COMPARISON_READ_BYTES, wait_ms_max=0):
             # Any topic may have been compacted in the past, and each replica differently.
             comparison = await asyncio.to_thread(
                 compare, data, local, offset, end_offset, is_compacted=True
@@ -380,10 +386,10 @@ class PartitionCopy:
         if self.expects(request):
             self.cursor.on_compared(self._span, comparison)
 
-    async def _copy(self, request: FetchPartition, fetched: Fetched) -> None:
+    async def _copy(self, request: FetchPartition, fetched: FetchedPartition) -> None:
         data, began_offset = fetched.data, self._end_offset
         while first_offset(data) is not None and self.expects(request):
-            piece = next_piece(
+            piece = convert_batches(
                 data,
                 self._end_offset,
                 source_end=fetched.source.end,
@@ -400,13 +406,13 @@ class PartitionCopy:
 
     def _fill_gap(self, end_offset: int) -> None:
         offset, partition = self._end_offset, self.partition
-        self._append(Piece(end_offset, fill_gap(offset, end_offset, self._leader_epoch)))
+        self._append(CopiedBatches(end_offset, fill_gap(offset, end_offset, self._leader_epoch)))
         logger.info(
             "%s-%d: the source's compaction has left no batch from offset %d to its end, %d",
             *(partition.topic, partition.index, offset, end_offset),
         )
 
-    def _append(self, piece: Piece) -> None:
+    def _append(self, piece: CopiedBatches) -> None:
         config, now_ms = self.partition.usable_log.config, self._clock.now_ms()
         if (
             config.compacts
@@ -416,13 +422,13 @@ class PartitionCopy:
             raise CannotCopy(
                 f"{MISSED_DELETIONS}, and the source has compacted records after offset "
                 f"{self._end_offset}. The copy could keep deleted keys or aborted records. Accept "
-                f"that with 'ottla mirror resume NAME --topic TOPIC', or {COPY_ANEW}"
+                f"that with 'ottla mirror resume NAME --topic TOPIC', or {RECOPY_REMEDY}"
             )
-        append_copied(self.partition, piece.batches, piece.record_count)
+        append_mirrored(self.partition, piece.batches, piece.record_count)
         self._end_offset, size = piece.end_offset, len(piece.batches)
         self.cursor.on_appended(piece.end_offset, piece.source_leader_epoch)
         self.copied_bytes += size
-        if len(self._appends) == _APPENDS_KEPT:
+        if len(self._appends) == _TRACKED_APPENDS_MAX:
             size += self._appends.pop()[1]
         self._appends.append((piece.end_offset, size, now_ms))
 
@@ -440,7 +446,7 @@ async def read_local(
 
     Raises the same errors as `Partition.read`.
     """
-    found = await when_cached(
+    found = await run_lookup(
         lambda: partition.read(
             offset, bytes_max, committed_only=False, at_least_one=True, to_log_end=True
         ),
@@ -458,6 +464,6 @@ def _newest_timestamp_ms(partition: Partition) -> int:
     """Return when the source wrote the last copied record, or 0 if the log does not show it."""
     log = partition.usable_log
     for segment in reversed(log.segments):
-        if segment.size and (newest_ms := time_of(log, segment, segment.max_timestamp)):
+        if segment.size and (newest_ms := age_start_ms(log, segment, segment.max_timestamp)):
             return min(newest_ms, segment.modified_ms or newest_ms)
     return 0

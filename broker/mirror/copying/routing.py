@@ -8,7 +8,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from broker.mirror.copying.cursor import COPY_ANEW
+from broker.mirror.copying.cursor import RECOPY_REMEDY
 from broker.mirror.copying.fetcher import Fetcher, LinkLimits, Route, source_problem
 from broker.mirror.source import Source, SourceError, SourceTopics
 from ottla.core.errors import ErrorCode
@@ -38,7 +38,7 @@ class Router:
         self._fetchers: dict[int, Fetcher] = {}
         self._is_stale = asyncio.Event()
         self._confirmation: asyncio.Task[None] | None = None
-        self._doubt = ""
+        self._confirmation_error = ""
 
     def assign(self, copies: dict[PartitionCopy, bytes]) -> None:
         """Replace the partitions. `copies` maps each to its topic's id at the source, if known."""
@@ -80,7 +80,7 @@ class Router:
         if self._confirmation is None or self._confirmation.done():
             self._confirmation = asyncio.create_task(self._confirm())
         await asyncio.wait([self._confirmation], timeout=CONFIRMATION_MS_MAX / 1000)
-        return self._doubt
+        return self._confirmation_error
 
     async def _confirm(self) -> None:
         copies = [*self._copies]
@@ -88,9 +88,9 @@ class Router:
             names = {copy.partition.topic for copy in copies}
             topics = await self.source.confirmed_topics(names, retries=False)
         except SourceError as error:
-            self._doubt = error.message
+            self._confirmation_error = error.message
             return
-        self._doubt, before = "", {*self._fetchers}
+        self._confirmation_error, before = "", {*self._fetchers}
         await for_each(copies, partial(self._route, topics))
         if self._fetchers.keys() - before:
             self._is_stale.set()  # `run` starts the new fetchers
@@ -118,12 +118,12 @@ class Router:
             self._remove(copy)
             copy.stop(
                 "the topic was deleted and recreated at the source. The copy is unchanged. Fail "
-                f"over to it, or {COPY_ANEW}"
+                f"over to it, or {RECOPY_REMEDY}"
             )
         elif topic is None or index >= len(topic.partitions):
-            self._wait(copy, topics.errors.get(name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
+            self._suspend_copy(copy, topics.errors.get(name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
         elif (leader_id := topic.partitions[index].leader_id) is None:
-            self._wait(copy, ErrorCode.LEADER_NOT_AVAILABLE)
+            self._suspend_copy(copy, ErrorCode.LEADER_NOT_AVAILABLE)
         else:
             route = Route(leader_id, topic.partitions[index].leader_epoch, topic.topic_id)
             if leader_id not in self._fetchers:
@@ -136,7 +136,7 @@ class Router:
                 routes[copy] = route
                 self._fetchers[leader_id].wake()
 
-    def _wait(self, copy: PartitionCopy, code: ErrorCode) -> None:
+    def _suspend_copy(self, copy: PartitionCopy, code: ErrorCode) -> None:
         self._remove(copy)
         copy.interrupt(source_problem(code, copy.partition.topic))
         self._is_stale.set()

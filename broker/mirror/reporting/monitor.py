@@ -10,11 +10,11 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from broker.mirror import status
-from broker.mirror.calls import together
-from broker.mirror.definition import described
+from broker.mirror.calls import gather_or_cancel
+from broker.mirror.definition import describe_link
 from broker.mirror.differences import as_notes
 from broker.mirror.switches.switch_state import differences_at_failover
-from broker.mirror.syncing.rights_plan import DENIED_ONLY_HERE, stops_all_writes, write_denial
+from broker.mirror.syncing.rights_plan import DENIED_ONLY_HERE_TEXT, stops_all_writes, write_denial
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
@@ -34,18 +34,18 @@ if TYPE_CHECKING:
     from broker.mirror.calls import AdminCall
     from broker.mirror.context import MirrorContext
     from broker.mirror.copying.copier import Copier
-    from broker.mirror.switches.late_writes import LateWrites
+    from broker.mirror.switches.late_writes import LateWriteWatcher
     from broker.mirror.syncing.runner import Runners
 
 INTERVAL_MS: Final = 3_000
 IDLE_MS_PER_PARTITION: Final = 15
 IDLE_MS_MAX: Final = 15_000
 """The longest interval for a large link without lag. `status` always collects fresh data."""
-LEADER_MS_MAX: Final = 3_000
-DOUBT_MS_MAX: Final = 15_000
-_OF_LINK: Final = "status.link"
-_OF_LEADER: Final = "status.leader"
-_CONFIRM: Final = "status.confirm"
+LEADER_CALL_MS_MAX: Final = 3_000
+UNHEALTHY_GRACE_MS: Final = 15_000
+_LINK_STATUS_CALL: Final = "status.link"
+_LEADER_STATUS_CALL: Final = "status.leader"
+_CONFIRM_CALL: Final = "status.confirm"
 
 
 class Monitor:
@@ -56,7 +56,7 @@ class Monitor:
         context: MirrorContext,
         copier: Copier,
         runners: Runners,
-        late_writes: LateWrites,
+        late_writes: LateWriteWatcher,
     ) -> None:
         self._context = context
         self._copier = copier
@@ -66,9 +66,11 @@ class Monitor:
         """The latest status of each link that this broker runs, without its clients."""
         self._problems: dict[str, list[Problem]] = {}
         context.actions[Action.STATUS] = lambda call: run_coroutine(self._respond(call))
-        context.serve(_OF_LINK, lambda name: run_coroutine(self._with_clients(name)))
-        context.serve(_OF_LEADER, lambda name: run_coroutine(self._of_leader(name)))
-        context.serve(_CONFIRM, lambda name: run_coroutine(self._confirm(name)))
+        context.serve(
+            _LINK_STATUS_CALL, lambda name: run_coroutine(self._status_with_clients(name))
+        )
+        context.serve(_LEADER_STATUS_CALL, lambda name: run_coroutine(self._leader_statuses(name)))
+        context.serve(_CONFIRM_CALL, lambda name: run_coroutine(self._confirm(name)))
 
     def problems(self) -> Iterator[Problem]:
         for name, problems in self._problems.items():
@@ -81,21 +83,21 @@ class Monitor:
         healthy_ms = run_ms = clock.now_ms()
         try:
             while True:
-                is_lasting = clock.now_ms() - healthy_ms > DOUBT_MS_MAX
+                is_lasting = clock.now_ms() - healthy_ms > UNHEALTHY_GRACE_MS
                 try:
                     found = self.latest[name] = await run_coroutine(self._collect(name))
-                    if not (found.problems or status.doubtful_topics(found)):
-                        healthy_ms = clock.now_ms() + _rest_ms(found) - INTERVAL_MS
+                    if not (found.problems or status.unhealthy_topics(found)):
+                        healthy_ms = clock.now_ms() + _collect_interval_ms(found) - INTERVAL_MS
                     if not found.is_syncing:
                         run_ms = clock.now_ms()
                     error = self._runners.of(name).error
-                    self._problems[name] = [*status.problems_of(found, error, is_lasting)]
+                    self._problems[name] = [*status.link_problems(found, error, is_lasting)]
                     self._problems[name] += self._denied_writes(found)
                 except ProtocolError:  # the link starts or ends, or its runner has failed
                     self.latest.pop(name, None)
-                    if clock.now_ms() - run_ms > DOUBT_MS_MAX:
-                        self._problems[name] = [status.not_running(name)]
-                await asyncio.sleep(_rest_ms(self.latest.get(name)) / 1000)
+                    if clock.now_ms() - run_ms > UNHEALTHY_GRACE_MS:
+                        self._problems[name] = [status.not_running_problem(name)]
+                await asyncio.sleep(_collect_interval_ms(self.latest.get(name)) / 1000)
         finally:
             self.latest.pop(name, None)
             self._problems.pop(name, None)
@@ -108,7 +110,7 @@ class Monitor:
         denied_locally = {
             name
             for difference in found.differences
-            if difference.text.startswith(DENIED_ONLY_HERE)
+            if difference.text.startswith(DENIED_ONLY_HERE_TEXT)
             for name in difference.names
         }
         if not denied_locally and (found.link.syncs_rights or not self._context.has_authorizer):
@@ -124,16 +126,18 @@ class Monitor:
     async def _respond(self, call: AdminCall) -> LinkStatus:
         wanted = call.arguments(Selection)
         self._context.link(wanted.name)
-        parsed = await self._context.call_runner(_OF_LINK, wanted.name)
-        topics = _decoded(parsed.pop("topics"))
-        found = status.shown_to(call, replace(from_json(LinkStatus, parsed), topics=topics))
+        parsed = await self._context.call_runner(_LINK_STATUS_CALL, wanted.name)
+        topics = _decode_topic_statuses(parsed.pop("topics"))
+        found = status.visible_status(call, replace(from_json(LinkStatus, parsed), topics=topics))
         if not (names := set(wanted.topics)):
             return found
         if unknown := names - {topic.name for topic in found.topics}:
             raise no_such_topic(wanted.name, min(unknown))
         selected = tuple(topic for topic in found.topics if topic.name in names)
         differences = tuple(
-            difference for difference in found.differences if status.concerns(difference, names)
+            difference
+            for difference in found.differences
+            if status.concerns_topics(difference, names)
         )
         clients = found.clients
         if clients:
@@ -142,7 +146,7 @@ class Monitor:
             )
         return replace(found, topics=selected, differences=differences, clients=clients)
 
-    async def _with_clients(self, name: str) -> LinkStatus:
+    async def _status_with_clients(self, name: str) -> LinkStatus:
         clients = await self._runners.of(name).clients()
         late = [
             Difference(kind=LINK, severity=PROBLEM, text=problem.cause, remedy=problem.remedy)
@@ -163,7 +167,9 @@ class Monitor:
         """
         found = await self._collect(name)
         return [
-            difference for difference in found.differences if status.concerns(difference, topics)
+            difference
+            for difference in found.differences
+            if status.concerns_topics(difference, topics)
         ]
 
     async def _collect(
@@ -179,18 +185,22 @@ class Monitor:
             doubt = ""
             if confirms:
                 with contextlib.suppress(ProtocolError):  # Ottla 0.5 does not know the call
-                    doubt = await context.call(broker_id, _CONFIRM, name, LEADER_MS_MAX)
+                    doubt = await context.call(broker_id, _CONFIRM_CALL, name, LEADER_CALL_MS_MAX)
             try:
-                found = _decoded(await context.call(broker_id, _OF_LEADER, name, LEADER_MS_MAX))
+                found = _decode_topic_statuses(
+                    await context.call(broker_id, _LEADER_STATUS_CALL, name, LEADER_CALL_MS_MAX)
+                )
             except ProtocolError:  # the lag of its partitions is then unknown
                 return []
             return (
-                [status.in_doubt(topic_status, doubt) for topic_status in found] if doubt else found
+                [status.with_unknown_lag(topic_status, doubt) for topic_status in found]
+                if doubt
+                else found
             )
 
         live = [i for i, broker in context.state.brokers.items() if not broker.fenced]
         parts = defaultdict(list)
-        for reported in await together(*map(fetch_from_broker, live)):
+        for reported in await gather_or_cancel(*map(fetch_from_broker, live)):
             for part in reported:
                 parts[part.name].append(part)
         link, runner, topics = context.link(name), self._runners.of(name), []
@@ -203,10 +213,10 @@ class Monitor:
                     reason=copy.reason or runner.topic_errors.get(topic.name, ""),
                 )
                 topics.append(
-                    status.of_topic(stored, parts[topic.name], name, is_paused=link.is_paused)
+                    status.topic_status(stored, parts[topic.name], name, is_paused=link.is_paused)
                 )
         found = LinkStatus(
-            link=described(link),
+            link=describe_link(link),
             topics=tuple(sorted(topics, key=lambda topic_status: topic_status.name)),
             skipped_topics=tuple(sorted(runner.skipped)),
             is_syncing=runner.is_syncing,
@@ -215,20 +225,20 @@ class Monitor:
         return status.with_differences(found, link_differences, context.schemas_topic)
 
     async def _confirm(self, name: str) -> str:
-        parts = await self._of_leader(name)
+        parts = await self._leader_statuses(name)
         if all(part.lag_records is None or part.is_first_copy for part in parts):
             return ""  # nobody could mistake these copies for complete
         return await self._copier.confirm(name)
 
-    async def _of_leader(self, name: str) -> list[TopicStatus]:
+    async def _leader_statuses(self, name: str) -> list[TopicStatus]:
         parts = defaultdict(list)
         for report in paced(self._copier.reports(name)):
             if (copy := self._context.state.mirrored_topics.get(report.topic_id)) is not None:
-                parts[report.topic].append(status.of_partition(report, copy.since_timestamp_ms))
-        return [status.summed(topic_parts) for topic_parts in paced(parts.values())]
+                parts[report.topic].append(status.partition_status(report, copy.since_timestamp_ms))
+        return [status.sum_statuses(topic_parts) for topic_parts in paced(parts.values())]
 
 
-def _rest_ms(found: LinkStatus | None) -> int:
+def _collect_interval_ms(found: LinkStatus | None) -> int:
     if found is None or found.problems or not found.has_caught_up(0):
         return INTERVAL_MS
     count = sum(topic.partition_count for topic in found.topics)
@@ -243,5 +253,5 @@ def no_such_topic(link: str, topic: str) -> ProtocolError:
     )
 
 
-def _decoded(parsed: Sequence[Any]) -> tuple[TopicStatus, ...]:
+def _decode_topic_statuses(parsed: Sequence[Any]) -> tuple[TopicStatus, ...]:
     return tuple(from_json(TopicStatus, item) for item in paced(parsed))

@@ -11,15 +11,19 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from broker.archive.notes import Notes, listed
+from broker.archive.notes import Notes, join_names
 from broker.coordinators.groups.requests import FetchRequest as OffsetsRequest
 from broker.mirror.long_calls import long_action
 from broker.mirror.reporting.monitor import no_such_topic
-from broker.mirror.reporting.verify_records import Range, compare_records
+from broker.mirror.reporting.verify_records import PartitionComparison, compare_records
 from broker.mirror.source import Source, SourceError
 from broker.mirror.syncing import topics
-from broker.mirror.syncing.preview import compare_clients
-from broker.mirror.syncing.source_groups import note_hidden_groups, read_groups, why_forbidden
+from broker.mirror.syncing.preview import compare_client_settings
+from broker.mirror.syncing.source_groups import (
+    forbidden_group_text,
+    hidden_groups_notes,
+    read_groups,
+)
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
 from controller.metadata.state import TOPIC
 from ottla.client.connections.leaders import TopicPartition
@@ -47,8 +51,8 @@ CALLS_MAX: Final = 2
 GROUPS_AT_ONCE: Final = 50
 GROUP_ROUND_SECONDS: Final = 2.0
 """The link usually copies a commit within this time."""
-_GROUPS: Final = "verify.groups"
-_OFFSETS: Final = "verify.offsets"
+_GROUPS_CALL: Final = "verify.groups"
+_OFFSETS_CALL: Final = "verify.offsets"
 
 
 class Verifier:
@@ -62,16 +66,16 @@ class Verifier:
         )
         context.actions[Action.VERIFY_RECORDS] = long_action(self._compare_range, RecordRange)
         context.actions[Action.VERIFY_RANGES] = long_action(self._compare_ranges, RecordRanges)
-        context.serve(_GROUPS, self._groups)
-        context.serve(_OFFSETS, self._of_group)
+        context.serve(_GROUPS_CALL, self._list_groups)
+        context.serve(_OFFSETS_CALL, self._group_offsets)
 
     @contextlib.asynccontextmanager
-    async def _opened(self, link: MirrorLink) -> AsyncIterator[Source]:
+    async def _open_source(self, link: MirrorLink) -> AsyncIterator[Source]:
         async with self._calls:
             with contextlib.closing(Source(link)) as source:
                 yield source
 
-    def _copy(self, link: MirrorLink, name: str) -> MirroredTopic:
+    def _mirrored_topic(self, link: MirrorLink, name: str) -> MirroredTopic:
         state = self._context.state
         copy = state.mirrored_topics.get(state.topic_ids[name]) if name in state.topic_ids else None
         if copy is None or copy.link != link.name:
@@ -91,10 +95,10 @@ class Verifier:
     ) -> list[RecordComparison]:
         link, ranges = self._context.link(name), []
         for part in parts:
-            is_promoted = self._copy(link, part.topic).state is MirrorState.PROMOTED
+            is_promoted = self._mirrored_topic(link, part.topic).state is MirrorState.PROMOTED
             partition = self._context.replicas.partition(part.topic, part.partition)
-            ranges.append(Range(partition, part, is_promoted=is_promoted))
-        async with self._opened(link) as source:
+            ranges.append(PartitionComparison(partition, part, is_promoted=is_promoted))
+        async with self._open_source(link) as source:
             return await compare_records(source, ranges, link.bytes_per_second, self._context.clock)
 
     async def _compare(self, call: AdminCall) -> Comparison:
@@ -102,13 +106,13 @@ class Verifier:
         link, notes = self._context.link(wanted.name), Notes()
         differences: list[str] = []
         keys: list[TopicPartition] = []
-        async with self._opened(link) as source:
+        async with self._open_source(link) as source:
             source_topics = (await source.confirmed_topics(wanted.topics or None)).found
             if not wanted.topics:
-                return await self._compare_lists(link, source)
+                return await self._compare_topic_lists(link, source)
             settings = await source.call(topics.read_settings, [*source_topics])
             for name in paced(wanted.topics):
-                copy = self._copy(link, name)
+                copy = self._mirrored_topic(link, name)
                 if name not in source_topics or topics.is_recreated(copy, source_topics[name]):
                     differences.append(f"{name}: the source has deleted it, or hides it")
                     continue
@@ -139,7 +143,7 @@ class Verifier:
             notes=(*notes.sentences(), *groups.notes),
         )
 
-    async def _compare_lists(self, link: MirrorLink, source: Source) -> Comparison:
+    async def _compare_topic_lists(self, link: MirrorLink, source: Source) -> Comparison:
         found = await topics.TopicSync(self._context).list_topics(link, source)
         state = self._context.state
         selected = {
@@ -156,7 +160,9 @@ class Verifier:
             f"{name}: the link selects it, but has no copy" for name in sorted(selected - copies)
         ]
         others = (
-            [] if link.is_promoted else await compare_clients(self._context, link, source, copies)
+            []
+            if link.is_promoted
+            else await compare_client_settings(self._context, link, source, copies)
         )
         return Comparison(
             differences=(
@@ -205,13 +211,17 @@ class Verifier:
         An offset that differs is read again, to find out whether its group is still consuming.
         """
         names = {name for name, _ in keys}
-        promoted = {name for name in names if self._copy(link, name).state is MirrorState.PROMOTED}
-        first, local_offsets, forbidden = await self._both_sides(link, source, keys)
+        promoted = {
+            name for name in names if self._mirrored_topic(link, name).state is MirrorState.PROMOTED
+        }
+        first, local_offsets, forbidden = await self._read_both_clusters_offsets(link, source, keys)
         unequal = [key for key in first if local_offsets.get(key) != first[key]]
         equal, source_offsets = len(first) - len(unequal), first
         if unequal:
             await asyncio.sleep(GROUP_ROUND_SECONDS)
-            source_offsets, local_offsets, forbidden = await self._both_sides(link, source, keys)
+            source_offsets, local_offsets, forbidden = await self._read_both_clusters_offsets(
+                link, source, keys
+            )
         moving, differences = set(), {}
         for key in paced(filter(source_offsets.__contains__, unequal)):
             group_id, topic, index = key
@@ -232,12 +242,12 @@ class Verifier:
                     f"{topic}-{index}: the offset of group '{group_id}' is {source_offset} "
                     f"at the source, and {'missing' if local_offset is None else local_offset} here"
                 )
-        notes = await source.call(note_hidden_groups)
+        notes = await source.call(hidden_groups_notes)
         may_hide = bool(notes)
         if moving:
             notes.append(
                 "These groups are consuming at the source, or have read further here: "
-                f"{listed(sorted(moving))}."
+                f"{join_names(sorted(moving))}."
             )
         copies = names - promoted
         unpaired = {
@@ -249,15 +259,15 @@ class Verifier:
         if extra := unpaired - hidden - forbidden:
             notes.append(
                 "These groups have offsets here that the link excludes, or that the source lacks: "
-                f"{listed(sorted(extra))}. Delete a group here if it must not continue from them."
+                f"{join_names(sorted(extra))}. Delete a group here if it must not continue from them."
             )
         return Comparison(
             equal_group_offsets=equal,
-            differences=(*differences.values(), *map(why_forbidden, sorted(forbidden))),
+            differences=(*differences.values(), *map(forbidden_group_text, sorted(forbidden))),
             notes=tuple(notes),
         )
 
-    async def _both_sides(
+    async def _read_both_clusters_offsets(
         self, link: MirrorLink, source: Source, keys: list[TopicPartition]
     ) -> tuple[Offsets, Offsets, set[str]]:
         """Return the source's offsets, this cluster's offsets, and the forbidden groups.
@@ -266,7 +276,7 @@ class Verifier:
         """
         context, names = self._context, {name for name, _ in keys}
         found = await source.call(read_groups, link.selects_group, names.__contains__)
-        if failures := {*found.faults}.difference(map(why_forbidden, found.forbidden)):
+        if failures := {*found.faults}.difference(map(forbidden_group_text, found.forbidden)):
             raise SourceError(ErrorCode.COORDINATOR_NOT_AVAILABLE, min(failures))
         ends = await source.offsets(keys)
         source_offsets: Offsets = {}
@@ -276,7 +286,7 @@ class Verifier:
                 source_offsets[group_id, key[0], key[1]] = min(commits[key][0], ends[key])
         are_shares: dict[str, bool] = {}
         for broker_id in [i for i, broker in context.state.brokers.items() if broker.active]:
-            are_shares |= await context.call(broker_id, _GROUPS)
+            are_shares |= await context.call(broker_id, _GROUPS_CALL)
         are_shares |= {group_id: group_id in found.shares for group_id in found.offsets}
 
         async def read(group_id: str) -> None:
@@ -284,7 +294,9 @@ class Verifier:
                 return
             if owner.leader_id is None:
                 raise ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "a coordinator is down")
-            rows = await context.call(owner.leader_id, _OFFSETS, (group_id, are_shares[group_id]))
+            rows = await context.call(
+                owner.leader_id, _OFFSETS_CALL, (group_id, are_shares[group_id])
+            )
             local_offsets.update(
                 {(group_id, topic, index): offset for topic, index, offset in rows}
             )
@@ -294,12 +306,12 @@ class Verifier:
             await asyncio.gather(*map(read, group_ids[start : start + GROUPS_AT_ONCE]))
         return source_offsets, local_offsets, found.forbidden
 
-    async def _groups(self, _: Any) -> dict[str, bool]:
+    async def _list_groups(self, _: Any) -> dict[str, bool]:
         """Return for each group of this coordinator whether it is a share group."""
         groups = await self._context.groups.list_groups()
         return {group.group_id: group.protocol_type == "share" for group in groups}
 
-    async def _of_group(self, arguments: Any) -> list[tuple[str, int, int]]:
+    async def _group_offsets(self, arguments: Any) -> list[tuple[str, int, int]]:
         """Return a group's offsets as (topic, partition, offset).
 
         Runs on the group's coordinator.

@@ -31,13 +31,13 @@ if TYPE_CHECKING:
     from broker.replication.partition import Partition
     from ottla.client.connections.cluster import Cluster
 
-STEP_MS: Final = 3_000
+CALL_DURATION_MS: Final = 3_000
 READ_BYTES: Final = 1 << 20
 """The most bytes that one round trip reads from each broker of the source."""
 THROTTLE_SECONDS_MAX: Final = 10.0
 
 
-class Range:
+class PartitionComparison:
     """The comparison of one partition. A promoted topic has its own start and end."""
 
     def __init__(self, partition: Partition, part: RecordRange, *, is_promoted: bool) -> None:
@@ -48,8 +48,8 @@ class Range:
         self._partition = partition
         self._is_promoted = is_promoted
         # The copy's bounds follow the source's, so they are read first.
-        self._own = range(partition.consumer_view.start_offset, partition.high_watermark)
-        self._end = min(part.end_offset, self._own.stop)
+        self._local_offsets = range(partition.consumer_view.start_offset, partition.high_watermark)
+        self._end = min(part.end_offset, self._local_offsets.stop)
 
     @property
     def is_open(self) -> bool:
@@ -58,7 +58,7 @@ class Range:
     def begin(self, source_start: int, source_end: int) -> None:
         offset, local_offsets, difference = (
             max(self.result.next_offset, source_start),
-            self._own,
+            self._local_offsets,
             "",
         )
         if self._is_promoted:
@@ -84,7 +84,7 @@ class Range:
         if source_data is not None and (local_data := await self._read(offset, size)) is not None:
             is_compacted = self._partition.usable_log.config.compacts
             step = await asyncio.to_thread(
-                _compared, source_data, local_data, offset, self._end, is_compacted
+                _compare_reads, source_data, local_data, offset, self._end, is_compacted
             )
             self.result = replace(
                 step,
@@ -104,7 +104,7 @@ class Range:
 
 
 async def compare_records(
-    source: Source, ranges: Sequence[Range], bytes_per_second: int, clock: Clock
+    source: Source, ranges: Sequence[PartitionComparison], bytes_per_second: int, clock: Clock
 ) -> list[RecordComparison]:
     """Compare the ranges with the source for about STEP_MS. Raises ProtocolError."""
     by_key = {record_range.key: record_range for record_range in ranges}
@@ -112,7 +112,10 @@ async def compare_records(
     ends = await source.offsets(by_key)
     for key, record_range in by_key.items():
         record_range.begin(starts[key], ends[key])
-    size, until_ms = min(READ_BYTES, bytes_per_second or READ_BYTES), clock.now_ms() + STEP_MS
+    size, until_ms = (
+        min(READ_BYTES, bytes_per_second or READ_BYTES),
+        clock.now_ms() + CALL_DURATION_MS,
+    )
     while offsets := {
         key: record_range.result.next_offset
         for key, record_range in by_key.items()
@@ -129,7 +132,7 @@ async def compare_records(
     return [record_range.result for record_range in ranges]
 
 
-def _compared(
+def _compare_reads(
     source_data: bytes, local_data: bytes, offset: int, end: int, is_compacted: bool
 ) -> RecordComparison:
     """Compare one read of each side.

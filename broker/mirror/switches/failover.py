@@ -14,18 +14,25 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from broker.mirror.source import Source, SourceError
-from broker.mirror.switches.late_writes import read_logs
+from broker.mirror.switches.late_writes import read_offset_ranges
 from broker.mirror.switches.switch_state import (
-    NOTE,
-    cause_of,
-    chosen,
-    in_state,
-    note_of,
-    noted,
-    store,
-    switched,
+    PROMOTION_NOTE,
+    promoted_link,
+    read_promotion_note,
+    select_topics,
+    stop_cause,
+    store_switch_state,
+    topics_in_state,
+    with_promotion_note,
 )
-from broker.mirror.switches.tails import PRODUCERS_MAX, Faults, Tail, Tails, sentences, uncommitted
+from broker.mirror.switches.tails import (
+    PRODUCERS_MAX,
+    Faults,
+    LogTail,
+    LogTailReader,
+    fault_sentences,
+    uncommitted_fault,
+)
 from broker.mirror.syncing.topics import local_defaults
 from controller.metadata.mirror_state import MirroredTopic, MirrorState
 from controller.metadata.state import TOPIC
@@ -39,12 +46,12 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
 
-SOURCE_MS_MAX: Final = 3_000
+SOURCE_WAIT_MS_MAX: Final = 3_000
 """The wait for the source. It allows a distant login, but a lost source must not delay a failover
 for long.
 """
-LEADERS_MS_MAX: Final = 10_000
-MARKERS_MS: Final = 60_000
+LEADER_WAIT_MS_MAX: Final = 10_000
+MARKER_SPREAD_MS: Final = 60_000
 """A source may write the markers of one transaction this far apart, as during an election."""
 
 
@@ -53,7 +60,9 @@ class Failover:
     repeated.
     """
 
-    def __init__(self, context: MirrorContext, tails: Tails, request: SwitchRequest) -> None:
+    def __init__(
+        self, context: MirrorContext, tails: LogTailReader, request: SwitchRequest
+    ) -> None:
         self._context = context
         self._tails = tails
         self._request = request
@@ -63,52 +72,60 @@ class Failover:
         self, source: Source, differences: Sequence[Difference], *, is_trial: bool
     ) -> SwitchReport:
         context, request = self._context, self._request
-        notes = await self._ask_source(source)
+        notes = await self._read_source_ends(source)
         if is_trial:
-            unfinished = self._begun() | self._unfinished()
-            measured, faults = await self._measured(unfinished, 0, is_final=False)
-            topics = tuple(map(note_of, measured.values()))
-            return SwitchReport(topics=topics, obstacles=tuple(sentences(faults)), notes=notes)
-        link = None if request.topics else switched(context.link(request.name), differences)
-        await store(context, self._begun().values(), link=link)
-        obstacles = sentences(await self.finish(LEADERS_MS_MAX))
-        if waiting := [*self._unfinished()]:
+            unfinished = self._initial_states() | self._unfinished_topics()
+            measured, faults = await self._measure_ends(unfinished, 0, is_final=False)
+            topics = tuple(map(read_promotion_note, measured.values()))
+            return SwitchReport(
+                topics=topics, obstacles=tuple(fault_sentences(faults)), notes=notes
+            )
+        link = None if request.topics else promoted_link(context.link(request.name), differences)
+        await store_switch_state(context, self._initial_states().values(), link=link)
+        obstacles = fault_sentences(await self.finish(LEADER_WAIT_MS_MAX))
+        if waiting := [*self._unfinished_topics()]:
             obstacles.append(f"the cluster opens {named('topic', waiting)} as soon as it can")
         return SwitchReport(obstacles=tuple(obstacles), notes=notes)
 
     async def finish(self, wait_ms: int) -> Faults:
         """Continue from the stored state. Return what the remaining topics wait for."""
         context = self._context
-        if not (unfinished := self._unfinished()):
+        if not (unfinished := self._unfinished_topics()):
             return {}
-        measured, faults = await self._measured(unfinished, wait_ms, is_final=True)
+        measured, faults = await self._measure_ends(unfinished, wait_ms, is_final=True)
         changed = [topic for name, topic in measured.items() if topic != unfinished[name]]
         retained = [
             topic.topic_id
             for topic in paced(changed)
-            if note_of(topic).former_retention_ms is not None
+            if read_promotion_note(topic).former_retention_ms is not None
         ]
-        await store(context, changed, retained=retained)
-        ready = {name: topic for name, topic in self._unfinished().items() if name in measured}
+        await store_switch_state(context, changed, retained=retained)
+        ready = {
+            name: topic for name, topic in self._unfinished_topics().items() if name in measured
+        }
         _, abort_faults = await self._tails.wait(
-            self._request.name, ready, unaborted, wait_ms, aborting=ready.values()
+            self._request.name, ready, open_transaction_fault, wait_ms, aborting=ready.values()
         )
         done = ready.keys() - {name for name, _ in abort_faults}
-        await store(context, (replace(ready[name], state=MirrorState.PROMOTED) for name in done))
+        await store_switch_state(
+            context, (replace(ready[name], state=MirrorState.PROMOTED) for name in done)
+        )
         return faults | abort_faults
 
     def _topics(self, *states: MirrorState) -> dict[str, MirroredTopic]:
         request = self._request
-        return in_state(chosen(self._context.state, request.name, request.topics), *states)
+        return topics_in_state(
+            select_topics(self._context.state, request.name, request.topics), *states
+        )
 
-    def _unfinished(self) -> dict[str, MirroredTopic]:
+    def _unfinished_topics(self) -> dict[str, MirroredTopic]:
         return {
             n: topic
             for n, topic in self._topics(MirrorState.PROMOTING).items()
-            if NOTE in topic.notes
+            if PROMOTION_NOTE in topic.notes
         }
 
-    def _begun(self) -> dict[str, MirroredTopic]:
+    def _initial_states(self) -> dict[str, MirroredTopic]:
         """Return the first state to store for each topic whose failover has not begun."""
         begun = {}
         for name, topic in paced(self._topics(MirrorState.MIRRORING, MirrorState.STOPPED).items()):
@@ -116,50 +133,54 @@ class Failover:
                 name=name,
                 source_topic_id=topic.source_topic_id.hex(),
                 is_failover=True,
-                stop_reason=cause_of(topic),
+                stop_reason=stop_cause(topic),
             )
-            begun[name] = noted(topic, MirrorState.PROMOTING, note)
+            begun[name] = with_promotion_note(topic, MirrorState.PROMOTING, note)
         return begun
 
-    async def _ask_source(self, source: Source) -> tuple[str, ...]:
+    async def _read_source_ends(self, source: Source) -> tuple[str, ...]:
         """Read the source's end offsets for a more exact report, if it responds. Returns notes."""
         with contextlib.suppress(SourceError, TimeoutError):
-            async with asyncio.timeout(SOURCE_MS_MAX / 1000):
-                _, logs = await source.call(read_logs, [*self._topics(*MirrorState)])
+            async with asyncio.timeout(SOURCE_WAIT_MS_MAX / 1000):
+                _, logs = await source.call(read_offset_ranges, [*self._topics(*MirrorState)])
             self._source_ends = {key: log.stop for key, log in logs.items()}
         if not self._source_ends:
             return ()
         return ("The source still responds. Stop its clients, or both clusters accept writes.",)
 
-    async def _measured(
+    async def _measure_ends(
         self, topics: Mapping[str, MirroredTopic], wait_ms: int, *, is_final: bool
     ) -> tuple[dict[str, MirroredTopic], Faults]:
         """Return the topics whose ends are known, with the ends in their notes, and the faults."""
         measured = {
-            name: topic for name, topic in paced(topics.items()) if note_of(topic).end_offsets
+            name: topic
+            for name, topic in paced(topics.items())
+            if read_promotion_note(topic).end_offsets
         }
         names = topics.keys() - measured.keys()
-        fault_of = uncommitted if is_final else lambda tail: ""
+        fault_of = uncommitted_fault if is_final else lambda tail: ""
         tails, faults = await self._tails.wait(self._request.name, names, fault_of, wait_ms)
-        by_topic: dict[str, list[Tail]] = defaultdict(list)
+        by_topic: dict[str, list[LogTail]] = defaultdict(list)
         for key, tail in paced(sorted(tails.items())):
             source_end = self._source_ends.get(key, tail.source_end_offset)
             by_topic[tail.topic].append(replace(tail, source_end_offset=source_end))
-        has_all = not faults and len(names) == len(chosen(self._context.state, self._request.name))
-        doubtful_ms = _complete_ms(tails.values()) - MARKERS_MS if has_all else 0
+        has_all = not faults and len(names) == len(
+            select_topics(self._context.state, self._request.name)
+        )
+        doubtful_ms = _complete_timestamp_ms(tails.values()) - MARKER_SPREAD_MS if has_all else 0
         context = self._context
         defaults, timestamp_ms = local_defaults(context), context.clock.timestamp_ms()
         for name in paced(names - {name for name, _ in faults}):
-            note = with_tails(note_of(topics[name]), by_topic[name], doubtful_ms)
+            note = with_tails(read_promotion_note(topics[name]), by_topic[name], doubtful_ms)
             topic_configs = context.state.configs.get((TOPIC, name), {})
             config = LogConfig.from_topic_configs({**defaults, **topic_configs})
             if _is_outdated(note, by_topic[name], config, timestamp_ms):
                 note = replace(note, former_retention_ms=config.retention_ms)
-            measured[name] = noted(topics[name], MirrorState.PROMOTING, note)
+            measured[name] = with_promotion_note(topics[name], MirrorState.PROMOTING, note)
         return measured, faults
 
 
-def with_tails(note: PromotedTopic, tails: Sequence[Tail], doubtful_ms: int) -> PromotedTopic:
+def with_tails(note: PromotedTopic, tails: Sequence[LogTail], doubtful_ms: int) -> PromotedTopic:
     """Return the note with the ends and the transactions of the topic's partitions.
 
     A transaction that ended after `doubtful_ms` may have parts that never arrived.
@@ -170,20 +191,20 @@ def with_tails(note: PromotedTopic, tails: Sequence[Tail], doubtful_ms: int) -> 
         note,
         end_offsets=tuple(tail.end_offset for tail in tails),
         source_end_offsets=tuple(tail.source_end_offset for tail in tails),
-        complete_timestamp_ms=_complete_ms(tails) or None,
+        complete_timestamp_ms=_complete_timestamp_ms(tails) or None,
         aborted_count=sum(tail.open_count for tail in tails),
         aborted=tuple(transaction for tail in tails for transaction in tail.open)[:PRODUCERS_MAX],
         doubtful_producer_ids=tuple(doubtful)[:PRODUCERS_MAX],
     )
 
 
-def unaborted(tail: Tail) -> str:
+def open_transaction_fault(tail: LogTail) -> str:
     """Return why the log is not final: an open transaction or uncommitted records, or ""."""
-    return "a transaction is still open" if tail.open_count else uncommitted(tail)
+    return "a transaction is still open" if tail.open_count else uncommitted_fault(tail)
 
 
 def _is_outdated(
-    note: PromotedTopic, tails: Sequence[Tail], config: LogConfig, timestamp_ms: int
+    note: PromotedTopic, tails: Sequence[LogTail], config: LogConfig, timestamp_ms: int
 ) -> bool:
     """Return whether the copy has stopped, or has been behind for half of its retention.
 
@@ -196,5 +217,5 @@ def _is_outdated(
     return bool(note.stop_reason) or timestamp_ms - max(times) > config.retention_ms / 2
 
 
-def _complete_ms(tails: Collection[Tail]) -> int:
+def _complete_timestamp_ms(tails: Collection[LogTail]) -> int:
     return min((tail.complete_timestamp_ms for tail in tails), default=0)

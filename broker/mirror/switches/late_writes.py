@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.mirror.differences import exclusion_step
 from broker.mirror.source import Source, SourceError, SourceTopics, read_topics
-from broker.mirror.switches.switch_state import chosen, promoted
+from broker.mirror.switches.switch_state import promoted_topics, select_topics
 from broker.mirror.syncing.hidden import is_ottla
 from broker.mirror.syncing.topics import is_selected
 from controller.metadata.mirror_state import MirrorLink
@@ -40,7 +40,7 @@ INTERVAL_MS: Final = 3_000
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class SourceFinding:
     """The result of one check of a link's source after a promotion, failover or reversal."""
 
     late_records: Mapping[str, int] = field(default_factory=dict)
@@ -56,19 +56,19 @@ class Finding:
     """The topics with records that a promoted link selects, and that have no copy."""
 
 
-class LateWrites:
+class LateWriteWatcher:
     """Checks the source of each switched link periodically, and reports problems."""
 
     def __init__(self, context: MirrorContext) -> None:
         self._context = context
-        self._findings: dict[str, Finding] = {}
+        self._findings: dict[str, SourceFinding] = {}
 
     def is_reversed(self, name: str) -> bool:
-        return self._findings.get(name, Finding()).is_reversed
+        return self._findings.get(name, SourceFinding()).is_reversed
 
     def problems(self, name: str) -> Iterator[Problem]:
         """Yield the link's problems after a switch. Only the runner of the link knows them."""
-        found = self._findings.get(name, Finding())
+        found = self._findings.get(name, SourceFinding())
         if found.is_circular:
             yield Problem.with_steps(
                 ProblemKind.MIRROR_STOPPED,
@@ -119,18 +119,25 @@ class LateWrites:
             while (link := context.state.mirror_links.get(name)) is not None:
                 with contextlib.closing(Source(link)) as source:
                     while context.state.mirror_links.get(name) == link:
-                        await self._look(link, source)
+                        await self._check_source(link, source)
                         await asyncio.sleep(INTERVAL_MS / 1000)
         finally:
             self._findings.pop(name, None)
 
-    async def _look(self, link: MirrorLink, source: Source) -> None:
-        topics = await Work(lambda: promoted(chosen(self._context.state, link.name)))
-        before, cluster_id = self._findings.get(link.name, Finding()), self._context.cluster_id
+    async def _check_source(self, link: MirrorLink, source: Source) -> None:
+        topics = await Work(lambda: promoted_topics(select_topics(self._context.state, link.name)))
+        before, cluster_id = (
+            self._findings.get(link.name, SourceFinding()),
+            self._context.cluster_id,
+        )
         try:
-            found = await source.call(_find, link, topics, cluster_id) if topics else Finding()
+            found = (
+                await source.call(_inspect_source, link, topics, cluster_id)
+                if topics
+                else SourceFinding()
+            )
             if link.is_promoted and not (found.is_reversed or found.is_overtaken):
-                found = replace(found, uncopied=await self._uncopied(link, source))
+                found = replace(found, uncopied=await self._uncopied_topics(link, source))
             elif link.generation and not link.is_promoted:
                 found = replace(found, is_circular=await self._is_circular(link, source))
         except SourceError:
@@ -153,7 +160,7 @@ class LateWrites:
             return False
         return _is_rolled_back(other, link, self._context.cluster_id)
 
-    async def _uncopied(self, link: MirrorLink, source: Source) -> frozenset[str]:
+    async def _uncopied_topics(self, link: MirrorLink, source: Source) -> frozenset[str]:
         listed, state = await source.topics(), self._context.state
         names = [
             name
@@ -161,11 +168,11 @@ class LateWrites:
             if state.topic_ids.get(name) not in state.mirrored_topics
             and is_selected(self._context, link, topic)
         ]
-        logs = (await source.call(read_logs, names))[1] if names else {}
+        logs = (await source.call(read_offset_ranges, names))[1] if names else {}
         return frozenset(name for (name, _), log in logs.items() if log)
 
 
-def read_logs(
+def read_offset_ranges(
     cluster: Cluster, names: Collection[str]
 ) -> tuple[SourceTopics, dict[TopicPartition, range]]:
     """Return the topics, and the offset ranges of the partitions whose leaders respond."""
@@ -210,12 +217,12 @@ def _is_rolled_back(other: LinkPromotion, link: MirrorLink, cluster_id: str) -> 
     )
 
 
-def _find(
+def _inspect_source(
     cluster: Cluster, link: MirrorLink, topics: Sequence[PromotedTopic], cluster_id: str
-) -> Finding:
-    listed, logs = read_logs(cluster, [topic.name for topic in topics])
+) -> SourceFinding:
+    listed, logs = read_offset_ranges(cluster, [topic.name for topic in topics])
     if not listed.found:
-        return Finding()
+        return SourceFinding()
     # Check this after reading the logs, because the logs of a source that follows grow too. Kafka
     # receives no call that only Ottla serves.
     copy = mirror.of_topic(cluster, min(listed.found))
@@ -223,15 +230,15 @@ def _find(
         with contextlib.suppress(ProtocolError):  # without the right to ask, the warning stays
             other = read_promotion(cluster, link.name)
             if other.generation > link.generation or _is_rolled_back(other, link, cluster_id):
-                return Finding(is_reversed=True)
+                return SourceFinding(is_reversed=True)
     elif link.is_promoted and is_ottla(cluster, [*listed.found]):
         with contextlib.suppress(ProtocolError):  # the source may have no such link
             other = read_promotion(cluster, link.name)
             is_later = other.is_complete and other.generation > link.generation
             if is_later and other.link.source_cluster_id == cluster_id:
-                return Finding(is_overtaken=True)
+                return SourceFinding(is_overtaken=True)
     ids = {name: topic.topic_id.hex() for name, topic in listed.found.items()}
     has_failed_over = any(topic.is_failover and topic.name in ids for topic in topics)
-    return Finding(
+    return SourceFinding(
         late_records(topics, ids, logs), is_split_brain=link.is_promoted and has_failed_over
     )

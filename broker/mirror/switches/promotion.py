@@ -18,28 +18,34 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from broker.mirror.calls import together
-from broker.mirror.differences import deleting_groups, excluding_topics
+from broker.mirror.calls import gather_or_cancel
+from broker.mirror.differences import delete_groups_command, exclude_topics_command
 from broker.mirror.source import Source, SourceError
 from broker.mirror.switches.standstill import (
-    Sample,
-    consumers,
-    grown,
+    SourceSample,
+    activity_obstacles,
+    consumers_text,
+    grown_partitions,
     has_read_all,
-    movements,
-    sample,
+    sample_source,
 )
 from broker.mirror.switches.switch_state import (
-    NOTE,
-    Refused,
-    chosen,
-    in_state,
-    noted,
-    refuse,
-    store,
-    switched,
+    PROMOTION_NOTE,
+    SwitchRefused,
+    promoted_link,
+    refuse_if_any,
+    select_topics,
+    store_switch_state,
+    topics_in_state,
+    with_promotion_note,
 )
-from broker.mirror.switches.tails import Tail, Tails, sentences, uncommitted, unwritable
+from broker.mirror.switches.tails import (
+    LogTail,
+    LogTailReader,
+    fault_sentences,
+    min_isr_fault,
+    uncommitted_fault,
+)
 from broker.mirror.syncing.clients import find_clients, find_groups
 from broker.mirror.syncing.topics import first_leader_epoch, is_recreated, is_selected
 from controller.metadata.mirror_state import MirroredTopic, MirrorState
@@ -53,7 +59,7 @@ if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
     from broker.mirror.syncing.runner import LinkRunner
 
-QUIET_MS: Final = 1_500
+SAMPLE_INTERVAL_MS: Final = 1_500
 """The time between two samples. It exceeds the pause of a client that writes or commits once a
 second.
 """
@@ -65,12 +71,12 @@ _RETRY_MS: Final = 200
 
 
 class Promotion:
-    """One attempt at a promotion. If `run` raises Refused or ProtocolError, `undo` must follow."""
+    """One attempt at a promotion. If `run` raises Refused or ProtocolError, `undo_promotion` must follow."""
 
     def __init__(
         self,
         context: MirrorContext,
-        tails: Tails,
+        tails: LogTailReader,
         runner: LinkRunner,
         sources: tuple[Source, Source],
         request: SwitchRequest,
@@ -84,12 +90,14 @@ class Promotion:
         self._copies: dict[str, MirroredTopic] = {}
 
     async def run(self, *, is_trial: bool) -> SwitchReport:
-        first = await self._choose()
-        if any(self._unpaired(first)) and not is_trial:
+        first = await self._select_and_sample()
+        if any(self._mismatch_obstacles(first)) and not is_trial:
             await self._sync((), ())
-            first = await self._choose()
-        refuse(self._unpaired(first))
-        active, _ = await together(self._active_groups(), asyncio.sleep(QUIET_MS / 1000))
+            first = await self._select_and_sample()
+        refuse_if_any(self._mismatch_obstacles(first))
+        active, _ = await gather_or_cancel(
+            self._active_groups(), asyncio.sleep(SAMPLE_INTERVAL_MS / 1000)
+        )
         obstacles: list[str] = []
         notes: list[str] = []
 
@@ -98,7 +106,7 @@ class Promotion:
             """Let a dry run continue after an obstacle, so that it names the others too."""
             try:
                 yield
-            except Refused as refused:
+            except SwitchRefused as refused:
                 if not is_trial:
                     raise
                 obstacles.extend(refused.args)
@@ -112,35 +120,37 @@ class Promotion:
         if is_idle:
             with collect_obstacles():
                 await self._check_copies(
-                    partial(_undrained, self._link.name, first), while_copying=not is_trial
+                    partial(_lag_fault, self._link.name, first), while_copying=not is_trial
                 )
                 # A dry run syncs too, since the link's next rounds would copy the same.
                 kept = await self._sync({*self._copies}, first.groups.offsets)
-                notes += self._check_kept(sorted(kept))
+                notes += self._check_local_offsets(sorted(kept))
         differences = tuple(self._runner.differences(is_final=True))
         if not self._request.topics:
             obstacles += (str(d) for d in differences if (d.kind, d.severity) == (TOPICS, PROBLEM))
-        refuse(obstacles)
-        notes += self._omissions(first)
-        topics = tuple(_promoted(name, copy, first) for name, copy in self._copies.items())
+        refuse_if_any(obstacles)
+        notes += self._omission_notes(first)
+        topics = tuple(_promoted_topic(name, copy, first) for name, copy in self._copies.items())
         if not is_trial:
-            await self._open(first, topics)
+            await self._open_for_writes(first, topics)
         return SwitchReport(topics=topics, notes=tuple(notes), differences=differences)
 
-    async def _choose(self) -> Sample:
+    async def _select_and_sample(self) -> SourceSample:
         name = self._link.name
         if self._link.is_paused:
-            raise Refused(f"the mirror is paused; run 'ottla mirror resume {name}' first")
-        topics = chosen(self._context.state, name, self._request.topics)
-        refuse(
+            raise SwitchRefused(f"the mirror is paused; run 'ottla mirror resume {name}' first")
+        topics = select_topics(self._context.state, name, self._request.topics)
+        refuse_if_any(
             f"topic '{topic}' is {copy.state}: {copy.reason or 'its failover has not ended'}; "
             f"'ottla mirror failover {name} --topic {topic}' opens it as it is"
-            for topic, copy in in_state(topics, MirrorState.STOPPED, MirrorState.PROMOTING).items()
+            for topic, copy in topics_in_state(
+                topics, MirrorState.STOPPED, MirrorState.PROMOTING
+            ).items()
         )
-        self._copies = in_state(topics, MirrorState.MIRRORING)
-        return await sample(self._link, self._source, self._group_source, self._copies)
+        self._copies = topics_in_state(topics, MirrorState.MIRRORING)
+        return await sample_source(self._link, self._source, self._group_source, self._copies)
 
-    def _unpaired(self, found: Sample) -> Iterator[str]:
+    def _mismatch_obstacles(self, found: SourceSample) -> Iterator[str]:
         """Yield an obstacle for the topics and partitions that only one side has."""
         state, link = self._context.state, self._link
         for name, copy in self._copies.items():
@@ -157,56 +167,59 @@ class Promotion:
                 )
         if self._request.topics or link.is_promoted:
             return
-        known = {*self._copies, *in_state(chosen(state, link.name), MirrorState.PROMOTED)}
+        known = {
+            *self._copies,
+            *topics_in_state(select_topics(state, link.name), MirrorState.PROMOTED),
+        }
         selected = {n for n, t in found.topics.found.items() if is_selected(self._context, link, t)}
         selected.update(filter(link.selects_topic, (*found.topics.errors, *self._runner.skipped)))
         for name in sorted(selected - known):
             reason = self._runner.skipped.get(name, "it is new; try again in a few seconds")
-            exclusion = excluding_topics(link, [name])
+            exclusion = exclude_topics_command(link, [name])
             yield f"the source's topic '{name}' has no copy: {reason}, or use {exclusion}"
         if not selected and not known:
             yield "the link has no topic; check its patterns, and its user's rights at the source"
 
-    async def _check_source(self, first: Sample) -> None:
-        latest = await sample(self._link, self._source, self._group_source, self._copies)
-        refuse(self._unpaired(latest))
-        if any(movements(first, latest)):
+    async def _check_source(self, first: SourceSample) -> None:
+        latest = await sample_source(self._link, self._source, self._group_source, self._copies)
+        refuse_if_any(self._mismatch_obstacles(latest))
+        if any(activity_obstacles(first, latest)):
             try:
                 clients = await self._clients(first, latest)
             except SourceError:
                 clients = ()
-            refuse(movements(first, latest, clients))
+            refuse_if_any(activity_obstacles(first, latest, clients))
 
     async def _active_groups(self) -> list[SourceClient]:
         if not self._link.syncs_groups:
             return []
         return await self._group_source.call(find_groups, {*self._copies})
 
-    def _check_members(self, first: Sample, groups: list[SourceClient]) -> list[str]:
+    def _check_members(self, first: SourceSample, groups: list[SourceClient]) -> list[str]:
         """Refuse the promotion if members at the source may still commit. Returns notes.
 
         A consumer may commit less often than the source is sampled.
         """
         if not self._request.allows_members:
-            refuse(
+            refuse_if_any(
                 f"group '{group.name}' has members at the source that may still commit; stop "
-                f"{consumers(group)}, or add --allow-members if they have ended without leaving"
+                f"{consumers_text(group)}, or add --allow-members if they have ended without leaving"
                 for group in groups
                 if self._link.selects_group(group.name) and not has_read_all(group, first)
             )
         names = [group.name for group in groups if group.topics]
         return [f"The source still has members of {named('group', names)}."] if names else []
 
-    def _check_kept(self, groups: list[str]) -> list[str]:
+    def _check_local_offsets(self, groups: list[str]) -> list[str]:
         """Refuse the promotion if groups have consumed here, unless the request keeps their
         offsets.
 
         After a trial read here, the group's real consumers would skip records. Returns notes.
         """
         if not self._request.keeps_offsets:
-            refuse(
+            refuse_if_any(
                 f"group '{name}' has consumed here, and its offsets differ from the source's; "
-                f"run {deleting_groups([name])} here to copy them, or add --keep-offsets if its "
+                f"run {delete_groups_command([name])} here to copy them, or add --keep-offsets if its "
                 "consumers have moved"
                 for name in groups
             )
@@ -214,32 +227,32 @@ class Promotion:
             [f"This cluster keeps its own offsets of {named('group', groups)}."] if groups else []
         )
 
-    def _omissions(self, found: Sample) -> Iterator[str]:
+    def _omission_notes(self, found: SourceSample) -> Iterator[str]:
         context, link = self._context, self._link
         unfiltered = replace(link, topics=(), excluded_topics=(), syncs_schemas=True)
         names = {n for n, t in found.topics.found.items() if is_selected(context, unfiltered, t)}
         if self._request.topics:
             return
-        names = names - chosen(context.state, link.name).keys()
+        names = names - select_topics(context.state, link.name).keys()
         if names:
             yield f"The link leaves out the source's {named('topic', sorted(names))}."
 
-    async def _clients(self, first: Sample, latest: Sample) -> tuple[SourceClient, ...]:
+    async def _clients(self, first: SourceSample, latest: SourceSample) -> tuple[SourceClient, ...]:
         return await self._source.call(
             find_clients,
             {*self._copies},
-            grown=dict.fromkeys(grown(first, latest), 0),
+            grown=dict.fromkeys(grown_partitions(first, latest), 0),
             committed={},
             timestamp_ms=self._context.clock.timestamp_ms(),
         )
 
     async def _check_copies(
-        self, fault_of: Callable[[Tail], str], *, while_copying: bool = False
+        self, fault_of: Callable[[LogTail], str], *, while_copying: bool = False
     ) -> None:
         _, faults = await self._tails.wait(
             self._link.name, self._copies, fault_of, DRAIN_MS_MAX, while_copying=while_copying
         )
-        refuse(sentences(faults))
+        refuse_if_any(fault_sentences(faults))
 
     async def _sync(self, drained: Collection[str], group_ids: Collection[str]) -> set[str]:
         clock = self._context.clock
@@ -251,40 +264,47 @@ class Promotion:
                 if error.code is ErrorCode.NOT_CONTROLLER:
                     raise
                 if clock.now_ms() >= deadline_ms:
-                    raise Refused(sentence(error)) from error
+                    raise SwitchRefused(sentence(error)) from error
             await asyncio.sleep(_RETRY_MS / 1000)
 
-    async def _open(self, first: Sample, topics: tuple[PromotedTopic, ...]) -> None:
+    async def _open_for_writes(
+        self, first: SourceSample, topics: tuple[PromotedTopic, ...]
+    ) -> None:
         context, name = self._context, self._link.name
-        await store(
+        await store_switch_state(
             context, (replace(t, state=MirrorState.PROMOTING) for t in self._copies.values())
         )
-        frozen = _frozen(context, name)
+        frozen = _frozen_topics(context, name)
         if self._copies.keys() - frozen.keys():
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, "another broker runs the mirror")
         await self._check_source(first)
-        await self._check_copies(partial(_unequal, first))
+        await self._check_copies(partial(_mismatch_fault, first))
         originals = [first.topics.found[topic_name] for topic_name in self._copies]
-        await store(
+        await store_switch_state(
             context,
-            (noted(frozen[topic.name], MirrorState.PROMOTED, topic) for topic in topics),
-            link=None if self._request.topics else switched(context.link(name)),
+            (
+                with_promotion_note(frozen[topic.name], MirrorState.PROMOTED, topic)
+                for topic in topics
+            ),
+            link=None if self._request.topics else promoted_link(context.link(name)),
             leader_epoch_min=first_leader_epoch(originals),
         )
 
 
-async def undo(context: MirrorContext, link_name: str) -> None:
+async def undo_promotion(context: MirrorContext, link_name: str) -> None:
     """Let the topics of a refused or interrupted promotion mirror again."""
-    frozen = _frozen(context, link_name).values()
-    await store(context, (replace(topic, state=MirrorState.MIRRORING) for topic in frozen))
+    frozen = _frozen_topics(context, link_name).values()
+    await store_switch_state(
+        context, (replace(topic, state=MirrorState.MIRRORING) for topic in frozen)
+    )
 
 
-def _frozen(context: MirrorContext, link_name: str) -> dict[str, MirroredTopic]:
-    promoting = in_state(chosen(context.state, link_name), MirrorState.PROMOTING)
-    return {name: topic for name, topic in promoting.items() if NOTE not in topic.notes}
+def _frozen_topics(context: MirrorContext, link_name: str) -> dict[str, MirroredTopic]:
+    promoting = topics_in_state(select_topics(context.state, link_name), MirrorState.PROMOTING)
+    return {name: topic for name, topic in promoting.items() if PROMOTION_NOTE not in topic.notes}
 
 
-def _undrained(link_name: str, first: Sample, tail: Tail) -> str:
+def _lag_fault(link_name: str, first: SourceSample, tail: LogTail) -> str:
     end_offset = first.end_offsets.get((tail.topic, tail.index), 0)
     if not tail.is_verified or tail.end_offset < end_offset:
         return (
@@ -292,18 +312,18 @@ def _undrained(link_name: str, first: Sample, tail: Tail) -> str:
             or f"the copy is behind; run 'ottla mirror status {link_name} --wait' first"
         )
     # If the source has grown, its next sample names the producer.
-    return _unequal(first, tail) if tail.end_offset == end_offset else ""
+    return _mismatch_fault(first, tail) if tail.end_offset == end_offset else ""
 
 
-def _unequal(first: Sample, tail: Tail) -> str:
+def _mismatch_fault(first: SourceSample, tail: LogTail) -> str:
     if tail.end_offset != first.end_offsets.get((tail.topic, tail.index)):
         return "the copy does not end where the source does; try again"
     if tail.open_count:
         return "the copy has an open transaction, which only a failover aborts"
-    return unwritable(tail) or uncommitted(tail)
+    return min_isr_fault(tail) or uncommitted_fault(tail)
 
 
-def _promoted(name: str, copy: MirroredTopic, found: Sample) -> PromotedTopic:
+def _promoted_topic(name: str, copy: MirroredTopic, found: SourceSample) -> PromotedTopic:
     ends = tuple(
         found.end_offsets[name, i] for i in range(len(found.topics.found[name].partitions))
     )

@@ -19,19 +19,26 @@ from dataclasses import replace
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final
 
-from broker.archive.notes import listed
+from broker.archive.notes import join_names
 from broker.mirror.definition import changed_link, new_link
-from broker.mirror.source import Source, SourceError, lacks_right
-from broker.mirror.switches.failover import LEADERS_MS_MAX, unaborted
+from broker.mirror.source import Source, SourceError, missing_right_text
+from broker.mirror.switches.failover import LEADER_WAIT_MS_MAX, open_transaction_fault
 from broker.mirror.switches.late_writes import read_promotion
-from broker.mirror.switches.reversal_preview import opened_aside, preview_changes
-from broker.mirror.switches.switch_state import Refused, cause_of, chosen, in_state, refuse, store
-from broker.mirror.switches.tails import Tail, Tails, sentences, uncommitted
-from broker.mirror.syncing.link_notes import after_reversal
-from broker.mirror.syncing.rights import protect_aside
-from broker.mirror.syncing.rights_plan import WOULD_OPEN
-from broker.mirror.syncing.scope import LEFT_BEHIND, SET_ASIDE
-from broker.mirror.syncing.topics import is_selected, new_mirrors, read_settings
+from broker.mirror.switches.reversal_preview import preview_changes, rights_opening_diverged_topics
+from broker.mirror.switches.switch_state import (
+    SwitchRefused,
+    refuse_if_any,
+    select_topics,
+    stop_cause,
+    store_switch_state,
+    topics_in_state,
+)
+from broker.mirror.switches.tails import LogTail, LogTailReader, fault_sentences, uncommitted_fault
+from broker.mirror.syncing.link_notes import with_reversal_notes
+from broker.mirror.syncing.rights import copy_denials_to_aside_name
+from broker.mirror.syncing.rights_plan import WOULD_OPEN_TEXT
+from broker.mirror.syncing.scope import LEFT_BEHIND_NOTE, SET_ASIDE_NOTE
+from broker.mirror.syncing.topics import is_selected, plan_mirrored_topics, read_settings
 from controller.decisions.mirror_commands import check_link
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
 from controller.metadata.state import INTERNAL_TOPICS, ClusterState
@@ -56,13 +63,13 @@ from storage.config import LogConfig
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
 
-UNFINISHED: Final = "its reversal has not ended; repeat 'ottla mirror reverse'"
+UNFINISHED_REASON: Final = "its reversal has not ended; repeat 'ottla mirror reverse'"
 ASIDE_PREFIX: Final = "diverged-"
 """Marks a topic that is set aside. It is a prefix so that a consumer of a pattern such as
 `orders.*` does not read the records again.
 """
 _NAME_LENGTH_MAX: Final = 249
-_INHERITED: Final = (
+_INHERITED_FIELDS: Final = (
     *("topics", "excluded_topics", "groups", "excluded_groups", "bytes_per_second"),
     *("syncs_groups", "syncs_rights", "syncs_schemas"),
 )
@@ -74,37 +81,37 @@ def requested_link(state: ClusterState, request: ReverseRequest) -> MirrorLink:
     if (stored := state.mirror_links.get(request.name)) is not None:
         return changed_link(stored, wanted)
     if not request.bootstrap:
-        raise Refused("name the brokers of the promoted cluster with --from")
+        raise SwitchRefused("name the brokers of the promoted cluster with --from")
     return new_link(wanted)
 
 
 def reversed_link(link: MirrorLink, other: LinkPromotion, cluster_id: str) -> MirrorLink:
     """Return the link to store in the cluster `cluster_id`. Raises Refused."""
     if other.link.source_cluster_id != cluster_id:
-        raise Refused(
+        raise SwitchRefused(
             f"the other cluster's mirror '{link.name}' followed cluster "
             f"{other.link.source_cluster_id}, and this is {cluster_id}; a new cluster follows with "
             "'ottla mirror create'"
         )
     is_repeated = link.generation > other.generation and not link.is_promoted
     if link.revision and link.generation >= other.generation and not is_repeated:
-        raise _wrong_side(link)
+        raise _wrong_cluster_error(link)
     if not other.is_complete:
-        raise Refused(
+        raise SwitchRefused(
             "the other cluster still follows this one; promote or fail over its whole mirror first"
         )
     if other.has_hidden_topics:
-        raise Refused(lacks_right("Describe", "some promoted topics"))
+        raise SwitchRefused(missing_right_text("Describe", "some promoted topics"))
     if is_repeated:
         return replace(link, is_paused=False)
-    inherited = {name: getattr(other.link, name) for name in _INHERITED}
-    link = after_reversal(link, other)
+    inherited = {name: getattr(other.link, name) for name in _INHERITED_FIELDS}
+    link = with_reversal_notes(link, other)
     return replace(
         link, **inherited, generation=other.generation + 1, is_promoted=False, is_paused=False
     )
 
 
-def divergence(copy: PromotedTopic | None, topic_id: str, end_offsets: Sequence[int]) -> str:
+def divergence_reason(copy: PromotedTopic | None, topic_id: str, end_offsets: Sequence[int]) -> str:
     """Return why a local topic cannot continue with the other cluster's records, or ""."""
     if copy is None or copy.source_topic_id != topic_id:
         return "the other cluster's topic is not a copy of this one"
@@ -117,7 +124,7 @@ def divergence(copy: PromotedTopic | None, topic_id: str, end_offsets: Sequence[
     ]
     if copy.stop_reason:
         return f"its copy had stopped before the failover ({copy.stop_reason})"
-    return f"only this cluster has the offsets {listed(extra)}" if extra else ""
+    return f"only this cluster has the offsets {join_names(extra)}" if extra else ""
 
 
 class Reversal:
@@ -129,7 +136,7 @@ class Reversal:
     def __init__(
         self,
         context: MirrorContext,
-        tails: Tails,
+        tails: LogTailReader,
         source: Source,
         link: MirrorLink,
         excluded: Sequence[str],
@@ -141,59 +148,65 @@ class Reversal:
         self._excluded = excluded
         self._changes: list[Difference] = []
         self._copies: dict[str, PromotedTopic] = {}
-        self._originals: dict[str, TopicDescription] = {}
+        self._source_topics: dict[str, TopicDescription] = {}
         """The topics to follow, as the other cluster has them."""
-        self._starts: dict[TopicPartition, int] = {}
+        self._source_start_offsets: dict[TopicPartition, int] = {}
         """The log start offsets in the other cluster."""
-        self._trimmed: dict[str, int] = {}
+        self._trimmed_counts: dict[str, int] = {}
         """How many local offsets of each topic lie below the other cluster's start offsets."""
 
     async def run(self, *, sets_aside: bool, is_trial: bool) -> ReverseReport:
-        await self._read_other()
+        await self._read_other_cluster()
         self._changes = await preview_changes(
-            self._context, self._link, self._source, self._originals
+            self._context, self._link, self._source, self._source_topics
         )
-        adopted = self._adopted()
+        adopted = self._topics_to_adopt()
         waiting = adopted | self._topics(MirrorState.STOPPED)
-        diverged = await self._diverged(waiting, is_final=False)
-        if is_trial or (diverged and not sets_aside) or self._undecided_rights():
+        diverged = await self._find_diverged(waiting, is_final=False)
+        if is_trial or (diverged and not sets_aside) or self._rights_obstacles():
             return self._report(waiting, diverged, sets_aside)
-        leader_epochs = [p.leader_epoch for t in self._originals.values() for p in t.partitions]
-        await store(
+        leader_epochs = [p.leader_epoch for t in self._source_topics.values() for p in t.partitions]
+        await store_switch_state(
             self._context,
-            [*adopted.values(), *self._left_behind()],
+            [*adopted.values(), *self._topics_left_behind()],
             link=self._link,
             leader_epoch_min=max(leader_epochs, default=0) + 1,
         )
         for _ in range(2):
             stopped = self._topics(MirrorState.STOPPED)
-            diverged = await self._diverged(stopped, is_final=True)
+            diverged = await self._find_diverged(stopped, is_final=True)
             if diverged and not sets_aside:
                 return self._report(stopped, diverged, sets_aside)
             await self._set_aside(diverged, stopped)
-            await self._continue({n: topic for n, topic in stopped.items() if n not in diverged})
-        refuse(
+            await self._resume_topics(
+                {n: topic for n, topic in stopped.items() if n not in diverged}
+            )
+        refuse_if_any(
             f"topic '{name}' has just stopped; try again"
             for name in self._topics(MirrorState.STOPPED)
         )
         return self._report((), {}, sets_aside)
 
-    async def _read_other(self) -> None:
+    async def _read_other_cluster(self) -> None:
         context, link = self._context, self._link
         found = await self._source.confirmed_topics()
         link = replace(link, source_cluster_id=found.cluster_id)
         if found.cluster_id == context.cluster_id:
-            raise Refused("--from names this cluster; it must name the promoted one")
+            raise SwitchRefused("--from names this cluster; it must name the promoted one")
         try:
             other = await self._source.call(read_promotion, link.name)
         except SourceError as error:
             if error.code is ErrorCode.UNSUPPORTED_VERSION:
-                raise Refused("only a link between two Ottla clusters can be reversed") from error
+                raise SwitchRefused(
+                    "only a link between two Ottla clusters can be reversed"
+                ) from error
             if error.code is not ErrorCode.RESOURCE_NOT_FOUND:
                 raise
             if link.revision and not link.generation:
-                raise _wrong_side(link) from error
-            raise Refused(f"the other cluster has no mirror '{link.name}' to reverse") from error
+                raise _wrong_cluster_error(link) from error
+            raise SwitchRefused(
+                f"the other cluster has no mirror '{link.name}' to reverse"
+            ) from error
         link = reversed_link(link, other, context.cluster_id)
         excluded = tuple(dict.fromkeys((*link.excluded_topics, *self._excluded)))
         self._link = link = changed_link(link, LinkRequest(excluded_topics=excluded))
@@ -207,87 +220,99 @@ class Reversal:
             if context.state.is_mirrored(context.state.topic_ids.get(promoted.name, b""))
             or not any(fnmatchcase(promoted.name, pattern) for pattern in added)
         }
-        self._originals = {
+        self._source_topics = {
             name: topic
             for name, topic in found.found.items()
             if name in self._copies or is_selected(context, link, topic)
         }
         partitions = [
-            (n, partition.index) for n, t in self._originals.items() for partition in t.partitions
+            (n, partition.index)
+            for n, t in self._source_topics.items()
+            for partition in t.partitions
         ]
-        self._starts = await self._source.offsets(partitions, OffsetSpec.EARLIEST)
+        self._source_start_offsets = await self._source.offsets(partitions, OffsetSpec.EARLIEST)
 
-    def _undecided_rights(self) -> list[str]:
+    def _rights_obstacles(self) -> list[str]:
         """Return an obstacle for each local ACL that was never copied and would open new topics."""
         return [
             f"this right was never copied, and would open more here than in the other cluster: "
             f"{right}; leave those topics out with --exclude-topic, or remove the right here"
             for change in self._changes
-            if change.text.startswith(WOULD_OPEN)
+            if change.text.startswith(WOULD_OPEN_TEXT)
             for right in change.names
         ]
 
     def _topics(self, *states: MirrorState) -> dict[str, MirroredTopic]:
-        topics = in_state(chosen(self._context.state, self._link.name), *states)
-        return {name: topic for name, topic in topics.items() if name in self._originals}
+        topics = topics_in_state(select_topics(self._context.state, self._link.name), *states)
+        return {name: topic for name, topic in topics.items() if name in self._source_topics}
 
-    def _adopted(self) -> dict[str, MirroredTopic]:
+    def _topics_to_adopt(self) -> dict[str, MirroredTopic]:
         """Return the first state to store for each topic that both clusters have."""
         state, link, adopted = self._context.state, self._link, {}
         earlier = state.mirror_links.get(link.name)
         is_repeated = earlier is not None and earlier.generation == link.generation
-        for name in sorted(self._originals.keys() & state.topic_ids.keys()):
+        for name in sorted(self._source_topics.keys() & state.topic_ids.keys()):
             topic_id = state.topic_ids[name]
             stored = state.mirrored_topics.get(topic_id)
             if stored is not None and stored.link == link.name and is_repeated:
                 continue
             if stored is not None and state.is_mirrored(topic_id):
-                raise Refused(
+                raise SwitchRefused(
                     f"topic '{name}' follows the mirror '{stored.link}'; promote it first"
                 )
             adopted[name] = MirroredTopic(
                 topic_id,
                 link.name,
-                self._originals[name].topic_id,
+                self._source_topics[name].topic_id,
                 MirrorState.STOPPED,
-                UNFINISHED,
+                UNFINISHED_REASON,
                 revision=0 if stored is None else stored.revision,
             )
         return adopted
 
-    def _left_behind(self) -> list[MirroredTopic]:
+    def _topics_left_behind(self) -> list[MirroredTopic]:
         """Return the topics of an earlier promotion here that the other cluster has
         deleted since.
         """
-        opened = in_state(chosen(self._context.state, self._link.name), MirrorState.PROMOTED)
-        lacking = (topic for name, topic in opened.items() if name not in self._originals)
-        return [replace(topic, notes={**topic.notes, LEFT_BEHIND: ""}) for topic in lacking]
+        opened = topics_in_state(
+            select_topics(self._context.state, self._link.name), MirrorState.PROMOTED
+        )
+        lacking = (topic for name, topic in opened.items() if name not in self._source_topics)
+        return [replace(topic, notes={**topic.notes, LEFT_BEHIND_NOTE: ""}) for topic in lacking]
 
-    async def _diverged(
+    async def _find_diverged(
         self, topics: Mapping[str, MirroredTopic], *, is_final: bool
     ) -> dict[str, DivergedTopic]:
-        fault_of = uncommitted if is_final else lambda tail: ""
-        tails, faults = await self._tails.wait(self._link.name, topics, fault_of, LEADERS_MS_MAX)
-        refuse(sentences(faults))
+        fault_of = uncommitted_fault if is_final else lambda tail: ""
+        tails, faults = await self._tails.wait(
+            self._link.name, topics, fault_of, LEADER_WAIT_MS_MAX
+        )
+        refuse_if_any(fault_sentences(faults))
         ends: dict[str, list[int]] = {name: [] for name in topics}
-        self._trimmed.update(dict.fromkeys(topics, 0))
+        self._trimmed_counts.update(dict.fromkeys(topics, 0))
         for key, tail in sorted(tails.items()):
-            start_offset = min(self._starts.get(key, 0), tail.end_offset)
-            self._trimmed[tail.topic] += max(start_offset - tail.start_offset, 0)
+            start_offset = min(self._source_start_offsets.get(key, 0), tail.end_offset)
+            self._trimmed_counts[tail.topic] += max(start_offset - tail.start_offset, 0)
             ends[tail.topic].append(tail.end_offset)
         later = {
             key: tail.start_offset
             for key, tail in tails.items()
-            if tail.start_offset > self._starts.get(key, tail.start_offset)
+            if tail.start_offset > self._source_start_offsets.get(key, tail.start_offset)
         }
         timestamp_ms = self._context.clock.timestamp_ms()
-        incomplete = await self._source.call(_kept_below, later, timestamp_ms) if later else set()
-        diverged, taken = {}, {*self._context.state.topic_ids, *self._originals}
+        incomplete = (
+            await self._source.call(_topics_with_records_below, later, timestamp_ms)
+            if later
+            else set()
+        )
+        diverged, taken = {}, {*self._context.state.topic_ids, *self._source_topics}
         for name, topic in topics.items():
-            reason = cause_of(topic)
-            if reason == UNFINISHED:
-                reason = divergence(self._copies.get(name), topic.topic_id.hex(), ends[name])
-            starts = (self._starts.get((name, index), 0) for index in itertools.count())
+            reason = stop_cause(topic)
+            if reason == UNFINISHED_REASON:
+                reason = divergence_reason(self._copies.get(name), topic.topic_id.hex(), ends[name])
+            starts = (
+                self._source_start_offsets.get((name, index), 0) for index in itertools.count()
+            )
             # The copier would find this too, but only after it has trimmed the other partitions.
             if any(0 < end < start for end, start in zip(ends[name], starts, strict=False)):
                 reason = reason or "the other cluster has deleted records that this one lacks"
@@ -306,31 +331,33 @@ class Reversal:
         if not diverged:
             return
         context, link = self._context, self._link
-        planned = await new_mirrors(context, link, self._source, [*diverged])
+        planned = await plan_mirrored_topics(context, link, self._source, [*diverged])
         # No coordinator knows the new name, so an open transaction would block readers for ever.
         aborting = [stopped[name] for name in diverged]
         _, faults = await self._tails.wait(
-            link.name, diverged, unaborted, LEADERS_MS_MAX, aborting=aborting
+            link.name, diverged, open_transaction_fault, LEADER_WAIT_MS_MAX, aborting=aborting
         )
-        refuse(sentences(faults))
+        refuse_if_any(fault_sentences(faults))
         replacements = [
             replace(
                 mirror,
                 replaces=stopped[mirror.name].topic_id,
                 aside_name=diverged[mirror.name].aside_name,
-                notes={SET_ASIDE: json.dumps(as_json(diverged[mirror.name]))},
+                notes={SET_ASIDE_NOTE: json.dumps(as_json(diverged[mirror.name]))},
             )
             for mirror in planned
         ]
         for topic in diverged.values():
-            await protect_aside(context, topic.name, topic.aside_name)
+            await copy_denials_to_aside_name(context, topic.name, topic.aside_name)
         errors = await context.admin.create_topics(link.name, replacements)
-        refuse(f"topic '{name}' cannot be set aside: {sentence(e)}" for name, e in errors.items())
+        refuse_if_any(
+            f"topic '{name}' cannot be set aside: {sentence(e)}" for name, e in errors.items()
+        )
 
-    async def _continue(self, topics: Mapping[str, MirroredTopic]) -> None:
+    async def _resume_topics(self, topics: Mapping[str, MirroredTopic]) -> None:
         context = self._context
 
-        def verification_fault(tail: Tail) -> str:
+        def verification_fault(tail: LogTail) -> str:
             stored = context.state.mirrored_topics.get(adopted[tail.topic].topic_id)
             if tail.is_verified or stored is None or stored.state is MirrorState.STOPPED:
                 return ""
@@ -342,14 +369,14 @@ class Reversal:
         resumed = (
             replace(topic, state=MirrorState.MIRRORING, reason="") for topic in topics.values()
         )
-        await store(context, resumed)
+        await store_switch_state(context, resumed)
         adopted = {
             n: topic for n, topic in self._topics(MirrorState.MIRRORING).items() if topic.is_adopted
         }
         _, faults = await self._tails.wait(
-            self._link.name, adopted, verification_fault, 2 * LEADERS_MS_MAX, while_copying=True
+            self._link.name, adopted, verification_fault, 2 * LEADER_WAIT_MS_MAX, while_copying=True
         )
-        refuse(sentences(faults))
+        refuse_if_any(fault_sentences(faults))
 
     def _report(
         self, waiting: Collection[str], diverged: Mapping[str, DivergedTopic], sets_aside: bool
@@ -357,9 +384,9 @@ class Reversal:
         context, following = self._context, self._topics(MirrorState.MIRRORING)
         continued = {*waiting, *(name for name, topic in following.items() if topic.is_adopted)}
         earlier = [
-            json.loads(topic.notes[SET_ASIDE])
+            json.loads(topic.notes[SET_ASIDE_NOTE])
             for topic in following.values()
-            if SET_ASIDE in topic.notes
+            if SET_ASIDE_NOTE in topic.notes
         ]
         obstacles = [
             f"topic '{topic.name}' has diverged: {topic.reason}; --set-aside keeps it as "
@@ -367,7 +394,7 @@ class Reversal:
             for topic in diverged.values()
             if not sets_aside
         ]
-        others = context.state.topic_ids.keys() - {*self._originals, *INTERNAL_TOPICS}
+        others = context.state.topic_ids.keys() - {*self._source_topics, *INTERNAL_TOPICS}
         local_only = [
             name
             for name in sorted(others - {context.audit_topic})
@@ -378,25 +405,27 @@ class Reversal:
         )
         notes = [note] if local_only else []
         names = sorted(continued - diverged.keys())
-        trimmed = {name: count for name in names if (count := self._trimmed.get(name))}
+        trimmed = {name: count for name in names if (count := self._trimmed_counts.get(name))}
         if trimmed:
             notes.append(
                 f"The other cluster has deleted the oldest records of {named('topic', [*trimmed])}"
                 f". The reversal deletes them here too: up to {sum(trimmed.values()):,}."
             )
         aside = (*(from_json(DivergedTopic, parsed) for parsed in earlier), *diverged.values())
-        decided = (change for change in self._changes if not change.text.startswith(WOULD_OPEN))
-        changes = (*decided, *opened_aside(context, aside))
+        decided = (
+            change for change in self._changes if not change.text.startswith(WOULD_OPEN_TEXT)
+        )
+        changes = (*decided, *rights_opening_diverged_topics(context, aside))
         return ReverseReport(
             continued=tuple(names),
             diverged=aside,
-            obstacles=(*obstacles, *self._undecided_rights()),
+            obstacles=(*obstacles, *self._rights_obstacles()),
             notes=(*notes, *map(str, changes)),
             differences=changes,
         )
 
 
-def _kept_below(
+def _topics_with_records_below(
     cluster: Cluster, starts: Mapping[TopicPartition, int], timestamp_ms: int
 ) -> set[str]:
     """Return the topics that have unexpired records below `starts`.
@@ -418,9 +447,9 @@ def _kept_below(
     }
 
 
-def _wrong_side(link: MirrorLink) -> Refused:
+def _wrong_cluster_error(link: MirrorLink) -> SwitchRefused:
     first = "" if link.is_promoted else "promote it here, and then "
-    return Refused(
+    return SwitchRefused(
         f"this cluster is the target of the mirror '{link.name}'; {first}send this command to the "
         f"former source at {link.bootstrap[0]}, with this cluster's address in --from"
     )

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from broker.mirror.differences import Differences
 from broker.mirror.source import Source
-from broker.mirror.syncing.preview import compare_clients
-from broker.mirror.syncing.rights_plan import rights_gained_aside
+from broker.mirror.syncing.preview import compare_client_settings
+from broker.mirror.syncing.rights_plan import rights_gained_by_rename
 from controller.metadata.mirror_state import MirrorLink
 from ottla.protocol.calls.mirror import NOTE, RIGHTS, TOPICS, WARNING, Difference
 from ottla.protocol.calls.mirror_switch import DivergedTopic
@@ -34,19 +34,23 @@ async def preview_changes(
         elif link.revision and state.topic_ids[name] not in state.mirrored_topics:
             text = "These topics were created in this cluster, and become read-only too: {}."
             found.add(text, name, severity=WARNING, remedy=remedy)
-    client_differences = await compare_clients(context, link, source, topics, is_reversal=True)
+    client_differences = await compare_client_settings(
+        context, link, source, topics, is_reversal=True
+    )
     return [
         *found,
         *(difference for difference in client_differences if difference.severity != NOTE),
     ]
 
 
-def opened_aside(context: MirrorContext, topics: Iterable[DivergedTopic]) -> Differences:
+def rights_opening_diverged_topics(
+    context: MirrorContext, topics: Iterable[DivergedTopic]
+) -> Differences:
     found, acls = Differences(RIGHTS), [*context.state.acls]
     for topic in paced(topics):
         found.add(
             "These rights cover the new name of a diverged topic, but not its former name: {}.",
-            *map(str, rights_gained_aside(acls, topic.name, topic.aside_name)),
+            *map(str, rights_gained_by_rename(acls, topic.name, topic.aside_name)),
             severity=WARNING,
             remedy="Deny those users the prefix 'diverged-' here.",
         )

@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from broker.archive.notes import listed
-from broker.mirror.calls import together
+from broker.archive.notes import join_names
+from broker.mirror.calls import gather_or_cancel
 from broker.mirror.source import Source, SourceTopics
 from broker.mirror.syncing.source_groups import SourceGroups, read_groups
 from controller.metadata.mirror_state import MirrorLink
@@ -25,7 +25,7 @@ from ottla.protocol.calls.mirror import SourceClient
 
 
 @dataclass(frozen=True, slots=True)
-class Sample:
+class SourceSample:
     """The source's topics, end offsets and group offsets at one moment."""
 
     topics: SourceTopics
@@ -35,28 +35,30 @@ class Sample:
     end_offsets: Mapping[TopicPartition, int]
 
 
-async def sample(
+async def sample_source(
     link: MirrorLink, source: Source, group_source: Source, names: Collection[str]
-) -> Sample:
+) -> SourceSample:
     """Read the source's logs and groups at the same time. Raises SourceError."""
-    logs: Sample
-    logs, groups = await together(_logs(source, names), _groups(link, group_source, names))
+    logs: SourceSample
+    logs, groups = await gather_or_cancel(
+        _sample_logs(source, names), _sample_groups(link, group_source, names)
+    )
     if groups.faults:  # the retries for the logs may have outlasted an election
-        groups = await _groups(link, group_source, names)
+        groups = await _sample_groups(link, group_source, names)
     return replace(logs, groups=groups)
 
 
-async def _logs(source: Source, names: Collection[str]) -> Sample:
+async def _sample_logs(source: Source, names: Collection[str]) -> SourceSample:
     topics = await source.confirmed_topics()
     found = [topics.found[name] for name in names if name in topics.found]
     partitions = [
         (topic.name, partition.index) for topic in found for partition in topic.partitions
     ]
     stable_offsets = await source.offsets(partitions, isolation=IsolationLevel.READ_COMMITTED)
-    return Sample(topics, SourceGroups(), stable_offsets, await source.offsets(partitions))
+    return SourceSample(topics, SourceGroups(), stable_offsets, await source.offsets(partitions))
 
 
-async def _groups(link: MirrorLink, source: Source, names: Collection[str]) -> SourceGroups:
+async def _sample_groups(link: MirrorLink, source: Source, names: Collection[str]) -> SourceGroups:
     if not link.syncs_groups:
         return SourceGroups()
     await source.confirmed_topics()  # a replaced coordinator would report old offsets
@@ -65,22 +67,24 @@ async def _groups(link: MirrorLink, source: Source, names: Collection[str]) -> S
     )
 
 
-def grown(before: Sample, after: Sample) -> list[TopicPartition]:
+def grown_partitions(before: SourceSample, after: SourceSample) -> list[TopicPartition]:
     return [key for key, end in after.end_offsets.items() if end != before.end_offsets.get(key, 0)]
 
 
-def movements(before: Sample, after: Sample, clients: Sequence[SourceClient] = ()) -> Iterator[str]:
+def activity_obstacles(
+    before: SourceSample, after: SourceSample, clients: Sequence[SourceClient] = ()
+) -> Iterator[str]:
     """Yield the reasons why the source is not idle. `clients` only adds names to them."""
-    if written := {name for name, _ in grown(before, after)}:
+    if written := {name for name, _ in grown_partitions(before, after)}:
         yield (
             f"the source still receives records in {named('topic', sorted(written))}; stop "
-            f"{_producers(clients, written)}"
+            f"{_producers_text(clients, written)}"
         )
     unstable = {key[0] for key, end in after.end_offsets.items() if after.stable_offsets[key] < end}
     if unstable := unstable - written:
         yield (
             f"a transaction is open at the source in {named('topic', sorted(unstable))}; let "
-            f"{_producers(clients, unstable)} commit or abort it, or wait until it times out"
+            f"{_producers_text(clients, unstable)} commit or abort it, or wait until it times out"
         )
     if faults := after.groups.faults or before.groups.faults:
         yield f"the offsets of groups are not final: {faults[0]}; try again when that has changed"
@@ -90,11 +94,11 @@ def movements(before: Sample, after: Sample, clients: Sequence[SourceClient] = (
         if commits != before.groups.offsets.get(group_id):
             yield (
                 f"group '{group_id}' still commits offsets at the source; stop "
-                f"{consumers(groups.get(group_id))}"
+                f"{consumers_text(groups.get(group_id))}"
             )
 
 
-def has_read_all(group: SourceClient, found: Sample) -> bool:
+def has_read_all(group: SourceClient, found: SourceSample) -> bool:
     """Return whether the group has committed the end of each partition that it reads.
 
     If it has not, its members may have processed records that they have yet to commit.
@@ -108,13 +112,13 @@ def has_read_all(group: SourceClient, found: Sample) -> bool:
     )
 
 
-def consumers(group: SourceClient | None) -> str:
+def consumers_text(group: SourceClient | None) -> str:
     if group and group.members:
-        return f"its consumers ({listed([*group.members])})"
+        return f"its consumers ({join_names([*group.members])})"
     return "its consumers"
 
 
-def _producers(clients: Sequence[SourceClient], topics: set[str]) -> str:
+def _producers_text(clients: Sequence[SourceClient], topics: set[str]) -> str:
     names: list[str] = []
     for client in sorted(clients, key=lambda client: client.idle_ms or 0):
         if client.kind != "producer" or topics.isdisjoint(client.topics):
@@ -124,4 +128,4 @@ def _producers(clients: Sequence[SourceClient], topics: set[str]) -> str:
             names.append(f"producer '{client.name}' (last write {idle} ago)")
         else:
             names.append("a producer that the source does not name")
-    return listed(names) or "the producers"
+    return join_names(names) or "the producers"

@@ -28,23 +28,23 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
 
-NOTE: Final = "promotion"
-_DIFFERENCES: Final = "failover.differences"
+PROMOTION_NOTE: Final = "promotion"
+_DIFFERENCES_NOTE: Final = "failover.differences"
 _DIFFERENCES_LENGTH_MAX: Final = 128 << 10
 CATCH_UP_MS: Final = 10_000
 
 
-class Refused(Exception):
+class SwitchRefused(Exception):
     """A switch is refused. The arguments are the obstacles, as sentences for the operator."""
 
 
-def refuse(obstacles: Iterable[str]) -> None:
+def refuse_if_any(obstacles: Iterable[str]) -> None:
     """Raise Refused if there are any obstacles."""
     if found := [*obstacles]:
-        raise Refused(*found)
+        raise SwitchRefused(*found)
 
 
-def chosen(
+def select_topics(
     state: ClusterState, link_name: str, names: Collection[str] = ()
 ) -> dict[str, MirroredTopic]:
     """Return the named topics of a link, or all if `names` is empty, sorted by name.
@@ -62,45 +62,54 @@ def chosen(
     return {name: topics[name] for name in sorted(names or topics)}
 
 
-def in_state(topics: Mapping[str, MirroredTopic], *states: MirrorState) -> dict[str, MirroredTopic]:
+def topics_in_state(
+    topics: Mapping[str, MirroredTopic], *states: MirrorState
+) -> dict[str, MirroredTopic]:
     return {name: topic for name, topic in topics.items() if topic.state in states}
 
 
-def cause_of(topic: MirroredTopic) -> str:
+def stop_cause(topic: MirroredTopic) -> str:
     """Return why the topic is stopped, without the advice that follows, which does not fit a
     switch.
     """
     return topic.reason.partition(". ")[0]
 
 
-def noted(topic: MirroredTopic, state: MirrorState, note: PromotedTopic) -> MirroredTopic:
+def with_promotion_note(
+    topic: MirroredTopic, state: MirrorState, note: PromotedTopic
+) -> MirroredTopic:
     text = json.dumps(note, default=as_json, separators=(",", ":"))
-    return replace(topic, state=state, reason="", notes={**topic.notes, NOTE: text})
+    return replace(topic, state=state, reason="", notes={**topic.notes, PROMOTION_NOTE: text})
 
 
-def note_of(topic: MirroredTopic) -> PromotedTopic:
-    return from_json(PromotedTopic, json.loads(topic.notes[NOTE]))
+def read_promotion_note(topic: MirroredTopic) -> PromotedTopic:
+    return from_json(PromotedTopic, json.loads(topic.notes[PROMOTION_NOTE]))
 
 
-def promoted(topics: Mapping[str, MirroredTopic]) -> tuple[PromotedTopic, ...]:
-    opened = in_state(topics, MirrorState.PROMOTED).values()
-    return tuple(note_of(topic) for topic in paced(opened) if NOTE in topic.notes)
+def promoted_topics(topics: Mapping[str, MirroredTopic]) -> tuple[PromotedTopic, ...]:
+    opened = topics_in_state(topics, MirrorState.PROMOTED).values()
+    return tuple(
+        read_promotion_note(topic) for topic in paced(opened) if PROMOTION_NOTE in topic.notes
+    )
 
 
-def switched(link: MirrorLink, differences: Sequence[Difference] = ()) -> MirrorLink:
+def promoted_link(link: MirrorLink, differences: Sequence[Difference] = ()) -> MirrorLink:
     """Return the link as promoted, with the differences that fit, so that a report can be
     repeated.
     """
-    notes = {**link.notes, _DIFFERENCES: encode_differences(differences, _DIFFERENCES_LENGTH_MAX)}
+    notes = {
+        **link.notes,
+        _DIFFERENCES_NOTE: encode_differences(differences, _DIFFERENCES_LENGTH_MAX),
+    }
     return replace(link, is_promoted=True, notes=notes)
 
 
 def differences_at_failover(link: MirrorLink) -> tuple[Difference, ...]:
-    text = link.notes.get(_DIFFERENCES, "[]") if link.is_promoted else "[]"
+    text = link.notes.get(_DIFFERENCES_NOTE, "[]") if link.is_promoted else "[]"
     return from_json(tuple[Difference, ...], json.loads(text))
 
 
-async def store(
+async def store_switch_state(
     context: MirrorContext,
     topics: Iterable[MirroredTopic],
     *,

@@ -15,23 +15,23 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from broker.mirror.calls import AdminCall
-from broker.mirror.definition import described
+from broker.mirror.definition import describe_link
 from broker.mirror.differences import Differences
 from broker.mirror.long_calls import LongCalls, long_action
 from broker.mirror.source import Source, SourceError
-from broker.mirror.switches.failover import LEADERS_MS_MAX, Failover
-from broker.mirror.switches.promotion import Promotion, undo
+from broker.mirror.switches.failover import LEADER_WAIT_MS_MAX, Failover
+from broker.mirror.switches.promotion import Promotion, undo_promotion
 from broker.mirror.switches.reversal import Reversal, requested_link
 from broker.mirror.switches.switch_state import (
     CATCH_UP_MS,
-    Refused,
-    chosen,
+    SwitchRefused,
     differences_at_failover,
-    in_state,
-    promoted,
+    promoted_topics,
+    select_topics,
+    topics_in_state,
 )
-from broker.mirror.switches.tails import Tails, sentences, unwritable
-from broker.mirror.syncing.findings import HAVE_READ, STILL_COPYING, UNKNOWN
+from broker.mirror.switches.tails import LogTailReader, fault_sentences, min_isr_fault
+from broker.mirror.syncing.findings import HAVE_READ_TEXT, STILL_COPYING_TEXT, UNKNOWN_TEXT
 from broker.mirror.syncing.link_notes import declined_marks
 from broker.mirror.syncing.local_groups import read_local_groups
 from broker.mirror.syncing.rights_plan import write_denial
@@ -64,20 +64,20 @@ from storage.process.slicing import Work, run_coroutine
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
     from broker.mirror.copying.copier import Copier
-    from broker.mirror.switches.late_writes import LateWrites
+    from broker.mirror.switches.late_writes import LateWriteWatcher
     from broker.mirror.syncing.runner import Runners
 
 logger = logging.getLogger(__name__)
 
 CALL_MS_MAX: Final = 100_000
-YIELD_SECONDS: Final = 5.0
+PROMOTION_GRACE_SECONDS: Final = 5.0
 """A promotion whose source hangs delays a failover for this long."""
 RESUME_INTERVAL_MS: Final = 1_000
 OBSTACLES_MAX: Final = 20
-_SWITCH: Final = "switching.switch"
+_SWITCH_CALL: Final = "switching.switch"
 
 
-class Switching:
+class SwitchService:
     """Runs the promotions, failovers and reversals of mirror links."""
 
     def __init__(
@@ -85,7 +85,7 @@ class Switching:
         context: MirrorContext,
         copier: Copier,
         runners: Runners,
-        late_writes: LateWrites,
+        late_writes: LateWriteWatcher,
         differences: Callable[[str, Sequence[str]], Awaitable[list[Difference]]],
     ) -> None:
         self._context = context
@@ -93,7 +93,7 @@ class Switching:
         self._late_writes = late_writes
         self._differences = differences
         """Returns the differences of a link, for some of its topics or all."""
-        self._tails = Tails(context, copier)
+        self._tails = LogTailReader(context, copier)
         self._locks: dict[str, asyncio.Lock] = {}
         """A lock for each link that this broker runs."""
         self._calls = LongCalls()
@@ -103,7 +103,7 @@ class Switching:
         context.actions[Action.REVERSE] = long_action(self._reverse, ReverseRequest)
         context.actions[Action.REVERSE_EXCLUDING] = context.actions[Action.REVERSE]
         context.actions[Action.PROMOTION] = self._describe
-        context.serve(_SWITCH, self._serve)
+        context.serve(_SWITCH_CALL, self._serve)
 
     async def run(self, name: str) -> None:
         """End the link's interrupted switches until cancelled. Only the runner calls this."""
@@ -115,7 +115,7 @@ class Switching:
                 if any(topic.state is MirrorState.PROMOTING for topic in topics):
                     with contextlib.suppress(ProtocolError):  # the next round repeats it
                         async with lock:
-                            await undo(context, name)
+                            await undo_promotion(context, name)
                             failover = Failover(context, self._tails, SwitchRequest(name=name))
                             await run_coroutine(failover.finish(0))
                 await asyncio.sleep(RESUME_INTERVAL_MS / 1000)
@@ -125,7 +125,7 @@ class Switching:
     async def _forward(self, action: Action, call: AdminCall) -> Any:
         accepts_pending = True  # a runner of 0.5.0 ignores this fourth argument
         arguments = action, call.arguments(SwitchRequest), call.is_trial, accepts_pending
-        report = await self._context.call_runner(_SWITCH, arguments, CALL_MS_MAX)
+        report = await self._context.call_runner(_SWITCH_CALL, arguments, CALL_MS_MAX)
         if report is None:
             raise CallPendingError(STILL_WORKING)
         return report
@@ -137,20 +137,22 @@ class Switching:
         """
         call_key = arguments[0], from_json(SwitchRequest, arguments[1]), arguments[2]
         try:
-            return await self._calls.result(call_key, partial(self._in_turn, *call_key))
+            return await self._calls.result(call_key, partial(self._switch_under_lock, *call_key))
         except CallPendingError:
             if len(arguments) < 4:  # a broker of 0.5.0 passes the error on to its client
                 raise
             return None
 
-    async def _in_turn(self, action: str, request: SwitchRequest, is_trial: bool) -> SwitchReport:
+    async def _switch_under_lock(
+        self, action: str, request: SwitchRequest, is_trial: bool
+    ) -> SwitchReport:
         await self._context.controller.catch_up.wait(CATCH_UP_MS)
         name = self._context.link(request.name).name
         if name not in self._locks:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, f"the mirror '{name}' is starting")
         running = self._promotions.get(name)
         if action == Action.FAILOVER and running is not None and running.when() is None:
-            running.reschedule(asyncio.get_running_loop().time() + YIELD_SECONDS)
+            running.reschedule(asyncio.get_running_loop().time() + PROMOTION_GRACE_SECONDS)
         async with self._locks[name]:
             return await run_coroutine(self._switch(action, request, is_trial))
 
@@ -158,8 +160,10 @@ class Switching:
         context, name = self._context, request.name
         # The report includes topics of earlier switches, which this one does not check.
         late = [f"At present, {problem.cause}." for problem in self._late_writes.problems(name)]
-        await undo(context, name)
-        earlier = in_state(chosen(context.state, name, request.topics), MirrorState.PROMOTED)
+        await undo_promotion(context, name)
+        earlier = topics_in_state(
+            select_topics(context.state, name, request.topics), MirrorState.PROMOTED
+        )
         if self._is_done(request):
             report = SwitchReport(
                 notes=("The switch was made before. Nothing has changed.",),
@@ -173,27 +177,29 @@ class Switching:
                     report = await self._fail_over(request, source, is_trial)
             if not is_trial:
                 logger.info("mirror %s, %s: %s", name, action, (*report.obstacles, "done")[0])
-        opened = promoted(chosen(context.state, name, request.topics))
+        opened = promoted_topics(select_topics(context.state, name, request.topics))
         obstacles = [*report.obstacles]
         if not obstacles and not is_trial:
             if not self._is_done(request):
                 raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "the link has just added a topic")
             names = [topic.name for topic in opened]
-            _, faults = await self._tails.wait(name, names, unwritable, LEADERS_MS_MAX)
-            obstacles = [*sentences(faults), *self._denials(names)]
+            _, faults = await self._tails.wait(name, names, min_isr_fault, LEADER_WAIT_MS_MAX)
+            obstacles = [*fault_sentences(faults), *self._write_denial_obstacles(names)]
         elif is_trial and action == Action.FAILOVER:
-            obstacles += self._denials(chosen(context.state, name, request.topics))
+            obstacles += self._write_denial_obstacles(
+                select_topics(context.state, name, request.topics)
+            )
         topics = sorted({*opened, *report.topics}, key=lambda topic: topic.name)
         return SwitchReport(
             topics=tuple(topics),
             earlier=tuple(earlier),
-            obstacles=_bounded(obstacles),
+            obstacles=_truncate_obstacles(obstacles),
             notes=(*report.notes, *(difference.text for difference in report.differences), *late),
             differences=tuple(replace(difference, remedy="") for difference in report.differences),
         )
 
     def _is_done(self, request: SwitchRequest) -> bool:
-        topics = chosen(self._context.state, request.name, request.topics).values()
+        topics = select_topics(self._context.state, request.name, request.topics).values()
         is_open = all(topic.state is MirrorState.PROMOTED for topic in topics)
         return is_open and (bool(request.topics) or self._context.link(request.name).is_promoted)
 
@@ -202,7 +208,9 @@ class Switching:
     ) -> SwitchReport:
         context, name = self._context, request.name
         runner = self._runners.of(name)
-        denials = tuple(self._denials(chosen(context.state, name, request.topics)))
+        denials = tuple(
+            self._write_denial_obstacles(select_topics(context.state, name, request.topics))
+        )
         if denials and not is_trial:
             return SwitchReport(obstacles=denials)
         group_source = Source(context.link(name))
@@ -212,7 +220,7 @@ class Switching:
                 self._promotions[name] = limit
                 report = await promotion.run(is_trial=is_trial)
             return SwitchReport(obstacles=denials) if denials else report
-        except Refused as refused:
+        except SwitchRefused as refused:
             obstacles = refused.args
         except SourceError as error:
             remedy = "Try again when that has changed"
@@ -224,7 +232,7 @@ class Switching:
         finally:
             self._promotions.pop(name, None)
             group_source.close()
-        await undo(context, name)  # This fails if the last command was applied after all.
+        await undo_promotion(context, name)  # This fails if the last command was applied after all.
         return SwitchReport(obstacles=(*denials, *obstacles))
 
     async def _fail_over(
@@ -247,13 +255,13 @@ class Switching:
             found = await self._differences(request.name, request.topics)
         except ProtocolError:  # a broken runner must not prevent a failover
             found = []
-            group_differences.add(UNKNOWN)
+            group_differences.add(UNKNOWN_TEXT)
         local = await read_local_groups(
-            context, chosen(context.state, request.name, request.topics)
+            context, select_topics(context.state, request.name, request.topics)
         )
-        warned = (difference for difference in found if difference.text.startswith(HAVE_READ))
+        warned = (difference for difference in found if difference.text.startswith(HAVE_READ_TEXT))
         group_differences.add(
-            f"{HAVE_READ}, and may skip or repeat records: {{}}.",
+            f"{HAVE_READ_TEXT}, and may skip or repeat records: {{}}.",
             *local.consumed_locally.difference(*(difference.names for difference in warned)),
             severity=WARNING,
         )
@@ -265,9 +273,9 @@ class Switching:
             for difference in found
             if (difference.kind, difference.severity) != (RECORDS, NOTE)
         ]
-        return (*group_differences, *map(_after_failover, found))
+        return (*group_differences, *map(_reword_for_failover, found))
 
-    def _denials(self, names: Collection[str]) -> Iterator[str]:
+    def _write_denial_obstacles(self, names: Collection[str]) -> Iterator[str]:
         """Yield an obstacle if an ACL denies writes on these topics to all users."""
         context = self._context
         if context.has_authorizer and (denial := write_denial(context.state.acls, sorted(names))):
@@ -282,40 +290,47 @@ class Switching:
                 report = await run_coroutine(
                     reversal.run(sets_aside=request.sets_aside, is_trial=call.is_trial)
                 )
-        except Refused as refused:
+        except SwitchRefused as refused:
             report = ReverseReport(obstacles=refused.args)
         except SourceError as error:
             report = ReverseReport(obstacles=(error.message,))
         names = [*report.continued, *(topic.name for topic in report.diverged)]
         notes = (
             *report.notes,
-            *(f"Before you switch back: {denial}." for denial in self._denials(names)),
+            *(
+                f"Before you switch back: {denial}."
+                for denial in self._write_denial_obstacles(names)
+            ),
         )
-        return replace(report, obstacles=_bounded(report.obstacles), notes=notes)
+        return replace(report, obstacles=_truncate_obstacles(report.obstacles), notes=notes)
 
     async def _describe(self, call: AdminCall) -> LinkPromotion:
         link = self._context.link(call.arguments(Selection).name)
-        topics = chosen(self._context.state, link.name)
+        topics = select_topics(self._context.state, link.name)
         visible = {name: topic for name, topic in topics.items() if call.may_see(name)}
         return LinkPromotion(
-            link=described(link),
+            link=describe_link(link),
             generation=link.generation,
             is_complete=self._is_done(SwitchRequest(name=link.name)),
-            topics=await Work(partial(promoted, visible)),
+            topics=await Work(partial(promoted_topics, visible)),
             has_hidden_topics=len(visible) < len(topics),
             declined_rights=declined_marks(link, RIGHTS),
             declined_settings=declined_marks(link, SETTINGS),
         )
 
 
-def _after_failover(difference: Difference) -> Difference:
+def _reword_for_failover(difference: Difference) -> Difference:
     """Return the difference without the words that fit only a link that still copies."""
     if difference.kind in (RECORDS, SCHEMAS):  # as in `cause_of`
         return replace(difference, text=difference.text.partition(". ")[0])
-    return replace(difference, text=UNKNOWN) if difference.text == STILL_COPYING else difference
+    return (
+        replace(difference, text=UNKNOWN_TEXT)
+        if difference.text == STILL_COPYING_TEXT
+        else difference
+    )
 
 
-def _bounded(obstacles: Sequence[str]) -> tuple[str, ...]:
+def _truncate_obstacles(obstacles: Sequence[str]) -> tuple[str, ...]:
     omitted_count = len(obstacles) - OBSTACLES_MAX
     return (
         *obstacles[:OBSTACLES_MAX],

@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from broker.mirror.source_network import slow_bytes
+from broker.mirror.source_network import slow_response_bytes
 from broker.replication.leader.copied_batches import abort_open_transactions
 from controller.metadata.mirror_state import MirroredTopic
 from ottla.client.connections.leaders import TopicPartition
@@ -36,11 +36,11 @@ PRODUCERS_MAX: Final = 20
 CALL_MS_MAX: Final = 5_000
 POLL_MS: Final = 100
 _CLOCK_SLACK_MS: Final = 1_000
-_READ: Final = "tails.read"
+_READ_CALL: Final = "tails.read"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Tail:
+class LogTail:
     """The end of one partition's log and its open transactions, as its leader reports them."""
 
     topic: str
@@ -66,24 +66,24 @@ Faults: TypeAlias = dict[TopicPartition, str]
 """The reason why each partition is not ready for a switch."""
 
 
-class Tails:
+class LogTailReader:
     """Reads the ends of the logs of a link's topics from their leaders in this cluster."""
 
     def __init__(self, context: MirrorContext, copier: Copier) -> None:
         self._context = context
         self._copier = copier
-        context.serve(_READ, self._serve)
+        context.serve(_READ_CALL, self._serve)
 
     async def wait(
         self,
         link_name: str,
         topics: Collection[str],
-        fault_of: Callable[[Tail], str],
+        fault_of: Callable[[LogTail], str],
         wait_ms: int,
         *,
         aborting: Iterable[MirroredTopic] = (),
         while_copying: bool = False,
-    ) -> tuple[dict[TopicPartition, Tail], Faults]:
+    ) -> tuple[dict[TopicPartition, LogTail], Faults]:
         """Poll the leaders until no partition has a fault, or for `wait_ms`.
 
         Returns the last responses and faults. Leaders abort the open transactions of each topic in
@@ -93,7 +93,7 @@ class Tails:
         context = self._context
         deadline_ms = context.clock.now_ms() + wait_ms
         revisions = {topic.topic_id.hex(): topic.revision for topic in aborting}
-        tails: dict[TopicPartition, Tail] = {}
+        tails: dict[TopicPartition, LogTail] = {}
         while True:
             before = tails
             tails = await self._read((context.metadata.offset, link_name, [*topics], revisions))
@@ -111,13 +111,13 @@ class Tails:
                 return tails, faults
             await asyncio.sleep(POLL_MS / 1000)
 
-    async def _read(self, arguments: object) -> dict[TopicPartition, Tail]:
+    async def _read(self, arguments: object) -> dict[TopicPartition, LogTail]:
         context = self._context
-        tails: dict[TopicPartition, Tail] = {}
+        tails: dict[TopicPartition, LogTail] = {}
 
         async def read_from_broker(broker_id: int) -> None:
             def add_tail(parsed: Any) -> None:
-                tail = from_json(Tail, parsed)
+                tail = from_json(LogTail, parsed)
                 topic_id = context.state.topic_ids.get(tail.topic, b"")
                 partition = context.state.partition(topic_id, tail.index)
                 if partition is not None and partition.leader_id == broker_id:
@@ -125,7 +125,7 @@ class Tails:
 
             with contextlib.suppress(ProtocolError):  # its partitions are missing in the result
                 await for_each(
-                    await context.call(broker_id, _READ, arguments, CALL_MS_MAX), add_tail
+                    await context.call(broker_id, _READ_CALL, arguments, CALL_MS_MAX), add_tail
                 )
 
         await asyncio.gather(
@@ -133,7 +133,7 @@ class Tails:
         )
         return tails
 
-    async def _serve(self, arguments: Any) -> list[Tail]:
+    async def _serve(self, arguments: Any) -> list[LogTail]:
         context = self._context
         metadata_offset, link_name, topics, revisions = arguments
         await context.metadata.wait_offset(metadata_offset, CALL_MS_MAX)
@@ -149,8 +149,8 @@ class Tails:
                 if stored is not None and stored.revision == revisions.get(stored.topic_id.hex()):
                     abort_open_transactions(partition)
                 copy = copies.get((partition.topic_id, partition.index))
-                tail = _tail(partition, copy, stored.since_timestamp_ms if stored else 0)
-                tails.append(replace(tail, arriving_bytes=slow_bytes(link_name)))
+                tail = _read_tail(partition, copy, stored.since_timestamp_ms if stored else 0)
+                tails.append(replace(tail, arriving_bytes=slow_response_bytes(link_name)))
 
         await for_each(
             (partition for partition in context.replicas.partitions if partition.topic in names),
@@ -159,23 +159,23 @@ class Tails:
         return tails
 
 
-def _has_advanced(before: Tail | None, after: Tail | None) -> bool:
+def _has_advanced(before: LogTail | None, after: LogTail | None) -> bool:
     if before is None or after is None or after.problem or not after.has_enough_replicas:
         return False
     return (after.end_offset, after.arriving_bytes) != (before.end_offset, before.arriving_bytes)
 
 
-def uncommitted(tail: Tail) -> str:
+def uncommitted_fault(tail: LogTail) -> str:
     return "" if tail.is_committed else "the last records are not replicated; run 'ottla doctor'"
 
 
-def unwritable(tail: Tail) -> str:
+def min_isr_fault(tail: LogTail) -> str:
     if tail.has_enough_replicas:
         return ""
     return "fewer replicas are in sync than min.insync.replicas; run 'ottla doctor'"
 
 
-def sentences(faults: Mapping[TopicPartition, str]) -> list[str]:
+def fault_sentences(faults: Mapping[TopicPartition, str]) -> list[str]:
     """Return one sentence for each fault, naming all partitions that have it."""
     partitions: dict[str, list[str]] = defaultdict(list)
     for (name, index), fault in sorted(faults.items()):
@@ -183,15 +183,21 @@ def sentences(faults: Mapping[TopicPartition, str]) -> list[str]:
     return [f"in {named('partition', names)}, {fault}" for fault, names in partitions.items()]
 
 
-def _tail(partition: Partition, copy: CopyReport | None, since_timestamp_ms: int) -> Tail:
+def _read_tail(partition: Partition, copy: CopyReport | None, since_timestamp_ms: int) -> LogTail:
     producers, index = partition.usable_log.producers, partition.index
     opened = [
-        OpenTransaction(producer_id=_source_id(producer_id), partition=index, first_offset=offset)
+        OpenTransaction(
+            producer_id=_source_producer_id(producer_id), partition=index, first_offset=offset
+        )
         for producer_id, producer in producers.open_producers().items()
         if (offset := producer.transaction_first_offset) is not None
     ]
-    ended = ((p.seen_ms, _source_id(i)) for i, p in producers.items() if p.coordinator_epoch >= 0)
-    tail = Tail(
+    ended = (
+        (p.seen_ms, _source_producer_id(i))
+        for i, p in producers.items()
+        if p.coordinator_epoch >= 0
+    )
+    tail = LogTail(
         topic=partition.topic,
         index=index,
         start_offset=partition.consumer_view.start_offset,
@@ -217,7 +223,7 @@ def _tail(partition: Partition, copy: CopyReport | None, since_timestamp_ms: int
     )
 
 
-def _source_id(producer_id: int) -> int:
+def _source_producer_id(producer_id: int) -> int:
     """Return a producer's id at the source. This reverses `batches.renumber`."""
     is_renumbered = MIRRORED_ID_MIN <= producer_id < DERIVED_ID_MIN
     return producer_id - MIRRORED_ID_MIN if is_renumbered else producer_id

@@ -12,13 +12,18 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from broker.control.commands import in_parts
+from broker.control.commands import split_for_commands
 from broker.mirror.differences import Differences
-from broker.mirror.source import Source, SourceError, lacks_right
-from broker.mirror.syncing.link_notes import declined_marks, kept_marks, mark, marks_notes
-from broker.mirror.syncing.lost import with_lost
-from broker.mirror.syncing.scope import Scope
-from broker.mirror.syncing.source_groups import in_requests
+from broker.mirror.source import Source, SourceError, missing_right_text
+from broker.mirror.syncing.link_notes import (
+    declined_marks,
+    digest_mark,
+    kept_marks,
+    notes_for_marks,
+)
+from broker.mirror.syncing.lost import with_lost_topics
+from broker.mirror.syncing.scope import LinkScope
+from broker.mirror.syncing.source_groups import split_into_requests
 from controller.decisions.quota_commands import QUOTAS, QUOTAS_OF_ADDRESSES
 from controller.metadata.mirror_state import MirrorLink
 from controller.metadata.state import GROUP, QuotaEntity
@@ -45,19 +50,19 @@ if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
 
 TIMEOUT_MS: Final = 15_000
-_OWN_SETTING: Final = 8
+_DYNAMIC_GROUP_CONFIG_SOURCE: Final = 8
 _DESCRIBE_GROUPS_OF_KAFKA_4: Final = 6
 """The DescribeGroups version of Kafka 4. Earlier releases have no settings of groups."""
-_PENDING: Final = "The link has yet to change these here: {}."
-_LOST: Final = "These stay, since the source may have lost them with its topics: {}."
-_KEPT: Final = "These differ from the source's, and stay for this cluster's own clients: {}."
-_NEVER_COPIED: Final = "These stay, since they were not copied before the reversal: {}."
-_UNREAD_QUOTAS: Final = "*quotas"
+_PENDING_TEXT: Final = "The link has yet to change these here: {}."
+_LOST_TEXT: Final = "These stay, since the source may have lost them with its topics: {}."
+_KEPT_TEXT: Final = "These differ from the source's, and stay for this cluster's own clients: {}."
+_NEVER_COPIED_TEXT: Final = "These stay, since they were not copied before the reversal: {}."
+_UNREAD_QUOTAS_MARK: Final = "*quotas"
 """The mark of all quotas, if the link may not read them. It sorts before the other marks."""
 
 
 @dataclass(slots=True)
-class GroupSettings:
+class SourceGroupSettings:
     by_group: dict[str, dict[str, str]] = field(default_factory=dict)
     """The settings that each group sets itself, by group id."""
     errors: dict[str, int] = field(default_factory=dict)
@@ -68,14 +73,14 @@ class GroupSettings:
 
 def read_group_settings(
     cluster: Cluster, link: MirrorLink, known: Collection[str]
-) -> GroupSettings:
+) -> SourceGroupSettings:
     """Read the settings of the source's groups.
 
     If the source does not list the groups that have settings, the `known` groups are read.
     """
-    connection, found = cluster.control(), GroupSettings()
+    connection, found = cluster.control(), SourceGroupSettings()
     if not connection.serves(ApiKey.DESCRIBE_GROUPS, _DESCRIBE_GROUPS_OF_KAFKA_4):
-        return GroupSettings(is_supported=False)
+        return SourceGroupSettings(is_supported=False)
     if connection.serves(ApiKey.LIST_CONFIG_RESOURCES, 1):
         request = ListConfigResourcesRequest([ResourceKind.GROUP])
         listed = cluster.ask(ApiKey.LIST_CONFIG_RESOURCES, request, ListConfigResourcesResponse)
@@ -86,14 +91,16 @@ def read_group_settings(
             )
     names = sorted(name for name in known if name and link.selects_group(name))
     resources = [DescribeConfigsResource(ResourceKind.GROUP, name, None) for name in names]
-    requests = [DescribeConfigsRequest(chunk) for chunk in in_requests(resources)]
+    requests = [DescribeConfigsRequest(chunk) for chunk in split_into_requests(resources)]
     responses = connection.request_all(ApiKey.DESCRIBE_CONFIGS, requests, DescribeConfigsResponse)
     for group in (result for response in responses for result in response.results):
         if group.error_code:
             found.errors[group.resource_name] = group.error_code
         else:
             own_configs = (
-                config for config in group.configs if config.config_source == _OWN_SETTING
+                config
+                for config in group.configs
+                if config.config_source == _DYNAMIC_GROUP_CONFIG_SOURCE
             )
             found.by_group[group.resource_name] = {
                 config.name: config.value or "" for config in own_configs
@@ -101,21 +108,21 @@ def read_group_settings(
     return found
 
 
-class ClientSettings:
+class ClientSettingsSync:
     """One round of copying group settings and quotas. A dry run reports what it would change."""
 
     def __init__(
-        self, context: MirrorContext, link: MirrorLink, scope: Scope, *, is_trial: bool
+        self, context: MirrorContext, link: MirrorLink, scope: LinkScope, *, is_trial: bool
     ) -> None:
         self._context = context
         self._link = link
         self._scope = scope
         self._is_trial = is_trial
-        self._found = Differences(SETTINGS)
+        self._differences = Differences(SETTINGS)
         self._may_be_rebuilt: bool | None = None
         self._marks = kept_marks(link, SETTINGS)
-        self._kept: set[str] = set()
-        self._declined: set[str] = set()
+        self._kept_marks: set[str] = set()
+        self._declined_marks: set[str] = set()
         self._has_read_all = True
         self.group_count = 0
         """How many groups were read."""
@@ -129,27 +136,29 @@ class ClientSettings:
             await self._sync_groups(source)
         if self._link.syncs_rights:
             await self._sync_quotas(source)
-        return [*self._found]
+        return [*self._differences]
 
     def notes(self) -> dict[str, str]:
         """Return the link's notes after `sync`."""
-        kept = self._kept if self._has_read_all else self._kept | self._marks
-        declined = self._declined
+        kept = self._kept_marks if self._has_read_all else self._kept_marks | self._marks
+        declined = self._declined_marks
         if self._scope.has_promoted:  # a value may differ because it was changed here
             declined = declined.intersection(declined_marks(self._link, SETTINGS))
-        return marks_notes(SETTINGS, declined=declined, kept=kept)
+        return notes_for_marks(SETTINGS, declined=declined, kept=kept)
 
-    def _stays(
+    def _keeps_local_values(
         self, subject: str, wanted: Mapping[str, object], *, is_unread: bool = False
     ) -> bool:
         """Return whether the local values were never copied, and the source's are as before."""
-        stays = is_unread or mark(subject, wanted) in self._marks
+        stays = is_unread or digest_mark(subject, wanted) in self._marks
         if stays:
-            self._kept.add(mark(subject, wanted))
-            self._found.add(_NEVER_COPIED, subject, remedy="To change one, set it at the source.")
+            self._kept_marks.add(digest_mark(subject, wanted))
+            self._differences.add(
+                _NEVER_COPIED_TEXT, subject, remedy="To change one, set it at the source."
+            )
         return stays
 
-    async def _is_due(
+    async def _should_store(
         self,
         source: Source,
         subject: str,
@@ -162,19 +171,19 @@ class ClientSettings:
         scope, source_id = self._scope, self._link.source_cluster_id
         has_rival = any(link.source_cluster_id != source_id for link in scope.other_links)
         if scope.has_promoted or (has_rival and present) or (scope.is_shared and may_be_local):
-            self._found.add(_KEPT, subject)
+            self._differences.add(_KEPT_TEXT, subject)
             return False
         if present.keys() - wanted.keys():
             if self._may_be_rebuilt is None:
-                scope = await with_lost(self._context, self._link, source, scope)
-                self._may_be_rebuilt = scope.may_be_rebuilt
+                scope = await with_lost_topics(self._context, self._link, source, scope)
+                self._may_be_rebuilt = scope.source_may_be_rebuilt
             if self._may_be_rebuilt:
-                self._found.add(_LOST, subject, severity=WARNING)
+                self._differences.add(_LOST_TEXT, subject, severity=WARNING)
                 return False
         if self._is_trial and (self._link.revision or self._link.generation or present):
-            change = f"{subject} (from {_values(present)} to {_values(wanted)})"
+            change = f"{subject} (from {_values_text(present)} to {_values_text(wanted)})"
             remedy = "To keep a value, set it at the source."
-            self._found.add(_PENDING, change, severity=WARNING, remedy=remedy)
+            self._differences.add(_PENDING_TEXT, change, severity=WARNING, remedy=remedy)
         return not self._is_trial
 
     async def _sync_groups(self, source: Source) -> None:
@@ -192,42 +201,45 @@ class ClientSettings:
             return
         self.group_count = len(source_settings.by_group) + len(source_settings.errors)
         self._report_unread(source_settings)
-        self._declined.update(
-            mark(_group_subject(g), local_settings.get(g, {})) for g in source_settings.errors
+        self._declined_marks.update(
+            digest_mark(_group_subject(g), local_settings.get(g, {}))
+            for g in source_settings.errors
         )
         self._has_read_all &= not source_settings.errors
         for name in paced(
             sorted({*local_settings, *source_settings.by_group} - source_settings.errors.keys())
         ):
-            wanted = self._accepted(name, source_settings.by_group.get(name, {}))
+            wanted = self._accepted_settings(name, source_settings.by_group.get(name, {}))
             may_be_local = name in local_settings and not wanted and name not in scope.groups
             subject, present = _group_subject(name), local_settings.get(name, {})
-            differs = wanted != present and not (present and self._stays(subject, wanted))
-            if differs and await self._is_due(
+            differs = wanted != present and not (
+                present and self._keeps_local_values(subject, wanted)
+            )
+            if differs and await self._should_store(
                 source, subject, present, wanted, may_be_local=may_be_local
             ):
                 await self._store_group(name, wanted)
             present = self._context.state.configs.get((GROUP, name), {})
             if source_settings.by_group.get(name) and source_settings.by_group[name] != present:
-                self._declined.add(mark(subject, present))
+                self._declined_marks.add(digest_mark(subject, present))
 
-    def _report_unread(self, source_settings: GroupSettings) -> None:
+    def _report_unread(self, source_settings: SourceGroupSettings) -> None:
         if not source_settings.is_complete:
-            self._found.add(
+            self._differences.add(
                 "The settings of groups without offsets are not copied. That needs Kafka 4.1 or "
                 "Ottla, and the right DescribeConfigs on the cluster at the source."
             )
         for name, code in paced(source_settings.errors.items()):
             reason = sentence(protocol_error(code, "at the source, a group"))
             if code == ErrorCode.GROUP_AUTHORIZATION_FAILED:
-                reason = lacks_right("DescribeConfigs", "them")
-            self._found.add(
+                reason = missing_right_text("DescribeConfigs", "them")
+            self._differences.add(
                 "Settings such as share.isolation.level are not copied for the groups {}: "
                 f"{reason}.",
                 name,
             )
 
-    def _accepted(self, group_id: str, values: Mapping[str, str]) -> dict[str, str]:
+    def _accepted_settings(self, group_id: str, values: Mapping[str, str]) -> dict[str, str]:
         """Return the group's settings that this cluster accepts, and report the others.
 
         A refused value must not keep the group's other settings from being copied.
@@ -239,10 +251,12 @@ class ClientSettings:
                 text = (
                     f"Ottla lacks the group setting {key}, or its value, and leaves it out: {{}}."
                 )
-                self._found.add(text, group_id)
+                self._differences.add(text, group_id)
             else:
                 accepted[key] = spec.canonical(value)
-        for change in _changes(accepted) * 2:  # a heartbeat interval may need a refused time-out
+        for change in (
+            _config_changes(accepted) * 2
+        ):  # a heartbeat interval may need a refused time-out
             try:
                 if change.key in accepted:
                     self._context.check_group_settings([change], accepted)
@@ -255,7 +269,7 @@ class ClientSettings:
         self._scope.check_current(self._context, self._link)
         try:
             await self._context.controller.configs.alter(
-                GROUP, group_id, _changes(values), replace_all=True, timeout_ms=TIMEOUT_MS
+                GROUP, group_id, _config_changes(values), replace_all=True, timeout_ms=TIMEOUT_MS
             )
         except ProtocolError as error:
             if error.retriable:
@@ -263,11 +277,11 @@ class ClientSettings:
             self._report_refusal(_group_subject(group_id), sentence(error))
 
     def _report_refusal(self, subject: str, reason: str) -> None:
-        self._found.add(f"This cluster refuses {{}}: {reason}.", subject, severity=WARNING)
+        self._differences.add(f"This cluster refuses {{}}: {reason}.", subject, severity=WARNING)
 
     async def _sync_quotas(self, source: Source) -> None:
         if (source_quotas := await self._read_quotas(source)) is None:
-            self._declined.add(_UNREAD_QUOTAS)
+            self._declined_marks.add(_UNREAD_QUOTAS_MARK)
             self._has_read_all = False
             return
         local_quotas, changes = dict(self._context.state.quotas), []
@@ -275,26 +289,26 @@ class ClientSettings:
             present, wanted = local_quotas.get(entity, {}), source_quotas.get(entity, {})
             if present == wanted:
                 continue
-            subject, is_default = _subject(entity), all(name is None for _, name in entity)
-            is_unread = _UNREAD_QUOTAS in self._marks and not wanted
-            if present and self._stays(subject, wanted, is_unread=is_unread):
+            subject, is_default = _quota_subject(entity), all(name is None for _, name in entity)
+            is_unread = _UNREAD_QUOTAS_MARK in self._marks and not wanted
+            if present and self._keeps_local_values(subject, wanted, is_unread=is_unread):
                 continue
             if (USER, self._link.security.user) in entity:
-                self._found.add("The link's user keeps its own limits: {}.", subject)
-            elif await self._is_due(
+                self._differences.add("The link's user keeps its own limits: {}.", subject)
+            elif await self._should_store(
                 source, subject, present, wanted, may_be_local=is_default or not wanted
             ):
                 changes.append((entity, {key: wanted.get(key) for key in {*present, *wanted}}))
-        for part in in_parts(changes) if changes else ():
+        for part in split_for_commands(changes) if changes else ():
             self._scope.check_current(self._context, self._link)
             admin = self._context.controller.quotas
             results = await admin.alter(part, validate_only=False, timeout_ms=TIMEOUT_MS)
             for (entity, _), (code, message) in zip(part, results, strict=True):
                 if code:
-                    self._report_refusal(_subject(entity), message or code.name)
+                    self._report_refusal(_quota_subject(entity), message or code.name)
         for entity, values in paced(source_quotas.items()):
             if values and values != (present := self._context.state.quotas.get(entity, {})):
-                self._declined.add(mark(_subject(entity), present))
+                self._declined_marks.add(digest_mark(_quota_subject(entity), present))
 
     async def _read_quotas(self, source: Source) -> dict[QuotaEntity, dict[str, float]] | None:
         try:
@@ -304,8 +318,8 @@ class ClientSettings:
                 raise
             reason = error.message
             if error.code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
-                reason = lacks_right("DescribeConfigs", "the cluster")
-            self._found.add(f"Quotas are not copied: {reason}.")
+                reason = missing_right_text("DescribeConfigs", "the cluster")
+            self._differences.add(f"Quotas are not copied: {reason}.")
             return None
         found = {}
         for described, values in paced(listed):
@@ -313,17 +327,19 @@ class ClientSettings:
             entity = tuple((kind, names[kind]) for kind in QUOTA_TYPES if kind in names)
             known = values.keys() & (QUOTAS | QUOTAS_OF_ADDRESSES)
             if len(entity) < len(names) or len(known) < len(values):
-                self._found.add("Ottla lacks a kind of quota that these have: {}.", str(described))
+                self._differences.add(
+                    "Ottla lacks a kind of quota that these have: {}.", str(described)
+                )
             if len(entity) == len(names):
                 found[entity] = {key: values[key] for key in known}
         return found
 
 
-def _changes(values: Mapping[str, str]) -> list[ConfigChange]:
+def _config_changes(values: Mapping[str, str]) -> list[ConfigChange]:
     return [ConfigChange(key, ConfigOperation.SET, value) for key, value in values.items()]
 
 
-def _values(values: Mapping[str, object]) -> str:
+def _values_text(values: Mapping[str, object]) -> str:
     return " ".join(f"{key}={values[key]}".removesuffix(".0") for key in sorted(values)) or "none"
 
 
@@ -331,5 +347,5 @@ def _group_subject(group_id: str) -> str:
     return f"the settings of group '{group_id}'"
 
 
-def _subject(entity: QuotaEntity) -> str:
+def _quota_subject(entity: QuotaEntity) -> str:
     return f"the quotas of {quotas.QuotaEntity(dict(entity))}"

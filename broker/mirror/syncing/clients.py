@@ -13,7 +13,7 @@ from collections.abc import Collection, Hashable, Mapping
 from typing import Final, Generic, TypeVar
 
 from broker.mirror.source import SourceError, read_topics
-from broker.mirror.syncing.source_groups import ask_coordinators
+from broker.mirror.syncing.source_groups import query_coordinators
 from broker.mirror.syncing.source_members import read_members
 from ottla.client.connections.cluster import Cluster
 from ottla.client.connections.leaders import TopicPartition
@@ -30,7 +30,7 @@ MEMBERS_MAX: Final = 20
 Key = TypeVar("Key", bound=Hashable)
 
 
-class Movements(Generic[Key]):
+class ChangeTracker(Generic[Key]):
     """Remembers when each value was seen to change."""
 
     def __init__(self) -> None:
@@ -62,7 +62,7 @@ def find_clients(
 ) -> tuple[SourceClient, ...]:
     """Return the groups and producers that use `topics` at the source.
 
-    `grown` and `committed` come from `Movements.recent`. The keys of `committed` are (group,
+    `grown` and `committed` come from `ChangeTracker.recent`. The keys of `committed` are (group,
     topic).
     """
     groups = {group.name: group for group in find_groups(cluster, topics)}
@@ -71,14 +71,14 @@ def find_clients(
         if topic in topics and group_id not in groups:
             idle[group_id][topic] = idle_ms
     groups |= {name: _client("group", name, used) for name, used in idle.items()}
-    producers = _producers(cluster, topics, grown, timestamp_ms)
+    producers = _find_producers(cluster, topics, grown, timestamp_ms)
     return (*[groups[name] for name in sorted(groups)][:CLIENTS_MAX], *producers[:CLIENTS_MAX])
 
 
 def find_groups(cluster: Cluster, topics: Collection[str]) -> list[SourceClient]:
     """Return the groups whose members read one of `topics`, or may do so after their rebalance."""
     faults: list[str] = []
-    by_broker = ask_coordinators(cluster, read_members, faults)
+    by_broker = query_coordinators(cluster, read_members, faults)
     if faults:  # a partial list would look complete
         raise SourceError(ErrorCode.COORDINATOR_NOT_AVAILABLE, faults[0])
     found = []
@@ -92,7 +92,7 @@ def find_groups(cluster: Cluster, topics: Collection[str]) -> list[SourceClient]
     return sorted(found, key=lambda client: client.name)
 
 
-def _producers(
+def _find_producers(
     cluster: Cluster,
     topics: Collection[str],
     grown: Mapping[TopicPartition, int],

@@ -14,12 +14,12 @@ from broker.mirror.differences import (
     NAMES_MAX,
     Differences,
     as_notes,
-    deleting_groups,
-    excluding_groups,
-    excluding_topics,
-    with_option,
+    delete_groups_command,
+    exclude_groups_command,
+    exclude_topics_command,
+    option_command,
 )
-from broker.mirror.source import lacks_right
+from broker.mirror.source import missing_right_text
 from broker.mirror.syncing.groups import CopiedGroups
 from broker.mirror.syncing.local_groups import LocalGroups
 from broker.mirror.syncing.topics import TopicPlan
@@ -36,9 +36,9 @@ from ottla.protocol.calls.mirror import (
     Difference,
 )
 
-STILL_COPYING: Final = "The link is still copying topics, rights or group offsets."
-UNKNOWN: Final = "It is unknown whether offsets, rights and settings are up to date."
-HAVE_READ: Final = "These groups have read here"
+STILL_COPYING_TEXT: Final = "The link is still copying topics, rights or group offsets."
+UNKNOWN_TEXT: Final = "It is unknown whether offsets, rights and settings are up to date."
+HAVE_READ_TEXT: Final = "These groups have read here"
 
 
 @dataclass(slots=True)
@@ -62,14 +62,14 @@ class Findings:
     faults: dict[str, str] = field(default_factory=dict)
     """Why the latest round of a kind has failed."""
 
-    def note_rights(self, found: list[Difference]) -> None:
+    def update_rights(self, found: list[Difference]) -> None:
         """Store the differences in rights. A round that may not read the source's rights withdraws
         no finding.
         """
         is_refused = any(difference.severity == PROBLEM for difference in found)
         self.rights = [*dict.fromkeys([*found, *self.rights])] if is_refused else found
 
-    def note_groups(self, groups: CopiedGroups) -> None:
+    def update_groups(self, groups: CopiedGroups) -> None:
         """Store a round's findings on groups. A round that missed a coordinator withdraws no
         finding.
         """
@@ -78,7 +78,7 @@ class Findings:
         self.kept_groups |= groups.kept
         self.forbidden_groups |= groups.found.forbidden
 
-    def note_local_groups(self, local: LocalGroups, groups: CopiedGroups) -> None:
+    def update_local_groups(self, local: LocalGroups, groups: CopiedGroups) -> None:
         source_offsets = groups.found.offsets
         extra = {
             name
@@ -98,28 +98,28 @@ class Findings:
                 )
         yield from skipped_topics(link, self.plan, schemas_topic)
         yield from self.hidden_at_source
-        yield from self._of_groups(link)
+        yield from self._group_differences(link)
         yield from self.rights
         yield from self.settings
-        yield from of_plan(self.plan)
+        yield from plan_differences(self.plan)
 
-    def _of_groups(self, link: MirrorLink) -> Differences:
+    def _group_differences(self, link: MirrorLink) -> Differences:
         found = Differences(OFFSETS)
         if not link.syncs_groups:
             found.add("The link copies no offsets of groups.")
             return found
         found.add(
-            f"the offsets of {{}} are not copied: {lacks_right('Describe', 'these groups')}",
+            f"the offsets of {{}} are not copied: {missing_right_text('Describe', 'these groups')}",
             *self.forbidden_groups,
             severity=PROBLEM,
-            remedy=f"or use {excluding_groups(link, sorted(self.forbidden_groups))}",
+            remedy=f"or use {exclude_groups_command(link, sorted(self.forbidden_groups))}",
         )
         found.add(
-            f"{HAVE_READ}, and keep offsets that differ from the source's: {{}}.",
+            f"{HAVE_READ_TEXT}, and keep offsets that differ from the source's: {{}}.",
             *self.kept_groups,
             severity=WARNING,
             remedy="Unless their consumers have moved, run "
-            f"{deleting_groups(sorted(self.kept_groups))} here.",
+            f"{delete_groups_command(sorted(self.kept_groups))} here.",
         )
         extra = self.extra_groups - self.kept_groups
         hidden = {name for name in extra if self.may_hide_groups and link.selects_group(name)}
@@ -146,9 +146,9 @@ def skipped_topics(link: MirrorLink, plan: TopicPlan, schemas_topic: str) -> Ite
     for name, reason in sorted(plan.skipped.items()):
         by_reason[reason].append(name)
     for reason, names in by_reason.items():
-        kind, option = TOPICS, excluding_topics(link, names)
+        kind, option = TOPICS, exclude_topics_command(link, names)
         if names == [schemas_topic]:
-            kind, option = SCHEMAS, with_option(link, "--no-schemas")
+            kind, option = SCHEMAS, option_command(link, "--no-schemas")
         yield Difference(
             kind=kind,
             severity=PROBLEM,
@@ -158,6 +158,6 @@ def skipped_topics(link: MirrorLink, plan: TopicPlan, schemas_topic: str) -> Ite
         )
 
 
-def of_plan(plan: TopicPlan) -> Iterator[Difference]:
+def plan_differences(plan: TopicPlan) -> Iterator[Difference]:
     yield from plan.one_sided_topics
     yield from as_notes(SETTINGS, plan.notes.sentences())

@@ -17,8 +17,13 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from broker.coordinators.groups.mirrored_offsets import OffsetCopy
 from broker.mirror.source import Source
-from broker.mirror.syncing.source_groups import Commits, SourceGroups, read_groups, why_forbidden
-from broker.mirror.syncing.topics import is_recreated, mirroring
+from broker.mirror.syncing.source_groups import (
+    Commits,
+    SourceGroups,
+    forbidden_group_text,
+    read_groups,
+)
+from broker.mirror.syncing.topics import is_recreated, mirroring_topics
 from broker.replication.remote_ends import PARTITIONS_MAX
 from broker.shares.state.interfaces import ShareKey, ShareState
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink
@@ -36,9 +41,9 @@ METADATA_LENGTH_PER_CALL: Final = 64 * 1024
 CALLS_IN_FLIGHT_MAX: Final = 10
 """The most concurrent calls to one coordinator."""
 STORE_SECONDS_MAX: Final = 8.0
-REPEAT_MS: Final = 10_000
-_STORE: Final = "groups.store"
-_CONFIRM: Final = "groups.confirm"
+FULL_ROUND_INTERVAL_MS: Final = 10_000
+_STORE_CALL: Final = "groups.store"
+_CONFIRM_CALL: Final = "groups.confirm"
 
 
 class GroupCopy(NamedTuple):
@@ -61,13 +66,13 @@ class CopiedGroups:
     """The topics in which all offsets are stored."""
     groups_beyond_copy: set[str] = field(default_factory=set)
     """The groups with an offset beyond the end of a copy."""
-    repeat_at_ms: int = 0
+    next_full_round_ms: int = 0
     """When all groups are sent again."""
 
     @property
     def failures(self) -> list[str]:
         """The faults other than forbidden groups."""
-        refusals = {*map(why_forbidden, self.found.forbidden)}
+        refusals = {*map(forbidden_group_text, self.found.forbidden)}
         return [fault for fault in self.faults if fault not in refusals]
 
     def has_stored(self, group_id: str, commits: Commits) -> bool:
@@ -83,8 +88,8 @@ class GroupCopier:
 
     def __init__(self, context: MirrorContext) -> None:
         self._context = context
-        context.serve(_STORE, self._store)
-        context.serve(_CONFIRM, self._confirm)
+        context.serve(_STORE_CALL, self._store)
+        context.serve(_CONFIRM_CALL, self._confirm)
 
     async def copy(
         self,
@@ -99,13 +104,13 @@ class GroupCopier:
         Raises ProtocolError, and pauses inside `run_coroutine`.
         """
         context, is_final = self._context, drained is not None
-        copies = mirroring(context, link.name)
+        copies = mirroring_topics(context, link.name)
         names = copies.keys() & (copies if drained is None else drained)
         if not names:
             return CopiedGroups()
         now_ms = context.clock.now_ms()
-        if previous is None or previous.topics != copies or now_ms >= previous.repeat_at_ms:
-            previous = CopiedGroups(repeat_at_ms=now_ms + REPEAT_MS)
+        if previous is None or previous.topics != copies or now_ms >= previous.next_full_round_ms:
+            previous = CopiedGroups(next_full_round_ms=now_ms + FULL_ROUND_INTERVAL_MS)
         is_full = not previous.topics
         found = await source.call(
             read_groups,
@@ -120,7 +125,7 @@ class GroupCopier:
             if not previous.has_stored(group_id, commits)
         }
         result = CopiedGroups(
-            found, names, faults=[*found.faults], repeat_at_ms=previous.repeat_at_ms
+            found, names, faults=[*found.faults], next_full_round_ms=previous.next_full_round_ms
         )
         if not is_full:
             names = {name for commits in due.values() for name, _ in paced(commits)}
@@ -140,7 +145,7 @@ class GroupCopier:
             for name, index in paced(commits)
             if name in valid and index < len(listed[name].partitions)
         }
-        ends = await (source.offsets(partitions) if is_final else self._ends(partitions))
+        ends = await (source.offsets(partitions) if is_final else self._high_watermarks(partitions))
         if ends:
             await context.groups.topic.ensure()
         by_broker: dict[int | None, list[GroupCopy]] = defaultdict(list)
@@ -163,7 +168,9 @@ class GroupCopier:
                 await self._send_confirmation(result.topics)
         return result
 
-    async def _ends(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
+    async def _high_watermarks(
+        self, partitions: Collection[TopicPartition]
+    ) -> dict[TopicPartition, int]:
         """Return the high watermarks of the copies whose leaders respond."""
         ends, remote = {}, []
         for key in paced(partitions):
@@ -183,13 +190,13 @@ class GroupCopier:
         if broker_id is None:
             result.faults.append("some groups have no coordinator here; run 'ottla doctor'")
             return
-        parts = in_parts(groups)
+        parts = split_into_calls(groups)
 
         async def send() -> None:
             try:
                 for part in parts:
                     text = json.dumps(part)  # many times faster than the call's stepwise encoder
-                    stored = await self._context.call(broker_id, _STORE, (link.name, text))
+                    stored = await self._context.call(broker_id, _STORE_CALL, (link.name, text))
                     result.kept.update(stored["kept"])
                     result.faults += stored["faults"]
             except ProtocolError as error:
@@ -203,7 +210,7 @@ class GroupCopier:
     async def _send_confirmation(self, topics: Collection[str]) -> None:
         async def send(broker_id: int) -> None:
             with contextlib.suppress(ProtocolError):  # its offsets then do not expire
-                await self._context.call(broker_id, _CONFIRM, [*topics], timeout_ms=1_000)
+                await self._context.call(broker_id, _CONFIRM_CALL, [*topics], timeout_ms=1_000)
 
         brokers = self._context.state.brokers
         await asyncio.gather(*(send(i) for i, broker in brokers.items() if broker.active))
@@ -211,7 +218,7 @@ class GroupCopier:
     # ---- on the coordinator
 
     async def _confirm(self, topics: Any) -> None:
-        self._context.groups.confirm_copies(topics)
+        self._context.groups.confirm_mirrored_offsets(topics)
 
     async def _store(self, arguments: Any) -> Mapping[str, list[str]]:
         link = self._context.link(arguments[0])
@@ -247,7 +254,7 @@ class GroupCopier:
                 raise ProtocolError(ErrorCode.NOT_COORDINATOR, "a mirrored topic has changed")
             key = ShareKey(group_id, view.topics[copy.topic][0], copy.partition)
             state = states.get(key, ShareState(0, None))
-            if (offset := copy.capped(state.start_offset)) == state.start_offset:
+            if (offset := copy.capped_offset(state.start_offset)) == state.start_offset:
                 continue
             # A leader epoch shows that records were delivered here, possibly before a reversal.
             if state.leader_epoch is None or (
@@ -266,7 +273,7 @@ class GroupCopier:
         return is_equal
 
 
-def in_parts(groups: Sequence[GroupCopy]) -> Iterator[list[GroupCopy]]:
+def split_into_calls(groups: Sequence[GroupCopy]) -> Iterator[list[GroupCopy]]:
     """Split the groups into parts that each fit one call. A large group spans several parts."""
     part: list[GroupCopy] = []
     count = length = 0

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from broker.mirror.differences import Differences, as_notes, excluding_topics
-from broker.mirror.source import lacks_right
-from broker.mirror.syncing.source_groups import note_hidden_groups
+from broker.mirror.differences import Differences, as_notes, exclude_topics_command
+from broker.mirror.source import missing_right_text
+from broker.mirror.syncing.source_groups import hidden_groups_notes
 from controller.metadata.mirror_state import MirrorLink
 from ottla.client.administration.hidden import hides
 from ottla.client.configs import ResourceKind
@@ -27,13 +27,13 @@ def find_hidden(cluster: Cluster, link: MirrorLink, topics: Sequence[str]) -> li
     found = Differences(TOPICS)
     has_wildcard = any(not {*pattern}.isdisjoint("*?[") for pattern in link.topics or ["*"])
     if has_wildcard and is_ottla(cluster, topics) and hides(cluster.control(), Listing.TOPICS):
-        reason = lacks_right("Describe", "some topics")
+        reason = missing_right_text("Describe", "some topics")
         if link.excluded_topics or {*link.topics} - {"*"}:
             found.add(f"Topics that match the patterns may be hidden: {reason}.")
         else:
-            remedy = f"or leave them out with {excluding_topics(link, ['PATTERN'])}"
+            remedy = f"or leave them out with {exclude_topics_command(link, ['PATTERN'])}"
             found.add(f"topics may be missing: {reason}", severity=PROBLEM, remedy=remedy)
-    return [*found, *as_notes(OFFSETS, note_hidden_groups(cluster) if link.syncs_groups else ())]
+    return [*found, *as_notes(OFFSETS, hidden_groups_notes(cluster) if link.syncs_groups else ())]
 
 
 def is_ottla(cluster: Cluster, topics: Sequence[str]) -> bool:

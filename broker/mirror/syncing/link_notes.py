@@ -18,7 +18,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from controller.metadata.mirror_state import MirrorLink
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 from ottla.core.text.typed_json import as_json, from_json
@@ -34,7 +34,7 @@ ATTEMPTS_MAX: Final = 3
 CATCH_UP_MS: Final = 10_000
 
 
-def mark(*parts: object) -> str:
+def digest_mark(*parts: object) -> str:
     """Return a short digest of an ACL or a setting. `parts` are JSON values of a fixed format."""
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:16]
 
@@ -49,7 +49,7 @@ def kept_marks(link: MirrorLink, kind: str) -> set[str]:
     return {*link.notes.get(f"kept.{kind}", "").split()}
 
 
-def marks_notes(kind: str, *, declined: Iterable[str], kept: Iterable[str]) -> dict[str, str]:
+def notes_for_marks(kind: str, *, declined: Iterable[str], kept: Iterable[str]) -> dict[str, str]:
     return {
         f"declined.{kind}": " ".join(sorted(declined)[:MARKS_MAX]),
         f"kept.{kind}": " ".join(sorted(kept)[:MARKS_MAX]),
@@ -80,10 +80,12 @@ def encode_differences(differences: Sequence[Difference], length_max: int) -> st
     return f"[{','.join(texts)}]"
 
 
-def after_reversal(link: MirrorLink, other: LinkPromotion) -> MirrorLink:
+def with_reversal_notes(link: MirrorLink, other: LinkPromotion) -> MirrorLink:
     """Return the link with the marks of the other link, and without its own earlier notes."""
     for kind, kept in ((RIGHTS, other.declined_rights), (SETTINGS, other.declined_settings)):
-        link = _with(link, marks_notes(kind, declined=(), kept=kept) | findings_note(kind, ()))
+        link = _with_notes(
+            link, notes_for_marks(kind, declined=(), kept=kept) | findings_note(kind, ())
+        )
     return link
 
 
@@ -95,8 +97,8 @@ async def store_notes(context: MirrorContext, link: MirrorLink, notes: Mapping[s
     for attempt in range(1, ATTEMPTS_MAX + 1):
         stored = context.link(link.name)
         is_overtaken = stored.is_promoted or stored.generation != link.generation
-        changed = _with(stored, notes)
-        if changed == stored or is_overtaken or rules_of(context.state) < Level.MIRROR_NOTES:
+        changed = _with_notes(stored, notes)
+        if changed == stored or is_overtaken or finalized_level(context.state) < Level.MIRROR_NOTES:
             return
         try:
             await context.admin.put_link(changed)
@@ -107,6 +109,6 @@ async def store_notes(context: MirrorContext, link: MirrorLink, notes: Mapping[s
         await context.controller.catch_up.wait(CATCH_UP_MS)
 
 
-def _with(link: MirrorLink, notes: Mapping[str, str]) -> MirrorLink:
+def _with_notes(link: MirrorLink, notes: Mapping[str, str]) -> MirrorLink:
     merged = {**link.notes, **notes}
     return replace(link, notes={name: text for name, text in merged.items() if text})

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 CALL_MS_MAX: Final = 3_000
 GROUPS_AT_ONCE: Final = 50
-_COUNT: Final = "groups.count"
+_COUNT_CALL: Final = "groups.count"
 
 
 @dataclass(slots=True)
@@ -40,7 +40,7 @@ async def read_local_groups(context: MirrorContext, topics: Collection[str]) -> 
 
     async def read_from_broker(broker_id: int) -> None:
         try:
-            counts, moved = await context.call(broker_id, _COUNT, [*topics], CALL_MS_MAX)
+            counts, moved = await context.call(broker_id, _COUNT_CALL, [*topics], CALL_MS_MAX)
         # The broker is down, is loading its groups, or has an earlier release.
         except ProtocolError:
             found.is_complete = False
@@ -55,15 +55,19 @@ async def read_local_groups(context: MirrorContext, topics: Collection[str]) -> 
 
 
 def serve_local_groups(context: MirrorContext) -> None:
-    context.serve(_COUNT, lambda topics: run_coroutine(_count(context, {*topics})))
+    context.serve(_COUNT_CALL, lambda topics: run_coroutine(_count_offsets(context, {*topics})))
 
 
-async def _count(context: MirrorContext, topics: set[str]) -> tuple[Counter[str], list[str]]:
+async def _count_offsets(
+    context: MirrorContext, topics: set[str]
+) -> tuple[Counter[str], list[str]]:
     listed = await context.groups.list_groups()
     counts, moved = Counter[str](), []
     for start in range(0, len(listed), GROUPS_AT_ONCE):
         chunk = listed[start : start + GROUPS_AT_ONCE]
-        results = await asyncio.gather(*(_moves(context, group, topics) for group in chunk))
+        results = await asyncio.gather(
+            *(_locally_moved_flags(context, group, topics) for group in chunk)
+        )
         for group, moves in paced(zip(chunk, results, strict=True)):
             counts[group.group_id] = len(moves)
             if any(moves):
@@ -71,7 +75,7 @@ async def _count(context: MirrorContext, topics: set[str]) -> tuple[Counter[str]
     return +counts, moved
 
 
-async def _moves(context: MirrorContext, group: Any, topics: set[str]) -> list[bool]:
+async def _locally_moved_flags(context: MirrorContext, group: Any, topics: set[str]) -> list[bool]:
     """Return for each offset of the group whether a local client may have moved it."""
     try:
         if group.protocol_type == "share":

@@ -7,16 +7,16 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from broker.archive.notes import listed
+from broker.archive.notes import join_names
 from broker.mirror.differences import Differences
-from broker.mirror.source import Source, lacks_right
-from broker.mirror.syncing.client_settings import ClientSettings
-from broker.mirror.syncing.findings import of_plan
+from broker.mirror.source import Source, missing_right_text
+from broker.mirror.syncing.client_settings import ClientSettingsSync
+from broker.mirror.syncing.findings import plan_differences
 from broker.mirror.syncing.hidden import find_hidden
 from broker.mirror.syncing.rights import sync_rights
-from broker.mirror.syncing.scope import Scope
+from broker.mirror.syncing.scope import LinkScope
 from broker.mirror.syncing.source_groups import read_groups
-from broker.mirror.syncing.topics import TopicSync, mirroring, unreadable
+from broker.mirror.syncing.topics import TopicSync, mirroring_topics, unreadable_topics
 from controller.metadata.mirror_state import MirrorLink
 from ottla.client.connections.cluster import Cluster
 from ottla.client.errors import ConnectionLostError, sentence
@@ -44,7 +44,7 @@ async def check_source(context: MirrorContext, link: MirrorLink) -> Preview:
         return await run_coroutine(_preview(context, link, source))
 
 
-async def compare_clients(
+async def compare_client_settings(
     context: MirrorContext,
     link: MirrorLink,
     source: Source,
@@ -57,9 +57,11 @@ async def compare_clients(
     group_ids: Collection[str] = ()
     if link.syncs_groups:
         groups = await source.call(read_groups, link.selects_group, {*topics}.__contains__)
-        found += [_fault(OFFSETS, fault) for fault in groups.faults[:1]]
+        found += [_copy_failure(OFFSETS, fault) for fault in groups.faults[:1]]
         group_ids = groups.offsets
-    scope = Scope.of(context, link, new_topics=topics, groups=group_ids, is_reversal=is_reversal)
+    scope = LinkScope.of(
+        context, link, new_topics=topics, groups=group_ids, is_reversal=is_reversal
+    )
     if is_reversal:
         moved = Differences(OFFSETS)
         text = "These groups take the other cluster's offsets, even if that rewinds them: {}."
@@ -68,15 +70,15 @@ async def compare_clients(
     try:
         found += await sync_rights(context, link, source, scope, is_trial=True)
     except ProtocolError as error:
-        found.append(_fault(RIGHTS, sentence(error)))
+        found.append(_copy_failure(RIGHTS, sentence(error)))
     try:
-        found += await ClientSettings(context, link, scope, is_trial=True).sync(source)
+        found += await ClientSettingsSync(context, link, scope, is_trial=True).sync(source)
     except ProtocolError as error:
-        found.append(_fault(SETTINGS, sentence(error)))
+        found.append(_copy_failure(SETTINGS, sentence(error)))
     return found
 
 
-def _fault(kind: str, reason: str) -> Difference:
+def _copy_failure(kind: str, reason: str) -> Difference:
     return Difference(kind=kind, severity=PROBLEM, text=f"{kind} are not copied: {reason}")
 
 
@@ -88,13 +90,17 @@ async def _preview(context: MirrorContext, link: MirrorLink, source: Source) -> 
     plan = await sync.plan(link, source, found)
     names = sorted(
         {topic.name for topic in plan.new}
-        | mirroring(context, link.name).keys() & found.found.keys()
+        | mirroring_topics(context, link.name).keys() & found.found.keys()
     )
-    if forbidden := await source.call(unreadable, names):
-        notes.append(f"Records cannot be copied: {lacks_right('Read', listed(forbidden))}.")
+    if forbidden := await source.call(unreadable_topics, names):
+        notes.append(
+            f"Records cannot be copied: {missing_right_text('Read', join_names(forbidden))}."
+        )
     if not found.found:
         notes.append("The source has no topic on which the link's user has the right Describe.")
-    notes += map(str, [*of_plan(plan), *await compare_clients(context, link, source, names)])
+    notes += map(
+        str, [*plan_differences(plan), *await compare_client_settings(context, link, source, names)]
+    )
     return Preview(found.cluster_id, names, plan.skipped, notes)
 
 

@@ -9,18 +9,18 @@ from collections.abc import Collection, Sequence
 from dataclasses import astuple
 from typing import TYPE_CHECKING, Final
 
-from broker.mirror.differences import Differences, with_option
-from broker.mirror.source import Source, SourceError, lacks_right
-from broker.mirror.syncing.link_notes import marks_notes, store_notes
-from broker.mirror.syncing.lost import with_lost
+from broker.mirror.differences import Differences, option_command
+from broker.mirror.source import Source, SourceError, missing_right_text
+from broker.mirror.syncing.link_notes import notes_for_marks, store_notes
+from broker.mirror.syncing.lost import with_lost_topics
 from broker.mirror.syncing.rights_plan import (
     RightsPlan,
-    covered,
+    covered_topics,
     denials_for_aside,
     plan_rights,
     rights_opening_stopped,
 )
-from broker.mirror.syncing.scope import Scope, is_aside
+from broker.mirror.syncing.scope import LinkScope, is_set_aside_name
 from controller.metadata.mirror_state import MirrorLink
 from ottla.client.administration.acls import describe_acls
 from ottla.client.administration.users import describe_users
@@ -37,11 +37,11 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 TIMEOUT_MS: Final = 15_000
-_NOT_USERS: Final = (WILDCARD, "ANONYMOUS")
+_SPECIAL_PRINCIPALS: Final = (WILDCARD, "ANONYMOUS")
 
 
 async def sync_rights(
-    context: MirrorContext, link: MirrorLink, source: Source, scope: Scope, *, is_trial: bool
+    context: MirrorContext, link: MirrorLink, source: Source, scope: LinkScope, *, is_trial: bool
 ) -> list[Difference]:
     """Copy the rights once, and return what still differs. Raises ProtocolError."""
     found, source_acls = Differences(RIGHTS), None
@@ -52,12 +52,14 @@ async def sync_rights(
         source_acls = await source.call(describe_acls, AclFilter())
     except SourceError as error:
         if error.code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
-            text = f"rights are not copied: {lacks_right('Describe', 'the cluster')}"
-            found.add(text, severity=PROBLEM, remedy=f"or use {with_option(link, '--no-rights')}")
+            text = f"rights are not copied: {missing_right_text('Describe', 'the cluster')}"
+            found.add(
+                text, severity=PROBLEM, remedy=f"or use {option_command(link, '--no-rights')}"
+            )
             return [*found]
         if error.code not in (ErrorCode.SECURITY_DISABLED, ErrorCode.UNSUPPORTED_VERSION):
             raise
-    principals = await source.call(_users)
+    principals = await source.call(_source_principals)
     if source_acls and not context.has_authorizer:
         found.add("This cluster has no authorizer: rights are not copied, and everybody may read.")
     elif source_acls is None and context.has_authorizer:
@@ -66,17 +68,19 @@ async def sync_rights(
         local_acls = [*context.state.acls]
         plan = await asyncio.to_thread(plan_rights, link, source_acls, local_acls, scope, found)
         if plan.removed:
-            scope, found = await with_lost(context, link, source, scope), Differences(RIGHTS)
+            scope, found = await with_lost_topics(context, link, source, scope), Differences(RIGHTS)
             plan = await asyncio.to_thread(plan_rights, link, source_acls, local_acls, scope, found)
         principals.update(plan.principals)
         if is_trial:
-            _report(link, plan, found)
+            _report_plan(link, plan, found)
         else:
-            notes = marks_notes(RIGHTS, declined=plan.declined, kept=plan.kept)
+            notes = notes_for_marks(RIGHTS, declined=plan.declined, kept=plan.kept)
             await store_notes(context, link, notes)
-            await _apply(context, link, plan, scope)
+            await _apply_plan(context, link, plan, scope)
         if context.allows_if_no_acl:
-            guarded = {name for acl in paced(source_acls) for name in covered(acl, scope.mirrored)}
+            guarded = {
+                name for acl in paced(source_acls) for name in covered_topics(acl, scope.mirrored)
+            }
             found.add(
                 "The source has no ACL for these topics, so allow.everyone.if.no.acl.found opens "
                 "them to everybody here: {}.",
@@ -86,14 +90,14 @@ async def sync_rights(
     return [*found]
 
 
-async def protect_aside(context: MirrorContext, name: str, aside_name: str) -> None:
+async def copy_denials_to_aside_name(context: MirrorContext, name: str, aside_name: str) -> None:
     """Copy a topic's denials to `aside_name`. Call this before the rename. Raises ProtocolError."""
-    await _change(context, denials_for_aside(context.state.acls, name, aside_name), adds=True)
+    await _change_acls(context, denials_for_aside(context.state.acls, name, aside_name), adds=True)
 
 
-async def opened_stopped_copies(context: MirrorContext) -> Differences:
+async def report_opened_stopped_copies(context: MirrorContext) -> Differences:
     """Report the rights that open a copy only because `--copy-anew` has renamed it."""
-    found, names = Differences(RIGHTS), [*filter(is_aside, context.state.topic_ids)]
+    found, names = Differences(RIGHTS), [*filter(is_set_aside_name, context.state.topic_ids)]
     if names and context.has_authorizer:
         rights = rights_opening_stopped([*context.state.acls], names)
         found.add(
@@ -105,7 +109,7 @@ async def opened_stopped_copies(context: MirrorContext) -> Differences:
     return found
 
 
-def _report(link: MirrorLink, plan: RightsPlan, found: Differences) -> None:
+def _report_plan(link: MirrorLink, plan: RightsPlan, found: Differences) -> None:
     removal = "The source lacks these rights, so the link removes them here: {}."
     remedy = "To keep one, add it at the source."
     found.add(removal, *map(str, paced(plan.removed)), severity=WARNING, remedy=remedy)
@@ -125,7 +129,7 @@ def _report_users(
         if principal.startswith(GROUP_PREFIX):
             found.add("The members of these groups of users are not copied: {}.", name)
         # A name with "=" comes from a certificate.
-        elif name not in known and name not in _NOT_USERS and "=" not in name:
+        elif name not in known and name not in _SPECIAL_PRINCIPALS and "=" not in name:
             missing.append(name)
     if missing:
         command = sentence_command("user", "add", min(missing))
@@ -136,15 +140,17 @@ def _report_users(
         )
 
 
-async def _apply(context: MirrorContext, link: MirrorLink, plan: RightsPlan, scope: Scope) -> None:
+async def _apply_plan(
+    context: MirrorContext, link: MirrorLink, plan: RightsPlan, scope: LinkScope
+) -> None:
     for adds, entries in plan.steps():
         scope.check_current(context, link)
-        await _change(context, entries, adds=adds)
+        await _change_acls(context, entries, adds=adds)
         for acl in () if adds else paced(entries):
             logger.info("mirror %s has removed what its source lacks: %r", link.name, str(acl))
 
 
-async def _change(context: MirrorContext, entries: Sequence[Acl], *, adds: bool) -> None:
+async def _change_acls(context: MirrorContext, entries: Sequence[Acl], *, adds: bool) -> None:
     if not entries:
         return
     admin = context.controller.acls
@@ -157,7 +163,7 @@ async def _change(context: MirrorContext, entries: Sequence[Acl], *, adds: bool)
             raise ProtocolError(result.code, f"{acl}: {result.message or result.code.name}")
 
 
-def _users(cluster: Cluster) -> set[str]:
+def _source_principals(cluster: Cluster) -> set[str]:
     with contextlib.suppress(UnsupportedApiError, ProtocolError):
         return {f"User:{user.name}" for user in describe_users(cluster, None)}
     return set()

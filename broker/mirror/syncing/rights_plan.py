@@ -27,9 +27,9 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from broker.mirror.differences import Differences, sentence_step, with_option
-from broker.mirror.syncing.link_notes import declined_marks, kept_marks, mark
-from broker.mirror.syncing.scope import Scope, is_aside
+from broker.mirror.differences import Differences, option_command, quoted_command_step
+from broker.mirror.syncing.link_notes import declined_marks, digest_mark, kept_marks
+from broker.mirror.syncing.scope import LinkScope, is_set_aside_name
 from controller.metadata.mirror_state import MirrorLink
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import named
@@ -49,17 +49,17 @@ from ottla.protocol.calls.mirror import RIGHTS, WARNING
 ENTRIES_MAX: Final = 25_000
 LOST_ENTRIES_MIN: Final = 3
 """If the source lacks fewer entries than this, they count as revoked even if it has lost topics."""
-DENIED_ONLY_HERE: Final = "Only this cluster denies Write to all users"
-WOULD_OPEN: Final = "These rights were never copied, and would open topics that are new here"
-_READING: Final = (Operation.READ, Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS)
-_IMPLIED: Final = {
+DENIED_ONLY_HERE_TEXT: Final = "Only this cluster denies Write to all users"
+WOULD_OPEN_TEXT: Final = "These rights were never copied, and would open topics that are new here"
+_READ_OPERATIONS: Final = (Operation.READ, Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS)
+_IMPLIED_OPERATIONS: Final = {
     **dict.fromkeys(
         (Operation.READ, Operation.WRITE, Operation.DELETE, Operation.ALTER), Operation.DESCRIBE
     ),
     Operation.ALTER_CONFIGS: Operation.DESCRIBE_CONFIGS,
 }
-_LOCAL: Final = "Administrators and the link's user keep their own rights, which differ: {}."
-_FROZEN: Final = "These rights differ from the source's, and stay after a promotion: {}."
+_LOCAL_TEXT: Final = "Administrators and the link's user keep their own rights, which differ: {}."
+_FROZEN_TEXT: Final = "These rights differ from the source's, and stay after a promotion: {}."
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +82,7 @@ class RightsPlan:
         """
         for adds, is_denial in ((True, True), (True, False), (False, False), (False, True)):
             entries = self.added if adds else self.removed
-            if selected := [acl for acl in entries if _denies(acl) == is_denial]:
+            if selected := [acl for acl in entries if _is_denial(acl) == is_denial]:
                 yield adds, selected
 
 
@@ -90,7 +90,7 @@ def plan_rights(
     link: MirrorLink,
     source_acls: Iterable[Acl],
     local_acls: Iterable[Acl],
-    scope: Scope,
+    scope: LinkScope,
     found: Differences,
 ) -> RightsPlan:
     """Plan which entries to add and remove. Raises POLICY_VIOLATION if there are too many."""
@@ -105,66 +105,69 @@ class _Planner:
         link: MirrorLink,
         source_acls: set[Acl],
         local_acls: set[Acl],
-        scope: Scope,
+        scope: LinkScope,
         found: Differences,
     ) -> None:
         self._link = link
-        self._theirs = source_acls
-        self._ours = local_acls
+        self._source_acls = source_acls
+        self._local_acls = local_acls
         self._scope = scope
-        self._found = found
+        self._differences = found
         self._user = f"User:{link.security.user}"
-        administrators = {acl.principal for acl in local_acls if _administers(acl)} - {EVERYONE}
-        self._local = administrators | {self._user}
-        self._applications = {
+        administrators = {acl.principal for acl in local_acls if _is_admin_right(acl)} - {EVERYONE}
+        self._local_principals = administrators | {self._user}
+        self._application_principals = {
             acl.principal
             for acl in local_acls - source_acls
-            if not _denies(acl) and covered(acl, scope.served)
+            if not _is_denial(acl) and covered_topics(acl, scope.served)
         }
         """The principals that this cluster's administrator has allowed to use other topics."""
 
     def plan(self) -> RightsPlan:
-        wanted = self._copies()
-        added = {acl for acl in wanted - self._ours if self._may_change(acl)}
-        extra = {*filter(self._is_followed, self._ours - wanted - self._theirs)}
-        kept, guards = self._never_copied(extra)
+        wanted = self._wanted_acls()
+        added = {acl for acl in wanted - self._local_acls if self._may_change(acl)}
+        extra = {*filter(self._is_followed, self._local_acls - wanted - self._source_acls)}
+        kept, guards = self._never_copied_acls(extra)
         added |= guards
         extra -= kept.keys() | guards
         removed = {acl for acl in extra if self._may_change(acl) and self._may_remove(acl)}
-        in_doubt = removed if self._is_source_rebuilt(removed) else {*filter(_denies, removed)}
-        removed = removed - self._of_lost_topics(in_doubt)
+        in_doubt = removed if self._is_source_rebuilt(removed) else {*filter(_is_denial, removed)}
+        removed = removed - self._acls_of_lost_topics(in_doubt)
         for acl in removed:
-            added.update(literal(acl, name) for name in covered(acl, self._scope.others))
+            added.update(literal_acl(acl, name) for name in covered_topics(acl, self._scope.others))
             if acl in in_doubt:
-                added.update(literal(acl, name) for name in covered(acl, self._scope.lost))
+                added.update(
+                    literal_acl(acl, name) for name in covered_topics(acl, self._scope.lost)
+                )
             self._check_count(added)
-        after = (self._ours | added) - removed
-        local_only = after - wanted - self._theirs - kept.keys()
-        removed -= self._needed_denials(removed, local_only, self._theirs - after)
-        added |= self._first_rights_of_user()
+        after = (self._local_acls | added) - removed
+        local_only = after - wanted - self._source_acls - kept.keys()
+        removed -= self._needed_denials(removed, local_only, self._source_acls - after)
+        added |= self._initial_link_user_rights()
         self._report_local(added)
         self._report_lost_denials(wanted)
         return RightsPlan(
-            added=added - self._ours,
+            added=added - self._local_acls,
             removed=removed,
             principals={acl.principal for acl in wanted},
-            declined=self._declined(self._theirs - self._ours - added),
+            declined=self._declined_marks(self._source_acls - self._local_acls - added),
             kept={*kept.values()},
         )
 
-    def _declined(self, missing: set[Acl]) -> set[str]:
+    def _declined_marks(self, missing: set[Acl]) -> set[str]:
         """Return the marks of the `missing` entries that a reversed link would remove."""
         if self._scope.has_promoted:  # an entry may be missing because it was revoked here
-            marks = {_mark(acl, is_split=flag) for acl in missing for flag in (False, True)}
+            marks = {_acl_mark(acl, is_split=flag) for acl in missing for flag in (False, True)}
             return marks.intersection(declined_marks(self._link, RIGHTS))
         mirrored = self._scope.mirrored
         return {
-            _mark(acl, is_split=self._is_followed(acl) and bool(covered(acl, mirrored)))
+            _acl_mark(acl, is_split=self._is_followed(acl) and bool(covered_topics(acl, mirrored)))
             for acl in missing
-            if (covered(acl, mirrored) or _selects(self._link, acl)) and not stops_all_writes(acl)
+            if (covered_topics(acl, mirrored) or _link_selects(self._link, acl))
+            and not stops_all_writes(acl)
         }
 
-    def _never_copied(self, extra: set[Acl]) -> tuple[dict[Acl, str], set[Acl]]:
+    def _never_copied_acls(self, extra: set[Acl]) -> tuple[dict[Acl, str], set[Acl]]:
         """Return the `extra` entries that the other link has declined to copy, with their marks.
 
         The second result has the denials that keep those entries from opening new topics.
@@ -174,18 +177,20 @@ class _Planner:
             return kept, guards
         new_topics = [name for name in self._scope.mirrored if name not in self._scope.adopted]
         rights_on = defaultdict[str, list[Acl]](list)
-        for right in (acl for acl in self._theirs if not _denies(acl)):
-            for name in covered(right, new_topics):
+        for right in (acl for acl in self._source_acls if not _is_denial(acl)):
+            for name in covered_topics(right, new_topics):
                 rights_on[name].append(right)
         for acl in extra:
-            whole, split = _mark(acl, is_split=False), _mark(acl, is_split=True)
+            whole, split = _acl_mark(acl, is_split=False), _acl_mark(acl, is_split=True)
             if whole not in marks and (split not in marks or self._is_revoked(acl)):
                 continue
-            names = () if _denies(acl) else covered(acl, new_topics)
-            denials = {name: _guards(literal(acl, name), rights_on[name]) for name in names}
+            names = () if _is_denial(acl) else covered_topics(acl, new_topics)
+            denials = {
+                name: _cancelling_denials(literal_acl(acl, name), rights_on[name]) for name in names
+            }
             if opened := [name for name, topic_denials in denials.items() if topic_denials is None]:
-                self._found.add(
-                    f"{WOULD_OPEN}, so the link removes them: {{}}.",
+                self._differences.add(
+                    f"{WOULD_OPEN_TEXT}, so the link removes them: {{}}.",
                     f"{acl} (opens {named('topic', opened)})",
                     severity=WARNING,
                 )
@@ -195,12 +200,12 @@ class _Planner:
                 denial for topic_denials in denials.values() for denial in topic_denials or ()
             )
             self._check_count(guards)
-        self._found.add(
+        self._differences.add(
             "These ACLs stay, since they were not copied before the reversal: {}.",
             *map(str, kept),
             remedy="Remove here those that must not apply.",
         )
-        self._found.add(
+        self._differences.add(
             "These denials keep such ACLs from opening topics that are new here: {}.",
             *map(str, guards),
             remedy="To lift one, grant the right at the source.",
@@ -210,46 +215,53 @@ class _Planner:
     def _is_revoked(self, pattern: Acl) -> bool:
         """Return whether the source has revoked entries into which it has split the pattern."""
         scope = self._scope
-        names = [*covered(pattern, scope.mirrored), *covered(pattern, scope.others)]
-        missing = {name for name in names if literal(pattern, name) not in self._theirs}
+        names = [*covered_topics(pattern, scope.mirrored), *covered_topics(pattern, scope.others)]
+        missing = {name for name in names if literal_acl(pattern, name) not in self._source_acls}
         return len(missing) == len(names) or not missing.isdisjoint(scope.adopted)
 
     def _is_local(self, acl: Acl) -> bool:
-        return acl.principal in self._local or stops_all_writes(acl)
+        return acl.principal in self._local_principals or stops_all_writes(acl)
 
     def _is_selected(self, acl: Acl) -> bool:
-        if covered(acl, self._scope.mirrored):
+        if covered_topics(acl, self._scope.mirrored):
             return True
-        if acl.resource is ResourceType.TOPIC and is_aside(acl.name):
+        if acl.resource is ResourceType.TOPIC and is_set_aside_name(acl.name):
             return False
-        return not covered(acl, self._scope.others) and _selects(self._link, acl)
+        return not covered_topics(acl, self._scope.others) and _link_selects(self._link, acl)
 
     def _is_followed(self, acl: Acl) -> bool:
         return not self._is_local(acl) and self._is_selected(acl)
 
-    def _copies(self) -> set[Acl]:
+    def _wanted_acls(self) -> set[Acl]:
         scope, wanted = self._scope, set[Acl]()
-        for acl in filter(self._is_followed, self._theirs):
-            if acl in self._ours or not covered(acl, scope.others):
+        for acl in filter(self._is_followed, self._source_acls):
+            if acl in self._local_acls or not covered_topics(acl, scope.others):
                 wanted.add(acl)
             else:
-                wanted.update(literal(acl, name) for name in covered(acl, scope.mirrored))
-                self._found.add(
+                wanted.update(
+                    literal_acl(acl, name) for name in covered_topics(acl, scope.mirrored)
+                )
+                self._differences.add(
                     "These patterns of rights also cover topics that are not mirrored, so they are "
                     "copied for each mirrored topic alone: {}.",
                     f"{_prefix(acl)}* for {acl.principal}",
                     remedy="Add them here if they must cover the topics created after a switch.",
                 )
             self._check_count(wanted)
-        patterns = {(right.resource, _prefix(right)) for right in wanted if not _denies(right)}
+        patterns = {(right.resource, _prefix(right)) for right in wanted if not _is_denial(right)}
         topics = (
-            right for right in wanted if right.resource is ResourceType.TOPIC and not _denies(right)
+            right
+            for right in wanted
+            if right.resource is ResourceType.TOPIC and not _is_denial(right)
         )
         names = sorted({right.name for right in topics if _prefix(right) is None})
-        for acl in self._theirs - wanted:
-            if _denies(acl) and not self._is_local(acl):
-                parts = [*_within(acl, patterns), *(literal(acl, n) for n in covered(acl, names))]
-                wanted.update(part for part in parts if not covered(part, scope.others))
+        for acl in self._source_acls - wanted:
+            if _is_denial(acl) and not self._is_local(acl):
+                parts = [
+                    *_denial_parts_within(acl, patterns),
+                    *(literal_acl(acl, n) for n in covered_topics(acl, names)),
+                ]
+                wanted.update(part for part in parts if not covered_topics(part, scope.others))
                 self._check_count(wanted)
         return wanted
 
@@ -260,26 +272,28 @@ class _Planner:
         topic may use any group or transactional id.
         """
         if self._scope.has_promoted and acl.resource is not ResourceType.TOPIC:
-            self._found.add(_FROZEN, acl.principal)
+            self._differences.add(_FROZEN_TEXT, acl.principal)
             return False
         return True
 
     def _may_remove(self, acl: Acl) -> bool:
         scope = self._scope
-        if covered(acl, scope.mirrored):
-            is_needed = _denies(acl) and bool(covered(acl, scope.others))
+        if covered_topics(acl, scope.mirrored):
+            is_needed = _is_denial(acl) and bool(covered_topics(acl, scope.others))
         elif (
             acl.resource is ResourceType.GROUP and _prefix(acl) is None and acl.name in scope.groups
         ):
             is_needed = self._is_of_other_link(acl)
         else:
             may_be_local = (
-                bool(scope.served) if _denies(acl) else acl.principal in self._applications
+                bool(scope.served)
+                if _is_denial(acl)
+                else acl.principal in self._application_principals
             )
             is_used = acl.resource is not ResourceType.TOPIC and may_be_local
             is_needed = is_used or self._is_of_other_link(acl)
         if is_needed:
-            self._found.add(
+            self._differences.add(
                 "The source lacks these rights or denials. They stay, since other topics or links "
                 "of this cluster may need them: {}.",
                 str(acl),
@@ -289,22 +303,24 @@ class _Planner:
 
     def _is_source_rebuilt(self, missing: set[Acl]) -> bool:
         """Return whether most entries have vanished together with the topics."""
-        if not self._scope.may_be_rebuilt or len(missing) < LOST_ENTRIES_MIN:
+        if not self._scope.source_may_be_rebuilt or len(missing) < LOST_ENTRIES_MIN:
             return False
-        remaining = sum(map(self._is_followed, self._ours & self._theirs))
+        remaining = sum(map(self._is_followed, self._local_acls & self._source_acls))
         return len(missing) > remaining
 
-    def _of_lost_topics(self, removed: set[Acl]) -> set[Acl]:
+    def _acls_of_lost_topics(self, removed: set[Acl]) -> set[Acl]:
         """Return the entries that stay because the source may have lost them with its topics.
 
         A topic that still follows the source keeps no revoked right.
         """
         scope, kept = self._scope, set[Acl]()
         for acl in removed:
-            lost = covered(acl, scope.lost)
-            if len(lost) == len(covered(acl, scope.mirrored)) and (lost or scope.may_be_rebuilt):
+            lost = covered_topics(acl, scope.lost)
+            if len(lost) == len(covered_topics(acl, scope.mirrored)) and (
+                lost or scope.source_may_be_rebuilt
+            ):
                 kept.add(acl)
-        self._found.add(
+        self._differences.add(
             "These ACLs stay, since the source may have lost them with its topics: {}.",
             *map(str, kept),
             severity=WARNING,
@@ -319,7 +335,7 @@ class _Planner:
         """
         source_id = self._link.source_cluster_id
         return any(
-            link.syncs_rights and link.source_cluster_id != source_id and _selects(link, acl)
+            link.syncs_rights and link.source_cluster_id != source_id and _link_selects(link, acl)
             for link in self._scope.other_links
         )
 
@@ -329,58 +345,64 @@ class _Planner:
         """Return the removed denials that limit a `local_only` right or may replace a `missing`
         denial.
         """
-        rights = [acl for acl in local_only if not _denies(acl) and not self._is_local(acl)]
-        split = [acl for acl in missing if _denies(acl) and not self._is_local(acl)]
+        rights = [acl for acl in local_only if not _is_denial(acl) and not self._is_local(acl)]
+        split = [acl for acl in missing if _is_denial(acl) and not self._is_local(acl)]
         needed = set()
-        for denial in filter(_denies, removed):
-            is_replaced = _prefix(denial) is None and covered(denial, self._scope.mirrored)
+        for denial in filter(_is_denial, removed):
+            is_replaced = _prefix(denial) is None and covered_topics(denial, self._scope.mirrored)
             candidates = rights if is_replaced else rights + split
-            if any(_limits(denial, candidate) for candidate in candidates):
+            if any(_overlaps(denial, candidate) for candidate in candidates):
                 needed.add(denial)
-        self._found.add(
+        self._differences.add(
             "The source lacks these denials. They stay, since they limit local rights: {}.",
             *map(str, needed),
         )
         return needed
 
-    def _first_rights_of_user(self) -> set[Acl]:
+    def _initial_link_user_rights(self) -> set[Acl]:
         """Return the rights that a reversed link needs, if the link's user has no rights here."""
         local_acls = [
-            acl for acl in self._ours if acl.principal == self._user and self._is_selected(acl)
+            acl
+            for acl in self._local_acls
+            if acl.principal == self._user and self._is_selected(acl)
         ]
-        source_acls = [acl for acl in self._theirs if acl.principal == self._user]
+        source_acls = [acl for acl in self._source_acls if acl.principal == self._user]
         if (
             local_acls
             or self._link.generation
             or self._scope.has_promoted
-            or any(map(_denies, source_acls))
+            or any(map(_is_denial, source_acls))
         ):
             return set()
         reading = (
-            acl for acl in source_acls if acl.operation in _READING and self._is_selected(acl)
+            acl
+            for acl in source_acls
+            if acl.operation in _READ_OPERATIONS and self._is_selected(acl)
         )
-        return {acl for acl in reading if not covered(acl, self._scope.others)}
+        return {acl for acl in reading if not covered_topics(acl, self._scope.others)}
 
     def _report_local(self, added: set[Acl]) -> None:
-        found = self._found
-        for acl in self._theirs ^ (self._ours | added):
+        found = self._differences
+        for acl in self._source_acls ^ (self._local_acls | added):
             if acl.resource is ResourceType.CLUSTER:
                 if acl.principal != self._user:
                     found.add("Rights on the cluster itself are not copied: {}.", acl.principal)
             elif not self._is_local(acl) or not self._is_selected(acl):
                 continue
             elif not stops_all_writes(acl):
-                found.add(_LOCAL, acl.principal)
-            elif acl in self._theirs:
+                found.add(_LOCAL_TEXT, acl.principal)
+            elif acl in self._source_acls:
                 found.add("The source denies Write to all users. That is not copied: {}.", acl.name)
             else:
-                found.add(f"{DENIED_ONLY_HERE}: {{}}.", acl.name)
+                found.add(f"{DENIED_ONLY_HERE_TEXT}: {{}}.", acl.name)
 
     def _report_lost_denials(self, wanted: set[Acl]) -> None:
-        rights = [acl for acl in wanted if not _denies(acl)]
-        for denial in filter(_denies, self._theirs - self._ours):
-            if denial.principal in self._local and any(_limits(denial, right) for right in rights):
-                self._found.add(
+        rights = [acl for acl in wanted if not _is_denial(acl)]
+        for denial in filter(_is_denial, self._source_acls - self._local_acls):
+            if denial.principal in self._local_principals and any(
+                _overlaps(denial, right) for right in rights
+            ):
+                self._differences.add(
                     "These denials limit copied rights, but are not copied, since they name an "
                     "administrator or the link's user: {}.",
                     str(denial),
@@ -393,14 +415,16 @@ class _Planner:
             raise ProtocolError(
                 ErrorCode.POLICY_VIOLATION,
                 f"a link copies at most {ENTRIES_MAX:,} entries; use "
-                f"{with_option(self._link, '--no-rights')}, and copy them with 'ottla export' and "
+                f"{option_command(self._link, '--no-rights')}, and copy them with 'ottla export' and "
                 "'ottla apply'",
             )
 
 
-def denied_to_all(acls: Iterable[Acl], topics: Sequence[str]) -> list[str]:
+def topics_denied_to_all(acls: Iterable[Acl], topics: Sequence[str]) -> list[str]:
     """Return the topics to which nobody may write, as during a switch. `topics` must be sorted."""
-    return sorted({name for acl in filter(stops_all_writes, acls) for name in covered(acl, topics)})
+    return sorted(
+        {name for acl in filter(stops_all_writes, acls) for name in covered_topics(acl, topics)}
+    )
 
 
 def write_denial(acls: Collection[Acl], topics: Sequence[str]) -> tuple[str, Step] | None:
@@ -408,14 +432,14 @@ def write_denial(acls: Collection[Acl], topics: Sequence[str]) -> tuple[str, Ste
 
     The entry that stopped the producers of a former source outlives the reversal.
     """
-    if not (denied := denied_to_all(acls, topics)):
+    if not (denied := topics_denied_to_all(acls, topics)):
         return None
-    acl = next(acl for acl in acls if denied_to_all([acl], denied))
+    acl = next(acl for acl in acls if topics_denied_to_all([acl], denied))
     prefix = ["--prefix"] if acl.pattern is PatternType.PREFIXED else []
     words = acl.principal, "write", f"topic:{acl.name}", *prefix
     return (
         f"this cluster denies Write on {named('topic', denied)} to all users",
-        sentence_step(
+        quoted_command_step(
             "remove that entry with {}. If it is permanent, add it again after the switch",
             "acl",
             "remove",
@@ -430,15 +454,21 @@ def denials_for_aside(acls: Iterable[Acl], name: str, aside_name: str) -> list[A
 
     Without them, a wildcard would open the renamed topic to users who may not use it.
     """
-    denials = (acl for acl in acls if _denies(acl) and not stops_all_writes(acl))
-    lost = (acl for acl in denials if covered(acl, [name]) and not covered(acl, [aside_name]))
-    return [*{literal(acl, aside_name) for acl in lost}]
+    denials = (acl for acl in acls if _is_denial(acl) and not stops_all_writes(acl))
+    lost = (
+        acl
+        for acl in denials
+        if covered_topics(acl, [name]) and not covered_topics(acl, [aside_name])
+    )
+    return [*{literal_acl(acl, aside_name) for acl in lost}]
 
 
-def rights_gained_aside(acls: Iterable[Acl], name: str, aside_name: str) -> list[Acl]:
+def rights_gained_by_rename(acls: Iterable[Acl], name: str, aside_name: str) -> list[Acl]:
     """Return the rights that cover a topic's new name, but not its former name."""
-    rights = (acl for acl in acls if not _denies(acl) and covered(acl, [aside_name]))
-    return [acl for acl in rights if not covered(acl, [name]) and not is_aside(acl.name)]
+    rights = (acl for acl in acls if not _is_denial(acl) and covered_topics(acl, [aside_name]))
+    return [
+        acl for acl in rights if not covered_topics(acl, [name]) and not is_set_aside_name(acl.name)
+    ]
 
 
 def rights_opening_stopped(acls: Collection[Acl], topics: Iterable[str]) -> Iterator[Acl]:
@@ -447,9 +477,9 @@ def rights_opening_stopped(acls: Collection[Acl], topics: Iterable[str]) -> Iter
     A right that a denial cancels on that topic is left out.
     """
     for name in topics:
-        if is_aside(name) and (former_name := name.rpartition(".stopped-")[0]):
-            denials = [acl for acl in acls if _denies(acl) and covered(acl, [name])]
-            for right in rights_gained_aside(acls, former_name, name):
+        if is_set_aside_name(name) and (former_name := name.rpartition(".stopped-")[0]):
+            denials = [acl for acl in acls if _is_denial(acl) and covered_topics(acl, [name])]
+            for right in rights_gained_by_rename(acls, former_name, name):
                 if not any(_includes_access(denial, right) for denial in denials):
                     yield right
 
@@ -457,10 +487,10 @@ def rights_opening_stopped(acls: Collection[Acl], topics: Iterable[str]) -> Iter
 def stops_all_writes(acl: Acl) -> bool:
     is_for_all = (acl.principal, acl.host) == (EVERYONE, WILDCARD)
     is_writing = (acl.resource, acl.operation) == (ResourceType.TOPIC, Operation.WRITE)
-    return _denies(acl) and is_for_all and is_writing
+    return _is_denial(acl) and is_for_all and is_writing
 
 
-def covered(acl: Acl, topics: Sequence[str]) -> Sequence[str]:
+def covered_topics(acl: Acl, topics: Sequence[str]) -> Sequence[str]:
     """Return the topics to which the entry applies. `topics` must be sorted."""
     if acl.resource is not ResourceType.TOPIC:
         return ()
@@ -469,31 +499,33 @@ def covered(acl: Acl, topics: Sequence[str]) -> Sequence[str]:
     return topics[bisect.bisect_left(topics, first) : bisect.bisect_right(topics, last)]
 
 
-def literal(acl: Acl, name: str) -> Acl:
+def literal_acl(acl: Acl, name: str) -> Acl:
     return replace(acl, pattern=PatternType.LITERAL, name=name)
 
 
-def _mark(acl: Acl, *, is_split: bool) -> str:
+def _acl_mark(acl: Acl, *, is_split: bool) -> str:
     codes = (acl.resource, acl.pattern, acl.operation, acl.permission)
-    return mark(acl.principal, acl.host, acl.name, [code.value for code in codes], is_split)
+    return digest_mark(acl.principal, acl.host, acl.name, [code.value for code in codes], is_split)
 
 
-def _guards(right: Acl, granted: Sequence[Acl]) -> list[Acl] | None:
+def _cancelling_denials(right: Acl, granted: Sequence[Acl]) -> list[Acl] | None:
     """Return the denials that cancel a right on one topic, unless the source grants that right.
 
     `granted` are the source's rights on the topic. Returns None if a denial could also cancel one
     of those, or would apply to more than one user.
     """
-    related = [acl for acl in granted if _limits(right, acl)]
+    related = [acl for acl in granted if _overlaps(right, acl)]
     operations = (right.operation, Operation.ALL)
     if any(_includes_access(acl, right) for acl in related):
         return []
     is_implied = right.operation in (Operation.ALL, Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS)
-    if _is_many(right.principal) or any(is_implied or a.operation in operations for a in related):
+    if _matches_many_users(right.principal) or any(
+        is_implied or a.operation in operations for a in related
+    ):
         return None
     denial = replace(right, permission=AclPermission.DENY)
     # A right also allows Describe, but its denial does not deny that.
-    implied = _IMPLIED.get(right.operation)
+    implied = _IMPLIED_OPERATIONS.get(right.operation)
     return [denial, replace(denial, operation=implied)] if implied and not related else [denial]
 
 
@@ -506,17 +538,17 @@ def _includes_access(wide: Acl, narrow: Acl) -> bool:
     )
 
 
-def _is_many(principal: str) -> bool:
+def _matches_many_users(principal: str) -> bool:
     return principal == EVERYONE or principal.startswith(GROUP_PREFIX)
 
 
-def _denies(acl: Acl) -> bool:
+def _is_denial(acl: Acl) -> bool:
     return acl.permission is AclPermission.DENY
 
 
-def _administers(acl: Acl) -> bool:
+def _is_admin_right(acl: Acl) -> bool:
     may_alter = acl.operation in (Operation.ALTER, Operation.ALL)
-    return acl.resource is ResourceType.CLUSTER and may_alter and not _denies(acl)
+    return acl.resource is ResourceType.CLUSTER and may_alter and not _is_denial(acl)
 
 
 def _prefix(acl: Acl) -> str | None:
@@ -526,7 +558,7 @@ def _prefix(acl: Acl) -> str | None:
     return "" if acl.name == WILDCARD else None
 
 
-def _selects(link: MirrorLink, acl: Acl) -> bool:
+def _link_selects(link: MirrorLink, acl: Acl) -> bool:
     """Return whether the entry may apply to a name that the link's patterns select."""
     if acl.resource is ResourceType.TOPIC:
         selects, included, excluded = link.selects_topic, link.topics, link.excluded_topics
@@ -538,23 +570,25 @@ def _selects(link: MirrorLink, acl: Acl) -> bool:
     if (prefix := _prefix(acl)) is None:
         return selects(acl.name)
     if any(
-        pattern == f"{_head(pattern)}*" and prefix.startswith(_head(pattern))
+        pattern == f"{_literal_prefix(pattern)}*" and prefix.startswith(_literal_prefix(pattern))
         for pattern in excluded
     ):
         return False
     for pattern in included or [WILDCARD]:
-        head = _head(pattern)
+        head = _literal_prefix(pattern)
         has_wildcard = pattern != head
         if head.startswith(prefix) or (has_wildcard and prefix.startswith(head)):
             return True
     return False
 
 
-def _head(pattern: str) -> str:
+def _literal_prefix(pattern: str) -> str:
     return re.split(r"[*?\[]", pattern)[0]
 
 
-def _within(denial: Acl, patterns: Collection[tuple[ResourceType, str | None]]) -> list[Acl]:
+def _denial_parts_within(
+    denial: Acl, patterns: Collection[tuple[ResourceType, str | None]]
+) -> list[Acl]:
     """Return the parts of a denial that the patterns cover.
 
     Principals are ignored, because they may overlap through groups.
@@ -571,15 +605,15 @@ def _within(denial: Acl, patterns: Collection[tuple[ResourceType, str | None]]) 
     return parts
 
 
-def _limits(denial: Acl, right: Acl) -> bool:
+def _overlaps(denial: Acl, right: Acl) -> bool:
     """Return whether the denial and the right may apply to the same client and resource."""
     principals = {denial.principal, right.principal}
-    are_many = any(map(_is_many, principals))
+    are_many = any(map(_matches_many_users, principals))
     if denial.resource is not right.resource or (len(principals) > 1 and not are_many):
         return False
-    return _includes(denial, right) or _includes(right, denial)
+    return _includes_resource(denial, right) or _includes_resource(right, denial)
 
 
-def _includes(wide: Acl, narrow: Acl) -> bool:
+def _includes_resource(wide: Acl, narrow: Acl) -> bool:
     prefix = _prefix(wide)
     return wide.name == narrow.name if prefix is None else narrow.name.startswith(prefix)

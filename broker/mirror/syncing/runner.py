@@ -14,20 +14,20 @@ import logging
 from collections.abc import Callable, Collection, Coroutine, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
-from broker.mirror.calls import together
+from broker.mirror.calls import gather_or_cancel
 from broker.mirror.differences import Differences
 from broker.mirror.source import Source, read_topics
-from broker.mirror.syncing.client_settings import ClientSettings
-from broker.mirror.syncing.clients import Movements, find_clients
-from broker.mirror.syncing.findings import STILL_COPYING, UNKNOWN, Findings
+from broker.mirror.syncing.client_settings import ClientSettingsSync
+from broker.mirror.syncing.clients import ChangeTracker, find_clients
+from broker.mirror.syncing.findings import STILL_COPYING_TEXT, UNKNOWN_TEXT, Findings
 from broker.mirror.syncing.groups import CopiedGroups, GroupCopier
 from broker.mirror.syncing.hidden import find_hidden
 from broker.mirror.syncing.link_notes import findings_note, store_notes, stored_findings
 from broker.mirror.syncing.local_groups import read_local_groups, serve_local_groups
-from broker.mirror.syncing.rights import opened_stopped_copies, sync_rights
-from broker.mirror.syncing.scope import Scope
-from broker.mirror.syncing.source_groups import note_hidden_groups, read_groups
-from broker.mirror.syncing.topics import TopicSync, mirroring
+from broker.mirror.syncing.rights import report_opened_stopped_copies, sync_rights
+from broker.mirror.syncing.scope import LinkScope
+from broker.mirror.syncing.source_groups import hidden_groups_notes, read_groups
+from broker.mirror.syncing.topics import TopicSync, mirroring_topics
 from controller.metadata.mirror_state import MirrorLink
 from ottla.client.connections.cluster import Cluster
 from ottla.client.connections.leaders import TopicPartition
@@ -56,12 +56,12 @@ TOPICS_INTERVAL_MS: Final = 3_000
 GROUPS_INTERVAL_MS: Final = 1_000
 SETTINGS_INTERVAL_MS: Final = 5_000
 LOCAL_GROUPS_INTERVAL_MS: Final = 10_000
-ENDS_INTERVAL_MS: Final = 10_000
-REST_MS_PER_TOPIC: Final = 10
-REST_MS_PER_GROUP: Final = 50
-REST_MS_PER_PARTITION: Final = 2
-REST_MS_PER_OFFSET: Final = 0.1
-REST_MS_MAX: Final = 30_000
+END_OFFSETS_INTERVAL_MS: Final = 10_000
+PAUSE_MS_PER_TOPIC: Final = 10
+PAUSE_MS_PER_GROUP: Final = 50
+PAUSE_MS_PER_PARTITION: Final = 2
+PAUSE_MS_PER_OFFSET: Final = 0.1
+PAUSE_MS_MAX: Final = 30_000
 """The longest pause between rounds. The pause grows with a round's size, not with its duration,
 which is mostly waiting for the source.
 """
@@ -110,32 +110,32 @@ class LinkRunner:
         # one.
         self._topics_lock, self._groups_lock = asyncio.Lock(), asyncio.Lock()
         self._settings_lock = asyncio.Lock()
-        self._found = Findings()
+        self._findings = Findings()
         if (link := context.state.mirror_links.get(name)) is not None:
-            self._found.rights = stored_findings(link, RIGHTS)
-            self._found.settings = stored_findings(link, SETTINGS)
+            self._findings.rights = stored_findings(link, RIGHTS)
+            self._findings.settings = stored_findings(link, SETTINGS)
         self.groups = CopiedGroups()
         self._synced_ms: dict[str, int] = {}
         """When a round of each kind last succeeded."""
-        self._counted_ms = -LOCAL_GROUPS_INTERVAL_MS
-        self._settings_rest_ms = SETTINGS_INTERVAL_MS
-        self._ends: Movements[TopicPartition] = Movements()
+        self._local_groups_read_ms = -LOCAL_GROUPS_INTERVAL_MS
+        self._settings_pause_ms = SETTINGS_INTERVAL_MS
+        self._end_offset_changes: ChangeTracker[TopicPartition] = ChangeTracker()
         self._ends_generation = 0
-        self._commits: Movements[tuple[str, str]] = Movements()
-        self._late_commits: Movements[tuple[str, str]] = Movements()
+        self._commit_changes: ChangeTracker[tuple[str, str]] = ChangeTracker()
+        self._late_commits: ChangeTracker[tuple[str, str]] = ChangeTracker()
         self._clients: tuple[SourceClient, ...] | None = None
         self._clients_ms = 0
-        self._search: asyncio.Task[None] | None = None
+        self._client_search: asyncio.Task[None] | None = None
 
     @property
     def error(self) -> str | None:
         """Why no topic can follow, such as an unreachable source."""
-        return self._found.faults.get(TOPICS)
+        return self._findings.faults.get(TOPICS)
 
     @property
     def is_syncing(self) -> bool:
         """Whether the first rounds are pending, or a topic's group offsets are not yet copied."""
-        link, copies = self._context.link(self._name), mirroring(self._context, self._name)
+        link, copies = self._context.link(self._name), mirroring_topics(self._context, self._name)
         if link.is_paused or link.is_promoted:
             return False
         awaited = copies.keys() - self.groups.topics.keys() - self.topic_errors.keys()
@@ -144,11 +144,11 @@ class LinkRunner:
 
     @property
     def skipped(self) -> dict[str, str]:
-        return self._found.plan.skipped
+        return self._findings.plan.skipped
 
     @property
     def topic_errors(self) -> dict[str, str]:
-        return self._found.plan.errors
+        return self._findings.plan.errors
 
     def differences(self, *, is_final: bool = False) -> list[Difference]:
         """Return all differences except those of records. Set `is_final` after a successful
@@ -157,30 +157,35 @@ class LinkRunner:
         link, general = self._context.link(self._name), Differences(LINK)
         if link.is_promoted:
             return []
-        if self.is_syncing and not (is_final or self._found.faults):
-            general.add(STILL_COPYING)
-        if (self.error or link.is_paused) and not self._found.succeeded_kinds >= {RIGHTS, SETTINGS}:
-            general.add(UNKNOWN)
+        if self.is_syncing and not (is_final or self._findings.faults):
+            general.add(STILL_COPYING_TEXT)
+        if (self.error or link.is_paused) and not self._findings.succeeded_kinds >= {
+            RIGHTS,
+            SETTINGS,
+        }:
+            general.add(UNKNOWN_TEXT)
         if link.is_paused:
             remedy = f"'ottla mirror resume {link.name}' continues it."
             general.add("The link is paused.", remedy=remedy)
-        for kind in self._found.faults.keys() & self._synced_ms.keys():
+        for kind in self._findings.faults.keys() & self._synced_ms.keys():
             age = time_text((self._context.clock.now_ms() - self._synced_ms[kind]) // 1000)
             general.add("These were last copied some time ago: {}.", f"{kind} ({age})")
-        return [*self._found.differences(link, self._context.schemas_topic), *general]
+        return [*self._findings.differences(link, self._context.schemas_topic), *general]
 
     async def run(self) -> None:
         try:
             async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(self._repeat(self._sync_topics, self._topics_rest_ms))
-                tasks.create_task(self._repeat(self._sync_groups, self._groups_rest_ms))
-                tasks.create_task(self._repeat(self._sync_settings, lambda: self._settings_rest_ms))
-                tasks.create_task(self._repeat(self._watch_ends, self._ends_rest_ms))
+                tasks.create_task(self._repeat(self._sync_topics, self._topics_pause_ms))
+                tasks.create_task(self._repeat(self._sync_groups, self._groups_pause_ms))
+                tasks.create_task(
+                    self._repeat(self._sync_settings, lambda: self._settings_pause_ms)
+                )
+                tasks.create_task(self._repeat(self._watch_end_offsets, self._end_offsets_pause_ms))
                 tasks.create_task(self._watch_late_commits())
         finally:
             self._is_closed = True
-            if self._search is not None:
-                self._search.cancel()
+            if self._client_search is not None:
+                self._client_search.cancel()
             for source in self._sources.values():
                 source.close()
 
@@ -191,10 +196,12 @@ class LinkRunner:
         """
         before = self._partition_counts(topics)
         sources = map(self._source, ("topics", "groups", "settings"))
-        await together(*(source.confirmed_topics(topics) for source in sources))
+        await gather_or_cancel(*(source.confirmed_topics(topics) for source in sources))
         groups: CopiedGroups
-        groups, *_ = await together(
-            self._final_groups(topics), self._sync_topics(topics), self._sync_settings(group_ids)
+        groups, *_ = await gather_or_cancel(
+            self._final_group_sync(topics),
+            self._sync_topics(topics),
+            self._sync_settings(group_ids),
         )
         faults = [
             f"topic '{name}': {why}" for name, why in self.topic_errors.items() if name in topics
@@ -209,16 +216,16 @@ class LinkRunner:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, faults[0])
         return groups.kept
 
-    async def _final_groups(self, topics: Collection[str]) -> CopiedGroups:
+    async def _final_group_sync(self, topics: Collection[str]) -> CopiedGroups:
         async with self._groups_lock:
             link = self._context.link(self._name)
             if not (link.syncs_groups and topics):
                 return CopiedGroups()
             groups = await self._copier.copy(link, self._source("groups"), topics)
             # The coordinators may now differ from what `self.groups` remembers.
-            self.groups.repeat_at_ms = 0
-            if mirroring(self._context, link.name).keys() <= {*topics}:
-                await self._note_groups(groups, counts=True)
+            self.groups.next_full_round_ms = 0
+            if mirroring_topics(self._context, link.name).keys() <= {*topics}:
+                await self._update_group_findings(groups, counts=True)
             return groups
 
     async def clients(self) -> tuple[SourceClient, ...] | None:
@@ -226,9 +233,9 @@ class LinkRunner:
 
         If the search takes long, the result comes from a recent search.
         """
-        if self._search is None or self._search.done():
-            self._search = asyncio.create_task(self._find_clients())
-        await asyncio.wait([self._search], timeout=0 if self.error else CLIENTS_SECONDS_MAX)
+        if self._client_search is None or self._client_search.done():
+            self._client_search = asyncio.create_task(self._find_clients())
+        await asyncio.wait([self._client_search], timeout=0 if self.error else CLIENTS_SECONDS_MAX)
         is_old = self._context.clock.now_ms() - self._clients_ms > CLIENTS_AGE_MS_MAX
         return None if self.error or is_old else self._clients
 
@@ -239,43 +246,43 @@ class LinkRunner:
         while (link := context.state.mirror_links.get(self._name)) is not None:
             if link.is_paused or link.is_promoted:
                 if link.is_promoted:
-                    self._found = Findings()
-                self._found.faults.clear()
+                    self._findings = Findings()
+                self._findings.faults.clear()
                 self._synced_ms.clear()
                 self.groups = CopiedGroups()
             else:
                 with contextlib.suppress(ProtocolError):  # the step has reported the error
                     await run_coroutine(step())
-            due_ms = context.clock.now_ms() + min(round(interval_ms()), REST_MS_MAX)
+            due_ms = context.clock.now_ms() + min(round(interval_ms()), PAUSE_MS_MAX)
             while (left_ms := due_ms - context.clock.now_ms()) > 0:
                 if context.state.mirror_links.get(self._name) is not link:
                     break
                 await context.changed(left_ms)
 
-    def _topics_rest_ms(self) -> float:
+    def _topics_pause_ms(self) -> float:
         counts = self._partition_counts(self._topic_names()).values()
-        interval_ms = len(counts) * REST_MS_PER_TOPIC + sum(counts) * REST_MS_PER_PARTITION
+        interval_ms = len(counts) * PAUSE_MS_PER_TOPIC + sum(counts) * PAUSE_MS_PER_PARTITION
         return max(TOPICS_INTERVAL_MS, 0 if self.error else interval_ms)
 
-    def _groups_rest_ms(self) -> float:
+    def _groups_pause_ms(self) -> float:
         count = sum(map(len, self.groups.found.offsets.values()))
-        return max(GROUPS_INTERVAL_MS, count * REST_MS_PER_OFFSET)
+        return max(GROUPS_INTERVAL_MS, count * PAUSE_MS_PER_OFFSET)
 
-    def _ends_rest_ms(self) -> float:
-        return ENDS_INTERVAL_MS * self._topics_rest_ms() / TOPICS_INTERVAL_MS
+    def _end_offsets_pause_ms(self) -> float:
+        return END_OFFSETS_INTERVAL_MS * self._topics_pause_ms() / TOPICS_INTERVAL_MS
 
     async def _sync_topics(self, drained: Collection[str] = ()) -> None:
         async with self._topics_lock:
             link, source = self._context.link(self._name), self._source("topics")
-            with self._reported(TOPICS):
+            with self._record_outcome(TOPICS):
                 plan = await self._topics.sync(
                     link, source, drained, before_creation=self._sync_rights
                 )
-                names = [*mirroring(self._context, link.name)]
-                self._found.hidden_at_source = await source.call(find_hidden, link, names)
+                names = [*mirroring_topics(self._context, link.name)]
+                self._findings.hidden_at_source = await source.call(find_hidden, link, names)
             for name in plan.skipped.keys() - self.skipped.keys():
                 logger.warning("mirror %s leaves out %r: %s", link.name, name, plan.skipped[name])
-            self._found.plan = plan
+            self._findings.plan = plan
 
     async def _sync_rights(self, new_topics: Collection[str]) -> None:
         """Copy the rights. This precedes the creation of `new_topics`.
@@ -287,62 +294,66 @@ class LinkRunner:
             self._context.link(self._name),
             self._source("topics"),
         )
-        scope = Scope.of(context, link, new_topics=new_topics, groups=self.groups.found.offsets)
-        with contextlib.suppress(ProtocolError), self._reported(RIGHTS):
+        scope = LinkScope.of(context, link, new_topics=new_topics, groups=self.groups.found.offsets)
+        with contextlib.suppress(ProtocolError), self._record_outcome(RIGHTS):
             found = await sync_rights(context, link, source, scope, is_trial=False)
-            self._found.note_rights([*found, *await opened_stopped_copies(context)])
-            await store_notes(context, link, findings_note(RIGHTS, self._found.rights))
+            self._findings.update_rights([*found, *await report_opened_stopped_copies(context)])
+            await store_notes(context, link, findings_note(RIGHTS, self._findings.rights))
 
     async def _sync_settings(self, group_ids: Collection[str] = ()) -> None:
         async with self._settings_lock:
             link, source = self._context.link(self._name), self._source("settings")
-            scope = Scope.of(self._context, link, groups={*self.groups.found.offsets, *group_ids})
-            settings = ClientSettings(self._context, link, scope, is_trial=False)
-            with self._reported(SETTINGS):
-                self._found.settings = await settings.sync(source)
-                note = findings_note(SETTINGS, self._found.settings)
+            scope = LinkScope.of(
+                self._context, link, groups={*self.groups.found.offsets, *group_ids}
+            )
+            settings = ClientSettingsSync(self._context, link, scope, is_trial=False)
+            with self._record_outcome(SETTINGS):
+                self._findings.settings = await settings.sync(source)
+                note = findings_note(SETTINGS, self._findings.settings)
                 await store_notes(self._context, link, settings.notes() | note)
-            self._settings_rest_ms = max(
-                SETTINGS_INTERVAL_MS, settings.group_count * REST_MS_PER_GROUP
+            self._settings_pause_ms = max(
+                SETTINGS_INTERVAL_MS, settings.group_count * PAUSE_MS_PER_GROUP
             )
 
     async def _sync_groups(self) -> None:
         async with self._groups_lock:
             link, clock = self._context.link(self._name), self._context.clock
-            with self._reported(OFFSETS):
+            with self._record_outcome(OFFSETS):
                 if not link.syncs_groups:
                     self.groups = CopiedGroups()
                     return
                 self.groups = await self._copier.copy(
                     link, self._source("groups"), previous=self.groups
                 )
-                self._commits.note(self.groups.found.offset_sums(), clock.now_ms())
-                is_due = clock.now_ms() - self._counted_ms >= LOCAL_GROUPS_INTERVAL_MS
-                await self._note_groups(self.groups, counts=is_due)
+                self._commit_changes.note(self.groups.found.offset_sums(), clock.now_ms())
+                is_due = clock.now_ms() - self._local_groups_read_ms >= LOCAL_GROUPS_INTERVAL_MS
+                await self._update_group_findings(self.groups, counts=is_due)
                 if failures := self.groups.failures:
                     raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, failures[0])
 
-    async def _note_groups(self, groups: CopiedGroups, *, counts: bool) -> None:
-        self._found.note_groups(groups)
+    async def _update_group_findings(self, groups: CopiedGroups, *, counts: bool) -> None:
+        self._findings.update_groups(groups)
         if counts and not groups.failures:
             local = await read_local_groups(self._context, groups.names)
-            self._found.note_local_groups(local, groups)
-            if self._found.extra_groups:
-                notes = await self._source("groups").call(note_hidden_groups)
-                self._found.may_hide_groups = bool(notes)
-            self._counted_ms = self._context.clock.now_ms() if groups.names else self._counted_ms
+            self._findings.update_local_groups(local, groups)
+            if self._findings.extra_groups:
+                notes = await self._source("groups").call(hidden_groups_notes)
+                self._findings.may_hide_groups = bool(notes)
+            self._local_groups_read_ms = (
+                self._context.clock.now_ms() if groups.names else self._local_groups_read_ms
+            )
 
-    async def _watch_ends(self) -> None:
+    async def _watch_end_offsets(self) -> None:
         names = self._topic_names()
         generation = self._context.link(self._name).generation
         if generation != self._ends_generation:  # the source's logs have grown as copies
-            self._ends, self._ends_generation = Movements(), generation
+            self._end_offset_changes, self._ends_generation = ChangeTracker(), generation
 
         def read(cluster: Cluster) -> None:
             topics = read_topics(cluster, names).found.values()
             logs, _ = bounds_of(cluster, [(t.name, p.index) for t in topics for p in t.partitions])
             ends = {key: log.stop for key, log in logs.items()}
-            self._ends.note(ends, self._context.clock.now_ms())
+            self._end_offset_changes.note(ends, self._context.clock.now_ms())
 
         await self._source("clients").call(read)
 
@@ -356,21 +367,21 @@ class LinkRunner:
             self._late_commits.note(found.offset_sums(), self._context.clock.now_ms())
 
         while (link := self._context.state.mirror_links.get(self._name)) is not None:
-            names = self._topic_names() - mirroring(self._context, link.name).keys()
+            names = self._topic_names() - mirroring_topics(self._context, link.name).keys()
             if names and link.syncs_groups and not link.is_paused:
                 with contextlib.suppress(ProtocolError):  # the source may be gone
                     await self._source("clients").call(read, link, names)
-            await asyncio.sleep(ENDS_INTERVAL_MS / 1000)
+            await asyncio.sleep(END_OFFSETS_INTERVAL_MS / 1000)
 
     async def _find_clients(self) -> None:
         clock = self._context.clock
         try:
-            await self._watch_ends()
+            await self._watch_end_offsets()
             self._clients = await self._source("clients").call(
                 find_clients,
                 self._topic_names(),
-                grown=self._ends.recent(clock.now_ms()),
-                committed=self._commits.recent(clock.now_ms())
+                grown=self._end_offset_changes.recent(clock.now_ms()),
+                committed=self._commit_changes.recent(clock.now_ms())
                 | self._late_commits.recent(clock.now_ms()),
                 timestamp_ms=clock.timestamp_ms(),
             )
@@ -379,17 +390,17 @@ class LinkRunner:
             self._clients = None
 
     @contextlib.contextmanager
-    def _reported(self, part: str) -> Iterator[None]:
+    def _record_outcome(self, part: str) -> Iterator[None]:
         try:
             yield
         except ProtocolError as error:
-            if part not in self._found.faults:
+            if part not in self._findings.faults:
                 logger.warning("mirror %s cannot copy %s: %s", self._name, part, sentence(error))
-            self._found.faults[part] = sentence(error)
+            self._findings.faults[part] = sentence(error)
             raise
-        self._found.succeeded_kinds.add(part)
+        self._findings.succeeded_kinds.add(part)
         self._synced_ms[part] = self._context.clock.now_ms()
-        if self._found.faults.pop(part, None) is not None:
+        if self._findings.faults.pop(part, None) is not None:
             logger.info("mirror %s copies %s again", self._name, part)
 
     def _source(self, purpose: str) -> Source:
@@ -407,7 +418,7 @@ class LinkRunner:
         return {state.topics[topic.topic_id].name for topic in state.topics_of_link(self._name)}
 
     def _partition_counts(self, names: Collection[str]) -> dict[str, int]:
-        copies, topics = mirroring(self._context, self._name), self._context.state.topics
+        copies, topics = mirroring_topics(self._context, self._name), self._context.state.topics
         return {
             name: len(topics[copies[name].topic_id].partitions) for name in copies.keys() & names
         }

@@ -14,23 +14,23 @@ from ottla.core.errors import ErrorCode, ProtocolError
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
 
-LEFT_BEHIND: Final = "reversal.left"
+LEFT_BEHIND_NOTE: Final = "reversal.left"
 """The note that marks a topic that was promoted before the latest reversal and is not followed."""
-SET_ASIDE: Final = "reversal.aside"
+SET_ASIDE_NOTE: Final = "reversal.aside"
 """The note on a copy that replaces a diverged topic."""
-_ASIDE: Final = re.compile(r"^diverged-(\d+\.|\d*$)|\.stopped-([0-9a-f]{8})?$")
+_SET_ASIDE_NAME: Final = re.compile(r"^diverged-(\d+\.|\d*$)|\.stopped-([0-9a-f]{8})?$")
 
 
-def is_aside(name: str) -> bool:
+def is_set_aside_name(name: str) -> bool:
     """Return whether this is the name of a topic that `--set-aside` or `--copy-anew` has renamed.
 
     A prefix that matches only such names counts too.
     """
-    return _ASIDE.search(name) is not None
+    return _SET_ASIDE_NAME.search(name) is not None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Scope:
+class LinkScope:
     """Divides this cluster's topics into those of one link and the others.
 
     The lists of topic names are sorted. A copy that is set aside is in none of them.
@@ -53,7 +53,7 @@ class Scope:
     """The topics in `mirrored` whose originals are deleted or recreated (lost.py)."""
 
     @property
-    def may_be_rebuilt(self) -> bool:
+    def source_may_be_rebuilt(self) -> bool:
         """Whether the source has lost at least half of the mirrored topics."""
         return bool(self.lost) and 2 * len(self.lost) >= len(self.mirrored)
 
@@ -71,7 +71,7 @@ class Scope:
         new_topics: Collection[str] = (),
         groups: Collection[str] = (),
         is_reversal: bool = False,
-    ) -> Scope:
+    ) -> LinkScope:
         """Return the link's scope, as it is once `new_topics` are mirrored too.
 
         With `is_reversal`, existing local topics in `new_topics` count as mirrored.
@@ -87,13 +87,13 @@ class Scope:
         adopted = {
             state.topics[copy.topic_id].name
             for copy in state.topics_of_link(link.name)
-            if copy.is_adopted or SET_ASIDE in copy.notes
+            if copy.is_adopted or SET_ASIDE_NOTE in copy.notes
         }
         stored = state.mirror_links.get(link.name)
         if is_reversal and (stored is None or stored.generation != link.generation):
             adopted = {*state.topic_ids}
         names = state.topic_ids.keys() - mirrored - {*INTERNAL_TOPICS}
-        others = sorted(name for name in names if not is_aside(name))
+        others = sorted(name for name in names if not is_set_aside_name(name))
         system_topics = context.audit_topic, context.schemas_topic
         links = state.mirror_links.values()
         return cls(
@@ -107,7 +107,7 @@ class Scope:
             ],
             has_promoted=not is_reversal
             and any(
-                copy.state is MirrorState.PROMOTED and LEFT_BEHIND not in copy.notes
+                copy.state is MirrorState.PROMOTED and LEFT_BEHIND_NOTE not in copy.notes
                 for copy in state.topics_of_link(link.name)
             ),
         )
@@ -116,5 +116,5 @@ class Scope:
         """Raise REQUEST_TIMED_OUT if a switch has overtaken the round, which then must
         not write.
         """
-        if context.link(link.name).is_promoted or Scope.of(context, link).others != self.others:
+        if context.link(link.name).is_promoted or LinkScope.of(context, link).others != self.others:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "the topics have just changed here")

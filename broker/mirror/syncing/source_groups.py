@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeAlias, TypeVar
 
-from broker.mirror.source import lacks_right, read_topics
+from broker.mirror.source import missing_right_text, read_topics
 from ottla.client.administration.acls import describe_acls
 from ottla.client.connections.cluster import Cluster
 from ottla.client.connections.connection import Connection
@@ -46,8 +46,8 @@ T = TypeVar("T")
 
 NAMES_PER_REQUEST: Final = 200
 _OFFSETS_TOPIC: Final = "__consumer_offsets"
-_FETCH_WITH_STABLE: Final = 7
-_FETCH_WITH_GROUPS: Final = 8
+_REQUIRE_STABLE_VERSION: Final = 7
+_BATCHED_GROUPS_VERSION: Final = 8
 
 
 @dataclass(slots=True)
@@ -70,12 +70,12 @@ class SourceGroups:
         return sums
 
 
-def in_requests(items: Sequence[T]) -> list[list[T]]:
+def split_into_requests(items: Sequence[T]) -> list[list[T]]:
     starts = range(0, len(items), NAMES_PER_REQUEST)
     return [[*items[start : start + NAMES_PER_REQUEST]] for start in starts]
 
 
-def ask_coordinators(
+def query_coordinators(
     cluster: Cluster,
     ask: Callable[[Connection, list[ListedGroup]], T],
     faults: list[str],
@@ -121,15 +121,17 @@ def read_groups(
 
     With `require_stable`, an offset that an open transaction may change is a fault.
     """
-    reading = _Reading(is_wanted, has_topic, require_stable)
+    reading = _OffsetCollector(is_wanted, has_topic, require_stable)
     found = reading.found
-    ask_coordinators(cluster, reading.read, found.faults, checks_coordinators=checks_coordinators)
+    query_coordinators(cluster, reading.read, found.faults, checks_coordinators=checks_coordinators)
     if reading.caught_up_partitions:
         # Kafka stores a start offset before the latest acknowledged records. A share group
         # without lag has finished all that the log had before the request.
-        ends = _stable_ends(cluster, {key for _, key in reading.caught_up_partitions}, found.faults)
-        second_reading = _Reading(found.shares.__contains__, has_topic, require_stable)
-        ask_coordinators(cluster, second_reading.read, found.faults, checks_coordinators=False)
+        ends = _last_stable_offsets(
+            cluster, {key for _, key in reading.caught_up_partitions}, found.faults
+        )
+        second_reading = _OffsetCollector(found.shares.__contains__, has_topic, require_stable)
+        query_coordinators(cluster, second_reading.read, found.faults, checks_coordinators=False)
         found.faults += second_reading.found.faults
         found.offsets |= second_reading.found.offsets
         for group_id, key in second_reading.caught_up_partitions:
@@ -139,11 +141,11 @@ def read_groups(
     return found
 
 
-def why_forbidden(group_id: str) -> str:
-    return lacks_right("Describe", f"group '{group_id}'") + ", or use --exclude-group"
+def forbidden_group_text(group_id: str) -> str:
+    return missing_right_text("Describe", f"group '{group_id}'") + ", or use --exclude-group"
 
 
-def note_hidden_groups(cluster: Cluster) -> list[str]:
+def hidden_groups_notes(cluster: Cluster) -> list[str]:
     """Return a note if the source may hide groups from the link's user.
 
     Without Describe on the cluster, ListGroups omits forbidden groups and reports no error.
@@ -154,7 +156,7 @@ def note_hidden_groups(cluster: Cluster) -> list[str]:
         pass
     except ProtocolError as error:
         if error.code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
-            reason = lacks_right("Describe", "the cluster")
+            reason = missing_right_text("Describe", "the cluster")
             return [f"Groups may be hidden, and their offsets missing here: {reason}."]
     return []
 
@@ -170,7 +172,7 @@ def _coordinators(cluster: Cluster) -> list[int | None]:
     return [] if topic is None else [partition.leader_id for partition in topic.partitions]
 
 
-def _stable_ends(
+def _last_stable_offsets(
     cluster: Cluster, partitions: set[TopicPartition], faults: list[str]
 ) -> dict[TopicPartition, int | None]:
     read_topics(cluster, {name for name, _ in partitions})
@@ -184,7 +186,7 @@ def _stable_ends(
 
 
 @dataclass(slots=True)
-class _Reading:
+class _OffsetCollector:
     """Collects the responses of all coordinators. Their threads only add to it."""
 
     is_wanted: Callable[[str], bool]
@@ -219,7 +221,10 @@ class _Reading:
         ]
         responses = connection.request_all(
             ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS,
-            [DescribeShareGroupOffsetsRequest(chunk) for chunk in in_requests(request_groups)],
+            [
+                DescribeShareGroupOffsetsRequest(chunk)
+                for chunk in split_into_requests(request_groups)
+            ],
             DescribeShareGroupOffsetsResponse,
         )
         for group in (group for response in responses for group in response.groups):
@@ -241,7 +246,7 @@ class _Reading:
         for code in codes - {ErrorCode.NONE, ErrorCode.GROUP_ID_NOT_FOUND}:
             if code == ErrorCode.GROUP_AUTHORIZATION_FAILED:
                 found.forbidden.add(group_id)
-                found.faults.append(why_forbidden(group_id))
+                found.faults.append(forbidden_group_text(group_id))
             elif code == ErrorCode.UNSTABLE_OFFSET_COMMIT:
                 found.faults.append(f"an open transaction at the source has offsets of {subject}")
             else:
@@ -253,8 +258,8 @@ def _fetch_offsets(
 ) -> list[tuple[str, Any]]:
     """Return each group's part of the responses. Before Kafka 3.0, a request names one group."""
     key = ApiKey.OFFSET_FETCH
-    if not connection.serves(key, _FETCH_WITH_GROUPS):
-        is_stable = require_stable and connection.version_of(key) >= _FETCH_WITH_STABLE
+    if not connection.serves(key, _BATCHED_GROUPS_VERSION):
+        is_stable = require_stable and connection.version_of(key) >= _REQUIRE_STABLE_VERSION
         requests = [
             OffsetFetchRequest(group_id, None, require_stable=is_stable) for group_id in group_ids
         ]
@@ -263,9 +268,9 @@ def _fetch_offsets(
     request_groups = [OffsetFetchRequestGroup(group_id, topics=None) for group_id in group_ids]
     requests = [
         OffsetFetchRequest(groups=chunk, require_stable=require_stable)
-        for chunk in in_requests(request_groups)
+        for chunk in split_into_requests(request_groups)
     ]
     responses = connection.request_all(
-        key, requests, OffsetFetchResponse, version=_FETCH_WITH_GROUPS
+        key, requests, OffsetFetchResponse, version=_BATCHED_GROUPS_VERSION
     )
     return [(group.group_id, group) for response in responses for group in response.groups]

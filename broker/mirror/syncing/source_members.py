@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from broker.mirror.syncing.source_groups import in_requests
+from broker.mirror.syncing.source_groups import split_into_requests
 from ottla.client.connections.connection import Connection
 from ottla.client.consuming.groups import PROTOCOL_TYPE, decode_assignment
 from ottla.client.errors import UnsupportedApiError, protocol_error
@@ -15,13 +15,13 @@ from ottla.core.errors import DecodeError, ErrorCode
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.messages.list_groups_response import ListedGroup
 
-_DESCRIBING: Final = (
+_DESCRIBE_APIS: Final = (
     ApiKey.DESCRIBE_GROUPS,
     ApiKey.CONSUMER_GROUP_DESCRIBE,
     ApiKey.SHARE_GROUP_DESCRIBE,
     ApiKey.STREAMS_GROUP_DESCRIBE,
 )
-_OF_ANOTHER_TYPE: Final = (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION)
+_WRONG_GROUP_TYPE_CODES: Final = (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,21 +38,21 @@ def read_members(connection: Connection, listed: Sequence[ListedGroup]) -> list[
     """Return the groups of one coordinator that have members, except forbidden groups."""
     unknown = [group.group_id for group in listed if group.group_state not in IDLE_GROUP_STATES]
     active = []
-    for key in _DESCRIBING:
+    for key in _DESCRIBE_APIS:
         try:
             described = _describe(connection, key, unknown)
         except UnsupportedApiError:
             continue
         unknown = []
         for group in described:
-            if group.error_code in _OF_ANOTHER_TYPE or group.group_state == "Dead":
+            if group.error_code in _WRONG_GROUP_TYPE_CODES or group.group_state == "Dead":
                 unknown.append(group.group_id)
             elif group.error_code:
                 error = protocol_error(group.error_code, f"group '{group.group_id}'")
                 if error.retriable:
                     raise error
             elif group.members:
-                active.append(_active(key, group))
+                active.append(_to_active_group(key, group))
         if not unknown:
             break
     return active
@@ -63,12 +63,12 @@ def _describe(connection: Connection, key: ApiKey, group_ids: Sequence[str]) -> 
     classes.
     """
     spec: Any = api_spec(key)
-    requests = [spec.request_type(chunk) for chunk in in_requests(group_ids)]
+    requests = [spec.request_type(chunk) for chunk in split_into_requests(group_ids)]
     responses = connection.request_all(key, requests, spec.response_type)
     return [group for response in responses for group in response.groups]
 
 
-def _active(key: ApiKey, group: Any) -> ActiveGroup:
+def _to_active_group(key: ApiKey, group: Any) -> ActiveGroup:
     try:
         topics = frozenset(_assigned_topics(key, group))
     except DecodeError:  # a client chooses these bytes

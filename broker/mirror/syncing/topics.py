@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING, Final
 
 from broker.archive.notes import Notes
 from broker.archive.restore.restore_plan import LEADER_EPOCH_MARGIN
-from broker.mirror.admin import Followed, NewMirror
+from broker.mirror.admin import NewMirroredTopic, TopicUpdate
 from broker.mirror.differences import Differences
-from broker.mirror.source import Source, SourceError, SourceTopics, lacks_right
-from broker.mirror.status import DELETED
-from broker.mirror.syncing.scope import Scope, is_aside
-from broker.mirror.syncing.source_groups import in_requests
+from broker.mirror.source import Source, SourceError, SourceTopics, missing_right_text
+from broker.mirror.status import DELETED_REASON
+from broker.mirror.syncing.scope import LinkScope, is_set_aside_name
+from broker.mirror.syncing.source_groups import split_into_requests
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
 from controller.metadata.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS, TOPIC
 from ottla.client.configs import ResourceKind
@@ -63,13 +63,13 @@ The source may have returned with an older state, and the leaders need time to s
 """
 _TOPICS_PER_CALL: Final = 2_000
 """The most topics whose settings are read at once, which limits the memory used."""
-_RECREATED: Final = "the topic was deleted and recreated at the source"
-_OWN_SETTING: Final = 1
-_METADATA_WITH_RIGHTS: Final = 8
+_RECREATED_REASON: Final = "the topic was deleted and recreated at the source"
+_DYNAMIC_TOPIC_CONFIG_SOURCE: Final = 1
+_AUTHORIZED_OPERATIONS_VERSION: Final = 8
 _RETENTION: Final = ("retention.ms", "retention.bytes")
 _TIMESTAMP_BOUNDS: Final = ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms")
 _FORMER_TIMESTAMP_BOUND: Final = "message.timestamp.difference.max.ms"
-OWN_TOPICS: Final = (
+SOURCE_SYSTEM_TOPICS: Final = (
     *("__remote_log_metadata", "__cluster_metadata"),
     *("__amazon_msk_canary*", "__strimzi_canary", "__strimzi_store_topic", "__strimzi-topic-*"),
     *("__CruiseControlMetrics", "__KafkaCruiseControl*", "strimzi.cruisecontrol.*"),
@@ -83,7 +83,9 @@ OWN_TOPICS: Final = (
 
 Applications use leading underscores too, so no general rule is safe.
 """
-_OWN_TOPIC: Final = re.compile("|".join(map(fnmatch.translate, OWN_TOPICS)))
+_SOURCE_SYSTEM_TOPIC_PATTERN: Final = re.compile(
+    "|".join(map(fnmatch.translate, SOURCE_SYSTEM_TOPICS))
+)
 
 
 def _settings_with(rule: OnMirror) -> tuple[str, ...]:
@@ -92,7 +94,7 @@ def _settings_with(rule: OnMirror) -> tuple[str, ...]:
 
 _ALWAYS_SET: Final = _settings_with(OnMirror.FOLLOW_ALWAYS)
 _SET_IF_DIFFERENT: Final = _settings_with(OnMirror.FOLLOW_IF_DIFFERENT)
-_SET_AT_FIRST: Final = _settings_with(OnMirror.COPY_ONCE)
+_SET_AT_CREATION: Final = _settings_with(OnMirror.COPY_ONCE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,8 +116,8 @@ class SourceSettings:
 class TopicPlan:
     """The topics that one sync round creates, updates or skips, with the reasons by topic name."""
 
-    new: list[NewMirror] = field(default_factory=list)
-    updates: dict[str, Followed] = field(default_factory=dict)
+    new: list[NewMirroredTopic] = field(default_factory=list)
+    updates: dict[str, TopicUpdate] = field(default_factory=dict)
     skipped: dict[str, str] = field(default_factory=dict)
     """Selected topics that have no copy."""
     errors: dict[str, str] = field(default_factory=dict)
@@ -130,18 +132,20 @@ def is_selected(context: MirrorContext, link: MirrorLink, topic: TopicDescriptio
         return False
     if topic.name == context.schemas_topic:
         return link.syncs_schemas and replace(link, topics=()).selects_topic(topic.name)
-    return link.selects_topic(topic.name) and not _is_sources_own(link, topic.name)
+    return link.selects_topic(topic.name) and not _is_source_system_topic(link, topic.name)
 
 
-def _is_sources_own(link: MirrorLink, name: str) -> bool:
+def _is_source_system_topic(link: MirrorLink, name: str) -> bool:
     """Return whether the topic is a system topic of the source, or a renamed former copy.
 
     Returns False if the link names the topic exactly.
     """
-    return name not in link.topics and (is_aside(name) or _OWN_TOPIC.match(name) is not None)
+    return name not in link.topics and (
+        is_set_aside_name(name) or _SOURCE_SYSTEM_TOPIC_PATTERN.match(name) is not None
+    )
 
 
-def mirroring(context: MirrorContext, link_name: str) -> dict[str, MirroredTopic]:
+def mirroring_topics(context: MirrorContext, link_name: str) -> dict[str, MirroredTopic]:
     """Return the topics that a link follows at present, by name."""
     state = context.state
     return {
@@ -166,7 +170,7 @@ def read_settings(cluster: Cluster, names: Sequence[str]) -> dict[str, SourceSet
         names, "the source does not report its cleanup.policy"
     )
     resources = [DescribeConfigsResource(ResourceKind.TOPIC, name, None) for name in names]
-    requests = [DescribeConfigsRequest(chunk) for chunk in in_requests(resources)]
+    requests = [DescribeConfigsRequest(chunk) for chunk in split_into_requests(resources)]
     connection = cluster.control()
     for response in connection.request_all(
         ApiKey.DESCRIBE_CONFIGS, requests, DescribeConfigsResponse
@@ -177,18 +181,20 @@ def read_settings(cluster: Cluster, names: Sequence[str]) -> dict[str, SourceSet
                 config.name: config.value for config in result.configs if config.value is not None
             }
             if result.error_code:
-                found[name] = _reason(result.error_code, name, "DescribeConfigs")
+                found[name] = _error_reason(result.error_code, name, "DescribeConfigs")
             elif "cleanup.policy" in values:
                 own_keys = {
-                    config.name for config in result.configs if config.config_source == _OWN_SETTING
+                    config.name
+                    for config in result.configs
+                    if config.config_source == _DYNAMIC_TOPIC_CONFIG_SOURCE
                 }
                 found[name] = SourceSettings(values, own_keys & values.keys())
     return found
 
 
-def unreadable(cluster: Cluster, names: Sequence[str]) -> list[str]:
+def unreadable_topics(cluster: Cluster, names: Sequence[str]) -> list[str]:
     """Return the topics on which the link's user lacks Read, if the source reports that."""
-    if cluster.control().version_of(ApiKey.METADATA) < _METADATA_WITH_RIGHTS:
+    if cluster.control().version_of(ApiKey.METADATA) < _AUTHORIZED_OPERATIONS_VERSION:
         return []
     request = MetadataRequest(
         [MetadataRequestTopic(name=name) for name in names],
@@ -228,16 +234,16 @@ def followed_settings(
     return settings
 
 
-def new_mirror(
+def plan_mirrored_topic(
     topic: TopicDescription,
     source: SourceSettings,
     *,
     replication_factor: int,
     defaults: Mapping[str, str],
     notes: Notes,
-) -> NewMirror:
+) -> NewMirroredTopic:
     configs = followed_settings(topic.name, source, defaults, notes)
-    for key in _SET_AT_FIRST:
+    for key in _SET_AT_CREATION:
         if key in source.overridden_keys and topic_config_fault(key, source.values[key]) is None:
             configs[key] = TOPIC_CONFIGS[key].canonical(source.values[key])
     text = source.values.get(MIN_INSYNC_REPLICAS, "")
@@ -246,7 +252,7 @@ def new_mirror(
         min_isr = min(min_isr, replication_factor - 1)
     if min_isr > int(defaults[MIN_INSYNC_REPLICAS]):
         configs[MIN_INSYNC_REPLICAS] = str(min_isr)
-    return NewMirror(
+    return NewMirroredTopic(
         name=topic.name,
         source_topic_id=b"" if topic.topic_id == NIL_UUID else topic.topic_id,
         partition_count=len(topic.partitions),
@@ -256,20 +262,22 @@ def new_mirror(
     )
 
 
-async def new_mirrors(
+async def plan_mirrored_topics(
     context: MirrorContext, link: MirrorLink, source: Source, names: Sequence[str]
-) -> list[NewMirror]:
+) -> list[NewMirroredTopic]:
     """Plan new copies, even if their names are taken. Raises SourceError."""
     listed, settings = await source.topics(names), await source.call(read_settings, names)
     defaults, planned = local_defaults(context), []
     for name in names:
         topic, found = listed.found.get(name), settings[name]
         if topic is None or isinstance(found, str):
-            reason = _why_absent(listed, name) if topic is None else found
+            reason = _absence_reason(listed, name) if topic is None else found
             raise SourceError(ErrorCode.INVALID_REQUEST, f"'{name}' cannot be copied: {reason}")
-        factor = _factor_here(context, topic)
+        factor = _local_replication_factor(context, topic)
         planned.append(
-            new_mirror(topic, found, replication_factor=factor, defaults=defaults, notes=Notes())
+            plan_mirrored_topic(
+                topic, found, replication_factor=factor, defaults=defaults, notes=Notes()
+            )
         )
     return planned
 
@@ -296,9 +304,12 @@ class TopicSync:
     ) -> TopicPlan:
         """Plan one round, and apply it. The `drained` topics are known to equal the source's."""
         delayed, self._delayed = self._delayed, {}
-        admin, copies = self._context.admin, mirroring(self._context, link.name)
+        admin, copies = self._context.admin, mirroring_topics(self._context, link.name)
         listed = await self.list_topics(link, source)
-        if stopped := [*self._to_stop(copies, listed), *self._returned(link, listed)]:
+        if stopped := [
+            *self._topics_to_stop(copies, listed),
+            *self._recreated_topics(link, listed),
+        ]:
             await admin.change_topics(stopped)
         plan = await self.plan(link, source, listed)
         if before_creation is not None:
@@ -344,7 +355,7 @@ class TopicSync:
             for pattern in link.topics
             if {*pattern}.isdisjoint("*?[") and link.selects_topic(pattern)
         }
-        if absent := named.union(mirroring(self._context, link.name)) - listed.found.keys():
+        if absent := named.union(mirroring_topics(self._context, link.name)) - listed.found.keys():
             more = await source.topics(absent)
             listed.found.update(more.found)
             listed.errors.update(more.errors)
@@ -352,28 +363,28 @@ class TopicSync:
 
     async def plan(self, link: MirrorLink, source: Source, listed: SourceTopics) -> TopicPlan:
         context, plan = self._context, TopicPlan()
-        copies, wanted = mirroring(context, link.name), []
+        copies, wanted = mirroring_topics(context, link.name), []
         for name, code in listed.errors.items():
             if name in copies:
-                plan.errors[name] = _why_absent(listed, name)
+                plan.errors[name] = _absence_reason(listed, name)
             elif name in context.state.topic_ids or not link.selects_topic(name):
                 continue
             elif code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 plan.one_sided_topics.add("The source does not have these topics yet: {}.", name)
             else:
-                plan.skipped[name] = _why_absent(listed, name)
+                plan.skipped[name] = _absence_reason(listed, name)
         for name, topic in paced(listed.found.items()):
             if name not in copies and not is_selected(context, link, topic):
-                if link.selects_topic(name) and _is_sources_own(link, name):
+                if link.selects_topic(name) and _is_source_system_topic(link, name):
                     plan.one_sided_topics.add(
                         "The link leaves out the source's own topics: {}.", name
                     )
                 continue
             if name in copies or name not in context.state.topic_ids:
                 wanted.append(name)
-            elif reason := self._why_taken(link, name):
+            elif reason := self._name_conflict_reason(link, name):
                 plan.skipped[name] = reason
-        lacking = {*Scope.of(context, link).served} - listed.found.keys()
+        lacking = {*LinkScope.of(context, link).served} - listed.found.keys()
         plan.one_sided_topics.add(
             "Only this cluster has these topics: {}.", *filter(link.selects_topic, lacking)
         )
@@ -401,9 +412,9 @@ class TopicSync:
         if copy is None:
             if isinstance(settings, str):
                 return
-            factor = _factor_here(self._context, topic)
+            factor = _local_replication_factor(self._context, topic)
             plan.new.append(
-                new_mirror(
+                plan_mirrored_topic(
                     topic, settings, replication_factor=factor, defaults=defaults, notes=notes
                 )
             )
@@ -418,7 +429,7 @@ class TopicSync:
                 configs = followed_settings(name, settings, defaults, notes)
             has_grown = len(topic.partitions) > len(local.partitions)
             if has_grown or configs != present:
-                plan.updates[name] = Followed(
+                plan.updates[name] = TopicUpdate(
                     copy.topic_id,
                     partition_count=len(topic.partitions) if has_grown else 0,
                     configs=None if configs == present else configs,
@@ -443,7 +454,7 @@ class TopicSync:
                 name,
             )
 
-    def _why_taken(self, link: MirrorLink, name: str) -> str | None:
+    def _name_conflict_reason(self, link: MirrorLink, name: str) -> str | None:
         state = self._context.state
         copy = state.mirrored_topics.get(state.topic_ids[name])
         if copy is not None and copy.link == link.name:
@@ -456,7 +467,7 @@ class TopicSync:
         owner = "this cluster has" if copy is None else f"the mirror '{copy.link}' has"
         return f"{owner} a topic of that name; delete it here"
 
-    def _returned(self, link: MirrorLink, listed: SourceTopics) -> list[MirroredTopic]:
+    def _recreated_topics(self, link: MirrorLink, listed: SourceTopics) -> list[MirroredTopic]:
         """Return the stopped copies whose deleted topics the source has recreated.
 
         An operator can then restart them with `--copy-anew`.
@@ -464,11 +475,11 @@ class TopicSync:
         state, returned = self._context.state, []
         for copy in state.topics_of_link(link.name):
             topic = listed.found.get(state.topics[copy.topic_id].name)
-            if copy.reason == DELETED and topic is not None and is_recreated(copy, topic):
-                returned.append(replace(copy, reason=_RECREATED))
+            if copy.reason == DELETED_REASON and topic is not None and is_recreated(copy, topic):
+                returned.append(replace(copy, reason=_RECREATED_REASON))
         return returned
 
-    def _to_stop(
+    def _topics_to_stop(
         self, copies: Mapping[str, MirroredTopic], listed: SourceTopics
     ) -> list[MirroredTopic]:
         now_ms, stopped = self._context.clock.now_ms(), []
@@ -479,9 +490,9 @@ class TopicSync:
         }
         for name, copy in copies.items():
             if name in listed.found and is_recreated(copy, listed.found[name]):
-                reason = _RECREATED
+                reason = _RECREATED_REASON
             elif now_ms - self._missing_since_ms.get(name, now_ms) >= MISSING_MS_MIN:
-                reason = DELETED
+                reason = DELETED_REASON
             else:
                 continue
             stopped.append(replace(copy, state=MirrorState.STOPPED, reason=reason))
@@ -506,7 +517,7 @@ def _replication_factor(topic: TopicDescription) -> int:
     return min((len(partition.replicas) for partition in topic.partitions), default=1)
 
 
-def _factor_here(context: MirrorContext, topic: TopicDescription) -> int:
+def _local_replication_factor(context: MirrorContext, topic: TopicDescription) -> int:
     """Return the replication factor for the topic's copy.
 
     Brokers that are down count too, so that an outage does not leave a topic with fewer replicas.
@@ -525,13 +536,15 @@ def first_leader_epoch(topics: Iterable[TopicDescription]) -> int:
     return max([0, *leader_epochs]) + LEADER_EPOCH_MARGIN
 
 
-def _why_absent(listed: SourceTopics, name: str) -> str:
-    return _reason(listed.errors.get(name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION), name, "Describe")
+def _absence_reason(listed: SourceTopics, name: str) -> str:
+    return _error_reason(
+        listed.errors.get(name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION), name, "Describe"
+    )
 
 
-def _reason(code: int, name: str, operation: str) -> str:
+def _error_reason(code: int, name: str, operation: str) -> str:
     if code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-        return lacks_right(operation, f"topic '{name}'")
+        return missing_right_text(operation, f"topic '{name}'")
     if code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
         return "the source does not have the topic"
     return sentence(protocol_error(code, f"at the source, topic '{name}'"))

@@ -52,7 +52,7 @@ InventoryOption = Annotated[
         show_default=False,
     ),
 ]
-WithoutOption = Annotated[
+WithoutBrokerOption = Annotated[
     list[int] | None,
     typer.Option(
         "--without-broker",
@@ -61,7 +61,7 @@ WithoutOption = Annotated[
         show_default=False,
     ),
 ]
-UnreadOption = Annotated[
+UnreadBrokerOption = Annotated[
     list[int] | None,
     typer.Option(
         "--unread-broker",
@@ -128,8 +128,8 @@ def _recover(
     config: ConfigOption = None,
     data: DataOption = None,
     inventory: InventoryOption = None,
-    without_broker: WithoutOption = None,
-    unread_broker: UnreadOption = None,
+    without_broker: WithoutBrokerOption = None,
+    unread_broker: UnreadBrokerOption = None,
     prefer: PreferOption = None,
     add_user: UserOption = None,
     password_file: PasswordOption = None,
@@ -138,7 +138,7 @@ def _recover(
 ) -> None:
     from broker.node.recovery import recovery, report
     from broker.node.recovery.nodes import credentials
-    from broker.node.recovery.plan import Choices
+    from broker.node.recovery.plan import OperatorChoices
     from ottla.core.clock import SystemClock
     from ottla.core.identifiers import uuid_from_text
 
@@ -149,24 +149,24 @@ def _recover(
         preferred = frozenset(map(uuid_from_text, prefer or ()))
     except ValueError:
         raise typer.BadParameter("--prefer needs the id of a topic, as the plan shows it") from None
-    nodes, is_local = _nodes(config, data)
+    nodes, is_local = _resolve_nodes(config, data)
     if not nodes.voter_ids:
         raise ConfigError(
             "none of these nodes is a controller; run 'ottla recover export' here, and this "
             "command with the settings of a controller"
         )
     users = credentials(add_user, password_file) if add_user and password_file else nodes.users
-    with _disk_errors(), recovery.stopped(nodes.folders):
+    with _explain_disk_errors(), recovery.lock_stopped_nodes(nodes.folders):
         plan = recovery.read_plan(
             nodes.cluster_id,
             nodes.folders,
             from_voters=context.info_name == "controller",
             timestamp_ms=SystemClock().timestamp_ms(),
             exported=_read_inventories(inventory or ()),
-            choices=Choices(frozenset(without_broker or ()), preferred, users),
+            choices=OperatorChoices(frozenset(without_broker or ()), preferred, users),
         )
-        _say_list("Plan", report.actions(plan, nodes.voter_ids))
-        _say_list("What may be lost", report.risks(plan))
+        _print_list("Plan", report.describe_actions(plan, nodes.voter_ids))
+        _print_list("What may be lost", report.describe_risks(plan))
         if not execute:
             say("Nothing was changed. To carry out this plan, add --execute.")
             return
@@ -179,7 +179,7 @@ def _recover(
             )
         for folder in recovery.execute(plan, nodes.folders):
             say(f"The earlier files are kept in {folder}.")
-    _say_list("Done. Next", _next_steps(nodes, is_local=is_local))
+    _print_list("Done. Next", _next_steps(nodes, is_local=is_local))
 
 
 @app.command()
@@ -197,8 +197,8 @@ def export(config: ConfigOption = None, data: DataOption = None) -> None:
     from broker.node.recovery import recovery
     from broker.node.recovery.inventory import export_line
 
-    nodes, _ = _nodes(config, data)
-    with _disk_errors(), recovery.stopped(nodes.folders):
+    nodes, _ = _resolve_nodes(config, data)
+    with _explain_disk_errors(), recovery.lock_stopped_nodes(nodes.folders):
         inventories = [
             inventory for node in nodes.folders if (inventory := recovery.inventory_of(node))
         ]
@@ -212,9 +212,9 @@ def export(config: ConfigOption = None, data: DataOption = None) -> None:
         )
 
 
-def _nodes(config: Sequence[str] | None, data: Path | None) -> tuple[Nodes, bool]:
+def _resolve_nodes(config: Sequence[str] | None, data: Path | None) -> tuple[Nodes, bool]:
     """Return the named nodes, and whether they are a cluster of `ottla up`."""
-    from broker.node.recovery.nodes import check_user, configured_nodes, local_nodes
+    from broker.node.recovery.nodes import check_folder_owner, configured_nodes, local_nodes
 
     if config and data is not None:
         raise typer.BadParameter("name the nodes with --config or with --data, not with both")
@@ -223,7 +223,7 @@ def _nodes(config: Sequence[str] | None, data: Path | None) -> tuple[Nodes, bool
         nodes = local_nodes(data or Path(os.environ.get("OTTLA_DATA") or _DEFAULT_DATA))
     else:
         nodes = configured_nodes(config or ())
-    check_user(nodes)
+    check_folder_owner(nodes)
     return nodes, is_local
 
 
@@ -256,7 +256,7 @@ def _next_steps(nodes: Nodes, *, is_local: bool) -> Iterator[str]:
     yield "Check the cluster with 'ottla doctor'."
 
 
-def _say_list(title: str, sentences: Iterator[str]) -> None:
+def _print_list(title: str, sentences: Iterator[str]) -> None:
     say(f"{title}:")
     for sentence in sentences:
         say(f"- {sentence}")
@@ -264,7 +264,7 @@ def _say_list(title: str, sentences: Iterator[str]) -> None:
 
 
 @contextlib.contextmanager
-def _disk_errors() -> Iterator[None]:
+def _explain_disk_errors() -> Iterator[None]:
     try:
         yield
     except OSError as error:

@@ -26,18 +26,18 @@ from ottla.core.clock import Clock
 from ottla.core.errors import ConfigError, DecodeError
 from storage import names
 from storage.directories.directory import LogDirectory
-from storage.process.interpreter import computing
+from storage.process.interpreter import short_gil_switch_interval
 from storage.vfs import Vfs, read_file_uncached, replace_file
 
 logger = logging.getLogger(__name__)
 
 PAUSE_SECONDS_MIN: Final = 1.0
 PAUSE_SECONDS_MAX: Final = 30.0
-PAUSE_PER_ENCODING: Final = 100
+PAUSE_TO_ENCODING_RATIO: Final = 100
 """The pause after a write is this many times the CPU time of its encoding."""
 
 
-class CopyWriter:
+class MetadataCopyWriter:
     """Writes the metadata after a change, in a thread, and then pauses.
 
     A copy is never replaced by metadata with a lower controller epoch or offset. If the copy of the
@@ -53,10 +53,10 @@ class CopyWriter:
         self._cache = cache
         self._clock = clock
         self._directories: Sequence[LogDirectory] = ()
-        self._inherited: dict[str, MetadataCopy] = {}
+        self._inherited_copies: dict[str, MetadataCopy] = {}
         """By directory: the copies of the last process, until they are replaced."""
         self._quorum_marks: dict[str, int] = {}
-        self._failing: set[str] = set()
+        self._failing_paths: set[str] = set()
         self._written_offset = 0
         self._pause_seconds = PAUSE_SECONDS_MIN
         self._changed = asyncio.Event()
@@ -69,10 +69,10 @@ class CopyWriter:
         for path in self._paths():
             try:
                 self._quorum_marks[path] = read_quorum_mark(self._vfs, path)
-                self._follow_from(self._quorum_marks[path])
+                self._raise_controller_epoch_min(self._quorum_marks[path])
                 if (stored_copy := read_copy(self._vfs, path)) is not None:
-                    self._inherited[path] = stored_copy
-                    self._follow_from(stored_copy.controller_epoch)
+                    self._inherited_copies[path] = stored_copy
+                    self._raise_controller_epoch_min(stored_copy.controller_epoch)
                     position = (stored_copy.controller_epoch, stored_copy.offset)
                     self._cache.inherited_position = max(self._cache.inherited_position, position)
             except (OSError, DecodeError, ConfigError) as error:
@@ -84,7 +84,7 @@ class CopyWriter:
             await self._changed.wait()
             self._changed.clear()
             await self.write_changes()
-            if self._failing:
+            if self._failing_paths:
                 self._changed.set()
             await asyncio.sleep(self._pause_seconds)
 
@@ -121,7 +121,7 @@ class CopyWriter:
                 self._written_offset = 0
         return damaged
 
-    def _follow_from(self, controller_epoch: int) -> None:
+    def _raise_controller_epoch_min(self, controller_epoch: int) -> None:
         self.controller_epoch_min = max(self.controller_epoch_min, controller_epoch)
 
     def _paths(self) -> list[str]:
@@ -132,26 +132,26 @@ class CopyWriter:
             if offset <= self._written_offset:
                 return
             began = time.thread_time()
-            with computing():
+            with short_gil_switch_interval():
                 content = MetadataCopy.of(state, offset, self._clock.timestamp_ms()).encode()
-            pause = PAUSE_PER_ENCODING * (time.thread_time() - began)
+            pause = PAUSE_TO_ENCODING_RATIO * (time.thread_time() - began)
             self._pause_seconds = min(max(pause, PAUSE_SECONDS_MIN), PAUSE_SECONDS_MAX)
-            failed_before, self._failing = self._failing, set()
+            failed_before, self._failing_paths = self._failing_paths, set()
             for path in self._paths():
                 try:
                     if self._may_replace(path, state, offset):
                         replace_file(self._vfs, os.path.join(path, COPY_NAME), content)
                 except OSError as error:
-                    self._failing.add(path)
+                    self._failing_paths.add(path)
                     if path not in failed_before:
                         logger.warning("the copy of the metadata in %s is old: %s", path, error)
                     with contextlib.suppress(OSError):
                         self._vfs.unlink(os.path.join(path, COPY_NAME + names.TEMPORARY_SUFFIX))
-            if not self._failing:
+            if not self._failing_paths:
                 self._written_offset = offset
 
     def _may_replace(self, path: str, state: ClusterState, offset: int) -> bool:
-        inherited = self._inherited.get(path)
+        inherited = self._inherited_copies.get(path)
         if inherited is None:
             return True
         if state.controller_epoch < inherited.controller_epoch or offset < inherited.offset:
@@ -160,7 +160,7 @@ class CopyWriter:
             # Copy instead of renaming, so that a full disk does not leave the directory without a
             # copy.
             replace_file(self._vfs, os.path.join(path, PREVIOUS_NAME), inherited.encode())
-        del self._inherited[path]
+        del self._inherited_copies[path]
         return True
 
 

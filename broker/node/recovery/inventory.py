@@ -31,7 +31,7 @@ from ottla.record.batch import BatchHeader
 from storage import names
 from storage.directories import marks
 from storage.producers.state import MIRRORED_ID_MIN
-from storage.segments.checked_batches import Batches
+from storage.segments.checked_batches import BatchWalker
 from storage.segments.indexes import OFFSET_ENTRY_SIZE
 from storage.vfs import OpenMode, Vfs
 
@@ -122,8 +122,10 @@ def _read_log(vfs: Vfs, folder: LogFolder, topic_id: Uuid) -> FoundLog:
         return FoundLog(*identity, has_records=False)
     with closing(vfs.open(segment + names.LOG_SUFFIX, OpenMode.READ)) as file:
         base_offset = int(os.path.basename(segment))
-        batches = Batches(file, file.size(), base_offset, None)
-        highest = _highest(batches, _last_indexed(vfs, segment)) or _highest(batches, 0)
+        batches = BatchWalker(file, file.size(), base_offset, None)
+        highest = _scan_log_end(batches, _last_indexed_position(vfs, segment)) or _scan_log_end(
+            batches, 0
+        )
     return FoundLog(*identity, True, *(highest or ()))
 
 
@@ -138,7 +140,7 @@ def _last_segment(vfs: Vfs, folder: str) -> str | None:
     return None
 
 
-def _last_indexed(vfs: Vfs, segment: str) -> int:
+def _last_indexed_position(vfs: Vfs, segment: str) -> int:
     """Return the last position in the offset index of a segment, or 0."""
     if not vfs.exists(segment + names.INDEX_SUFFIX):
         return 0
@@ -150,7 +152,7 @@ def _last_indexed(vfs: Vfs, segment: str) -> int:
     return max(0, int(struct.unpack(">ii", entry)[1]))
 
 
-def _highest(batches: Batches, position: int) -> tuple[int, int, int] | None:
+def _scan_log_end(batches: BatchWalker, position: int) -> tuple[int, int, int] | None:
     """Return the highest (leader epoch, producer id, timestamp) from `position` on.
 
     Only intact batches count. The epoch and the timestamp are those of the last batch.

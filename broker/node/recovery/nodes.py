@@ -13,7 +13,7 @@ from broker.server.settings.loading import load_node_settings
 from broker.settings.loading import load
 from controller.metadata.codec import scram_credential_from_message
 from controller.metadata.state import ScramCredentialChanged
-from controller.quorum.first_users import new_user
+from controller.quorum.first_users import new_user_credentials
 from ottla.cli.options.folder import existing_cluster
 from ottla.cli.terminal.output import note
 from ottla.client.settings.cluster_settings import read_secret
@@ -69,7 +69,7 @@ def local_nodes(data: Path) -> Nodes:
     return Nodes(cluster.plan.cluster_id, folders, users)
 
 
-def check_user(nodes: Nodes) -> None:
+def check_folder_owner(nodes: Nodes) -> None:
     """Raise ConfigError if root would write files that the user of a node cannot read."""
     if os.geteuid() != 0:
         return
@@ -87,7 +87,7 @@ def credentials(user: str, password_file: str) -> list[ScramCredentialChanged]:
         ScramCredentialChanged(
             user, ScramMechanism(record.mechanism), scram_credential_from_message(record)
         )
-        for record in new_user(user, read_secret(password_file, note))
+        for record in new_user_credentials(user, read_secret(password_file, note))
     ]
 
 

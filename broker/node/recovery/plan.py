@@ -15,11 +15,16 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from broker.node.recovery.inventory import Inventory
-from broker.node.recovery.topics import Brokers, RecoveredTopic, recover_topics, without_leader
+from broker.node.recovery.topics import (
+    BrokersByInventory,
+    RecoveredTopic,
+    recover_topics,
+    without_leader,
+)
 from controller.decisions.broker_commands import PRODUCER_ID_BLOCK
 from controller.metadata.goals import GoalState
 from controller.metadata.mirror_state import MirroredTopicRemoved
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import (
     TOPIC,
     BrokerRegistration,
@@ -52,7 +57,7 @@ _TIMESTAMP_MAX: Final = 253_402_300_799_000
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class MetadataSource:
     """Metadata of the lost quorum. `name` describes its location to the operator."""
 
     name: str
@@ -62,7 +67,7 @@ class Source:
 
 
 @dataclass(frozen=True, slots=True)
-class Choices:
+class OperatorChoices:
     """The operator's decisions for a recovery, from the command line."""
 
     lost_brokers: frozenset[int] = frozenset()
@@ -85,9 +90,9 @@ class Plan:
     state: ClusterState
     term: int
     index: int
-    source: Source | None
+    source: MetadataSource | None
     topics: Sequence[RecoveredTopic]
-    brokers: Brokers
+    brokers: BrokersByInventory
     inventories: Sequence[Inventory]
 
 
@@ -95,7 +100,7 @@ def plan_recovery(
     cluster_id: str,
     inventories: Sequence[Inventory],
     voters: Sequence[tuple[str, StoredVoter]],
-    choices: Choices,
+    choices: OperatorChoices,
     *,
     from_voters: bool,
     timestamp_ms: int,
@@ -107,10 +112,12 @@ def plan_recovery(
     inputs contradict each other.
     """
     _check_inputs(cluster_id, inventories, voters)
-    sources = [Source(name, voter.state, voter.offset) for name, voter in voters if from_voters]
-    sources = _newest_first([*sources, *_copies(cluster_id, inventories)], inventories)
-    states = [source.state for source in sources] or [_without_metadata(cluster_id)]
-    brokers = _brokers(states[0], inventories, broker_ids, choices.lost_brokers)
+    sources = [
+        MetadataSource(name, voter.state, voter.offset) for name, voter in voters if from_voters
+    ]
+    sources = _newest_first([*sources, *_sources_from_copies(cluster_id, inventories)], inventories)
+    states = [source.state for source in sources] or [_empty_cluster_state(cluster_id)]
+    brokers = _classify_brokers(states[0], inventories, broker_ids, choices.lost_brokers)
     topics = recover_topics(states, inventories, brokers, choices.preferred_topics)
     if unknown_ids := choices.preferred_topics - {topic.topic_id for topic in topics}:
         raise ConfigError(f"--prefer: no topic has the id {uuid_text(min(unknown_ids))}")
@@ -132,12 +139,12 @@ def plan_recovery(
         if not isinstance(record, ReplicaDirectory):  # the log may have moved since
             state.replay(record)
     for record in (
-        *_registrations(states[0], inventories, brokers, index),
+        *_fenced_registrations(states[0], inventories, brokers, index),
         # Goals may have been withdrawn after this metadata.
         *(replace(goal, state=GoalState.WITHDRAWN) for goal in states[0].active_goals()),
-        *_topics(states[0], topics, timestamp_ms),
-        *_mirrors(states[0], topics),
-        _producer_ids(states, inventories, index),
+        *_topic_records(states[0], topics, timestamp_ms),
+        *_mirror_records(states[0], topics),
+        _producer_id_record(states, inventories, index),
         *(
             user
             for user in choices.users
@@ -167,15 +174,19 @@ def _check_inputs(
             raise ConfigError(f"there are two inventories of broker {node_id}; name only one")
 
 
-def _copies(cluster_id: str, inventories: Sequence[Inventory]) -> Iterator[Source]:
+def _sources_from_copies(
+    cluster_id: str, inventories: Sequence[Inventory]
+) -> Iterator[MetadataSource]:
     for inventory in inventories:
         for copy in inventory.copies:
             if (state := copy.state()).cluster_id == cluster_id:
                 name = f"the copy of broker {inventory.node_id}"
-                yield Source(name, state, copy.offset, copy.timestamp_ms)
+                yield MetadataSource(name, state, copy.offset, copy.timestamp_ms)
 
 
-def _newest_first(sources: list[Source], inventories: Sequence[Inventory]) -> list[Source]:
+def _newest_first(
+    sources: list[MetadataSource], inventories: Sequence[Inventory]
+) -> list[MetadataSource]:
     """Sort the sources so that the newest metadata comes first.
 
     The positions of two quorums cannot be compared. A quorum that was formatted after the loss, and
@@ -187,7 +198,7 @@ def _newest_first(sources: list[Source], inventories: Sequence[Inventory]) -> li
     }
     topic_ids = {log.topic_id for inventory in inventories for log in inventory.logs}
 
-    def rank(source: Source) -> tuple[bool, int, int]:
+    def rank(source: MetadataSource) -> tuple[bool, int, int]:
         state = source.state
         knows_data = not topic_ids.isdisjoint(state.topics) or any(
             directory_ids.intersection(broker.directory_ids) for broker in state.brokers.values()
@@ -197,20 +208,22 @@ def _newest_first(sources: list[Source], inventories: Sequence[Inventory]) -> li
     return sorted(sources, key=rank, reverse=True)
 
 
-def _without_metadata(cluster_id: str) -> ClusterState:
+def _empty_cluster_state(cluster_id: str) -> ClusterState:
     state = ClusterState()
     state.replay(ClusterCreated(cluster_id))
-    state.replay(FeatureChanged(RULES_FEATURE, LEVEL_WITHOUT_METADATA))
+    state.replay(FeatureChanged(METADATA_VERSION_FEATURE, LEVEL_WITHOUT_METADATA))
     return state
 
 
-def _brokers(
+def _classify_brokers(
     newest: ClusterState,
     inventories: Sequence[Inventory],
     broker_ids: Collection[int],
     lost: frozenset[int],
-) -> Brokers:
-    read = frozenset(inventory.node_id for inventory in inventories if _is_whole(inventory, newest))
+) -> BrokersByInventory:
+    read = frozenset(
+        inventory.node_id for inventory in inventories if _has_all_directories(inventory, newest)
+    )
     expected = {*broker_ids, *newest.brokers}
     for topic in newest.topics.values():
         expected.update(*(partition.replicas for partition in topic.partitions))
@@ -218,10 +231,10 @@ def _brokers(
         raise ConfigError(f"--without-broker: broker {min(not_lost)} has its logs; leave it out")
     if unknown := lost - expected:
         raise ConfigError(f"--without-broker: the cluster has no broker {min(unknown)}")
-    return Brokers(read, frozenset(expected) - read - lost, lost)
+    return BrokersByInventory(read, frozenset(expected) - read - lost, lost)
 
 
-def _is_whole(inventory: Inventory, newest: ClusterState) -> bool:
+def _has_all_directories(inventory: Inventory, newest: ClusterState) -> bool:
     """Whether a broker has all directories that the metadata names, and no older copies of them
     (SAFETY.md, rule 21)."""
     known = newest.brokers.get(inventory.node_id)
@@ -231,8 +244,11 @@ def _is_whole(inventory: Inventory, newest: ClusterState) -> bool:
     )
 
 
-def _registrations(
-    newest: ClusterState, inventories: Sequence[Inventory], brokers: Brokers, broker_epoch: int
+def _fenced_registrations(
+    newest: ClusterState,
+    inventories: Sequence[Inventory],
+    brokers: BrokersByInventory,
+    broker_epoch: int,
 ) -> Iterator[BrokerRegistration]:
     registered = dict(newest.brokers)
     for inventory in inventories:
@@ -252,7 +268,7 @@ def _registrations(
         )
 
 
-def _topics(
+def _topic_records(
     newest: ClusterState, topics: Sequence[RecoveredTopic], timestamp_ms: int
 ) -> Iterator[Record]:
     """Yield the records that replace the topics of the newest metadata.
@@ -277,7 +293,7 @@ def _topics(
             yield DeletedPartitions(deleted.topic_id, tuple(map(without_leader, partitions)))
 
 
-def _mirrors(newest: ClusterState, topics: Sequence[RecoveredTopic]) -> Iterator[Record]:
+def _mirror_records(newest: ClusterState, topics: Sequence[RecoveredTopic]) -> Iterator[Record]:
     """Yield the records that pause all mirror links and stop the mirroring of renamed topics.
 
     A link's topics may have been promoted after this metadata. A link must not find a source for a
@@ -290,7 +306,7 @@ def _mirrors(newest: ClusterState, topics: Sequence[RecoveredTopic]) -> Iterator
             yield MirroredTopicRemoved(topic.topic_id)
 
 
-def _producer_ids(
+def _producer_id_record(
     states: Sequence[ClusterState], inventories: Sequence[Inventory], index: int
 ) -> ProducerIdsAllocated:
     in_logs = (log.producer_id for inventory in inventories for log in inventory.logs)

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 
 from broker.node.recovery.inventory import Inventory, take_inventory
 from broker.node.recovery.metadata_copy import write_quorum_mark
-from broker.node.recovery.plan import Choices, Plan, plan_recovery
+from broker.node.recovery.plan import OperatorChoices, Plan, plan_recovery
 from controller.quorum.bootstrap import read_mark, refuse_newer_folder
-from controller.quorum.replacement import StoredVoter, keep_files, read_voter, write_voter
+from controller.quorum.replacement import StoredVoter, back_up_files, read_voter, write_voter
 from controller.quorum.voter_set import VoterNode, VoterSet
 from controller.quorum.voter_thread import LOCK_NAME
 from ottla.core.addresses import Address
@@ -41,7 +41,7 @@ class NodeFolders:
 
 
 @contextlib.contextmanager
-def stopped(nodes: Sequence[NodeFolders]) -> Iterator[None]:
+def lock_stopped_nodes(nodes: Sequence[NodeFolders]) -> Iterator[None]:
     """Lock the folders that exist, so that no node starts. Raises ConfigError if one runs."""
     with contextlib.ExitStack() as locks:
         for node in nodes:
@@ -49,7 +49,7 @@ def stopped(nodes: Sequence[NodeFolders]) -> Iterator[None]:
             if node.metadata_dir is not None:
                 folders.append((node.metadata_dir, LOCK_NAME))
             for folder, name in folders:
-                if node.vfs.is_dir(folder) and not _lock(
+                if node.vfs.is_dir(folder) and not _try_lock(
                     node.vfs, os.path.join(folder, name), locks
                 ):
                     raise ConfigError(
@@ -58,7 +58,7 @@ def stopped(nodes: Sequence[NodeFolders]) -> Iterator[None]:
         yield
 
 
-def _lock(vfs: Vfs, path: str, locks: contextlib.ExitStack) -> bool:
+def _try_lock(vfs: Vfs, path: str, locks: contextlib.ExitStack) -> bool:
     try:
         locks.callback(vfs.lock(path).release)
     except BlockingIOError:
@@ -91,9 +91,9 @@ def read_plan(
     from_voters: bool,
     timestamp_ms: int,
     exported: Sequence[Inventory] = (),
-    choices: Choices | None = None,
+    choices: OperatorChoices | None = None,
 ) -> Plan:
-    """Plan the recovery of `stopped` nodes, without changing anything.
+    """Plan the recovery of `lock_stopped_nodes` nodes, without changing anything.
 
     With `from_voters`, the plan uses a surviving controller. Otherwise it uses only the brokers.
     `exported` are the inventories of other machines. Raises ConfigError if there is nothing to
@@ -117,7 +117,7 @@ def read_plan(
         cluster_id,
         inventories,
         voters,
-        choices or Choices(),
+        choices or OperatorChoices(),
         from_voters=from_voters,
         timestamp_ms=timestamp_ms,
         broker_ids=[node.node_id for node in nodes if node.log_dirs],
@@ -165,7 +165,7 @@ def _check_owner(vfs: Vfs, folder: str, cluster_id: str, node_id: int) -> None:
 def execute(
     plan: Plan, nodes: Sequence[NodeFolders], source: random.Random | None = None
 ) -> list[str]:
-    """Make the controllers among the `stopped` nodes the new quorum, each with a new directory id.
+    """Make the controllers among the `lock_stopped_nodes` nodes the new quorum, each with a new directory id.
     Returns the folders in which their earlier files are kept. Can be repeated after a crash."""
     source = source or random.SystemRandom()
     controllers = [(node, node.metadata_dir) for node in nodes if node.metadata_dir is not None]
@@ -175,7 +175,7 @@ def execute(
             for node, _ in controllers
         }
     )
-    kept = [path for node, folder in controllers if (path := keep_files(node.vfs, folder))]
+    kept = [path for node, folder in controllers if (path := back_up_files(node.vfs, folder))]
     for node, folder in controllers:
         node.vfs.mkdirs(folder)
         write_voter(

@@ -8,7 +8,7 @@ from typing import Final
 
 from broker.node.recovery.plan import Plan
 from broker.node.recovery.topics import RecoveredTopic
-from controller.metadata.rules import RULES_FEATURE, rules_of
+from controller.metadata.rules import METADATA_VERSION_FEATURE, finalized_level
 from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.identifiers import uuid_text
 
@@ -16,26 +16,28 @@ PARTITIONS_SHOWN_MAX: Final = 10
 """The most partitions of one topic that are listed by name."""
 
 
-def actions(plan: Plan, voter_ids: Sequence[int]) -> Iterator[str]:
+def describe_actions(plan: Plan, voter_ids: Sequence[int]) -> Iterator[str]:
     """Yield sentences that describe what the recovery does."""
     state, source = plan.state, plan.source
     if len(voter_ids) == 1:
         yield f"Controller {voter_ids[0]} becomes a quorum of one, in term {plan.term}."
     else:
-        yield f"Controllers {_ids(voter_ids)} become a new quorum, in term {plan.term}."
+        yield f"Controllers {_format_ids(voter_ids)} become a new quorum, in term {plan.term}."
     yield "The earlier voters can never return with their old folders."
     if source is not None:
-        written = "" if source.timestamp_ms is None else f", written {_time(source.timestamp_ms)}"
+        written = (
+            "" if source.timestamp_ms is None else f", written {_format_time(source.timestamp_ms)}"
+        )
         yield f"The metadata comes from {source.name} (offset {source.offset}{written})."
     partitions = sum(len(topic.partitions) for topic in plan.topics)
     users = {user for user, _ in state.scram_credentials}
     yield (
         f"The cluster gets topics: {len(plan.topics)}, partitions: {partitions}, users: "
         f"{len(users)}, access control entries: {len(state.acls)}, quotas: {len(state.quotas)}, "
-        f"{RULES_FEATURE}: {rules_of(state)}."
+        f"{METADATA_VERSION_FEATURE}: {finalized_level(state)}."
     )
     if plan.brokers.read:
-        yield f"The logs of these brokers were read: {_ids(plan.brokers.read)}."
+        yield f"The logs of these brokers were read: {_format_ids(plan.brokers.read)}."
     yield "Each partition elects its longest log, once its replicas have started."
     for topic in plan.topics:
         yield from _topic_actions(topic)
@@ -62,12 +64,12 @@ def _topic_actions(topic: RecoveredTopic) -> Iterator[str]:
         if before.replicas != after.replicas
     ]
     if grown:
-        yield f"{_partitions(name, grown)}: further brokers have logs, and become replicas."
+        yield f"{_format_partitions(name, grown)}: further brokers have logs, and become replicas."
     if strays := topic.brokers(stray=True):
-        yield f"{name}: has folders that were set aside, on these brokers: {_ids(strays)}."
+        yield f"{name}: has folders that were set aside, on these brokers: {_format_ids(strays)}."
 
 
-def risks(plan: Plan) -> Iterator[str]:
+def describe_risks(plan: Plan) -> Iterator[str]:
     """Yield sentences that describe what may be lost, and what the operator can do about it."""
     if plan.source is None:
         yield (
@@ -94,12 +96,12 @@ def risks(plan: Plan) -> Iterator[str]:
             "are missing. Mount its disks, or add its inventory ('ottla recover export'). If a "
             "disk is lost, add "
             f"--without-broker {broker_id}. Partitions that wait for it: "
-            f"{_replicas_on(plan, broker_id)}."
+            f"{_format_replicas_on(plan, broker_id)}."
         )
     for broker_id in sorted(plan.brokers.lost):
         yield (
             f"Records that were only on the lost disks of broker {broker_id} are lost, in: "
-            f"{_replicas_on(plan, broker_id)}."
+            f"{_format_replicas_on(plan, broker_id)}."
         )
     for topic in plan.topics:
         yield from _topic_risks(plan, topic)
@@ -126,9 +128,9 @@ def _topic_risks(plan: Plan, topic: RecoveredTopic) -> Iterator[str]:
         if plan.brokers.lost.intersection(partition.replicas)
     ]
     if waiting:
-        yield f"{_partitions(topic.name, waiting)}: no log is left, so there is no leader."
+        yield f"{_format_partitions(topic.name, waiting)}: no log is left, so there is no leader."
     if empty := [partition.index for partition in missing if partition.index not in waiting]:
-        yield f"{_partitions(topic.name, empty)}: no broker has a log, so there are no records."
+        yield f"{_format_partitions(topic.name, empty)}: no broker has a log, so there are no records."
     if plan.state.unclean_election_allowed(topic.name):
         yield (
             f"{topic.name}: allows unclean elections, so the first replica that starts leads. "
@@ -136,26 +138,26 @@ def _topic_risks(plan: Plan, topic: RecoveredTopic) -> Iterator[str]:
         )
 
 
-def _replicas_on(plan: Plan, broker_id: int) -> str:
+def _format_replicas_on(plan: Plan, broker_id: int) -> str:
     names: list[str] = []
     for topic in plan.topics:
         indexes = [
             partition.index for partition in topic.partitions if broker_id in partition.replicas
         ]
         if indexes:
-            names.append(_partitions(topic.name, indexes))
+            names.append(_format_partitions(topic.name, indexes))
     return ", ".join(names) or "none"
 
 
-def _partitions(topic: str, indexes: Sequence[int]) -> str:
+def _format_partitions(topic: str, indexes: Sequence[int]) -> str:
     if len(indexes) > PARTITIONS_SHOWN_MAX:
         return f"{topic} ({len(indexes)} partitions)"
     return ", ".join(f"{topic}-{index}" for index in indexes)
 
 
-def _ids(node_ids: Iterable[int]) -> str:
+def _format_ids(node_ids: Iterable[int]) -> str:
     return ", ".join(map(str, sorted(node_ids)))
 
 
-def _time(timestamp_ms: int) -> str:
+def _format_time(timestamp_ms: int) -> str:
     return datetime.fromtimestamp(timestamp_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")

@@ -15,7 +15,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
-from broker.node.recovery.log_folders import RECOVERED, LogFolder, log_folders
+from broker.node.recovery.log_folders import RECOVERED_INFIX, LogFolder, log_folders
 from controller.metadata.state import ClusterState
 from ottla.core.identifiers import Uuid, random_uuid
 from storage import names
@@ -28,20 +28,20 @@ logger = logging.getLogger(__name__)
 _Partition = tuple[Uuid, int]
 
 
-def return_logs_once(
+def rename_logs_on_first_metadata(
     vfs: Vfs, directories: Sequence[LogDirectory], cache: MetadataCache, node_id: int
 ) -> None:
-    """Call `return_logs` with the first metadata that has the registration of a broker."""
+    """Call `rename_recovered_logs` with the first metadata that has the registration of a broker."""
 
     def on_delta(_: MetadataDelta) -> None:
         if node_id in cache.state.brokers:
             unsubscribe()
-            return_logs(vfs, directories, cache.state, node_id)
+            rename_recovered_logs(vfs, directories, cache.state, node_id)
 
     unsubscribe = cache.subscribe(on_delta)
 
 
-def return_logs(
+def rename_recovered_logs(
     vfs: Vfs, directories: Sequence[LogDirectory], state: ClusterState, node_id: int
 ) -> None:
     """Rename the folders of the partitions that wait for this broker's log.
@@ -68,7 +68,7 @@ def return_logs(
             folders += log_folders(vfs, current_path)
         topics = {*wanted.values(), *(folder.topic for folder in folders)}
         if not any(folder.is_stray for folder in folders) and not any(
-            RECOVERED in t for t in topics
+            RECOVERED_INFIX in t for t in topics
         ):
             return
         found: dict[_Partition, list[LogFolder]] = {}
@@ -77,14 +77,14 @@ def return_logs(
             topic_id = marks.read_partition_metadata(vfs, folder.path)
             if topic_id is not None and (topic_id, folder.partition) in wanted:
                 found.setdefault((topic_id, folder.partition), []).append(folder)
-        for folder, topic in _renames(vfs, found, wanted):
+        for folder, topic in _plan_renames(vfs, found, wanted):
             current_path = os.path.dirname(folder.path)
             _rename(vfs, folder, topic)
     except OSError as error:
         by_path[current_path].fail(error)
 
 
-def _renames(
+def _plan_renames(
     vfs: Vfs, found: Mapping[_Partition, list[LogFolder]], wanted: Mapping[_Partition, str]
 ) -> list[tuple[LogFolder, str]]:
     """Return (folder, new topic name) for each log to rename.
@@ -100,7 +100,7 @@ def _renames(
                 folders, key=lambda folder: (not folder.is_stray, _bytes_in(vfs, folder.path))
             )
             renames.append((best, wanted[key]))
-    return sorted(renames, key=lambda rename: RECOVERED not in rename[1])
+    return sorted(renames, key=lambda rename: RECOVERED_INFIX not in rename[1])
 
 
 def _bytes_in(vfs: Vfs, folder: str) -> int:

@@ -17,8 +17,8 @@ from typing import Final
 
 from broker.coordinators.runtime.topic_settings import settings_of
 from broker.node.recovery.inventory import FoundLog, Inventory
-from broker.node.recovery.log_folders import RECOVERED
-from controller.metadata.rules import is_internal_topic, rules_of
+from broker.node.recovery.log_folders import RECOVERED_INFIX
+from controller.metadata.rules import finalized_level, is_internal_topic
 from controller.metadata.state import TOPIC, ClusterState, PartitionMetadata
 from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
@@ -31,7 +31,11 @@ LEADER_EPOCH_MAX: Final = 1 << 30
 
 No checksum covers the epoch in a batch, so a higher epoch counts as damage.
 """
-KEEP_EVERYTHING: Final = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
+UNLIMITED_RETENTION: Final = {
+    "cleanup.policy": "delete",
+    "retention.ms": "-1",
+    "retention.bytes": "-1",
+}
 _NAME_PART_MAX: Final = 200
 
 
@@ -66,7 +70,7 @@ class RecoveredTopic:
 
 
 @dataclass(frozen=True, slots=True)
-class Brokers:
+class BrokersByInventory:
     """The brokers of the cluster, grouped by whether their logs were read.
 
     `read` brokers have an inventory of all their log directories. The others are `unread` if their
@@ -81,7 +85,7 @@ class Brokers:
 def recover_topics(
     states: Sequence[ClusterState],
     inventories: Iterable[Inventory],
-    brokers: Brokers,
+    brokers: BrokersByInventory,
     preferred: Collection[Uuid],
 ) -> list[RecoveredTopic]:
     """Return the topics of the recovered cluster.
@@ -89,33 +93,35 @@ def recover_topics(
     `states` begins with the newest metadata. A `preferred` topic keeps or regains its own name.
     """
     by_name: dict[str, list[RecoveredTopic]] = {}
-    for topic in _collect(states, inventories, brokers):
-        if topic.topic_id in preferred and topic.name.endswith(_suffix(topic)):
-            topic.name = topic.name.removesuffix(_suffix(topic))  # from an earlier recovery
+    for topic in _collect_topics(states, inventories, brokers):
+        if topic.topic_id in preferred and topic.name.endswith(_recovered_suffix(topic)):
+            topic.name = topic.name.removesuffix(
+                _recovered_suffix(topic)
+            )  # from an earlier recovery
             if is_internal_topic(states[0], topic.name):
                 topic.internal = True
-                topic.settings = settings_of(topic.name, len(_replicas(topic)))
+                topic.settings = settings_of(topic.name, len(_known_replica_ids(topic)))
         by_name.setdefault(topic.name, []).append(topic)
     topics = [
         topic
         for namesakes in by_name.values()
-        for topic in _share_name(namesakes, brokers, preferred)
+        for topic in _resolve_name_conflict(namesakes, brokers, preferred)
     ]
     for topic in topics:
-        topic.partitions = _partitions(topic, brokers, rules_of(states[0]))
+        topic.partitions = _recover_partitions(topic, brokers, finalized_level(states[0]))
         if topic.earlier_name is not None:
-            topic.internal, topic.settings = False, {**topic.settings, **KEEP_EVERYTHING}
+            topic.internal, topic.settings = False, {**topic.settings, **UNLIMITED_RETENTION}
         elif topic.is_adopted:
             topic.internal = is_internal_topic(states[0], topic.name)
             replica_count = len(topic.partitions[0].replicas)
             topic.settings = (
-                settings_of(topic.name, replica_count) if topic.internal else KEEP_EVERYTHING
+                settings_of(topic.name, replica_count) if topic.internal else UNLIMITED_RETENTION
             )
     return topics
 
 
-def _collect(
-    states: Sequence[ClusterState], inventories: Iterable[Inventory], brokers: Brokers
+def _collect_topics(
+    states: Sequence[ClusterState], inventories: Iterable[Inventory], brokers: BrokersByInventory
 ) -> list[RecoveredTopic]:
     logs: dict[Uuid, list[tuple[int, FoundLog]]] = {}
     for inventory in inventories:
@@ -159,8 +165,8 @@ def _collect(
     return list(topics.values())
 
 
-def _share_name(
-    topics: list[RecoveredTopic], brokers: Brokers, preferred: Collection[Uuid]
+def _resolve_name_conflict(
+    topics: list[RecoveredTopic], brokers: BrokersByInventory, preferred: Collection[Uuid]
 ) -> list[RecoveredTopic]:
     """Choose which of several topics with the same name keeps the name.
 
@@ -174,13 +180,13 @@ def _share_name(
         return topics
 
     def broker_count(topic: RecoveredTopic) -> int:
-        return len(topic.brokers(stray=False) | (_replicas(topic) - brokers.read))
+        return len(topic.brokers(stray=False) | (_known_replica_ids(topic) - brokers.read))
 
     def newest_record(topic: RecoveredTopic) -> int:
         return max((log.timestamp_ms for _, log in topic.logs), default=-1)
 
     def may_have_records(topic: RecoveredTopic) -> bool:
-        return topic.has_records or not _replicas(topic) <= brokers.read
+        return topic.has_records or not _known_replica_ids(topic) <= brokers.read
 
     winner = max(
         topics,
@@ -204,20 +210,20 @@ def _share_name(
     ]
     for topic in others:
         topic.earlier_name = topic.name
-        topic.name = topic.name[:_NAME_PART_MAX] + _suffix(topic)
+        topic.name = topic.name[:_NAME_PART_MAX] + _recovered_suffix(topic)
     return [winner, *others]
 
 
-def _suffix(topic: RecoveredTopic) -> str:
-    return RECOVERED + topic.topic_id.hex()[:8]
+def _recovered_suffix(topic: RecoveredTopic) -> str:
+    return RECOVERED_INFIX + topic.topic_id.hex()[:8]
 
 
-def _replicas(topic: RecoveredTopic) -> set[int]:
+def _known_replica_ids(topic: RecoveredTopic) -> set[int]:
     return {broker_id for partition in topic.known for broker_id in partition.replicas}
 
 
-def _partitions(
-    topic: RecoveredTopic, brokers: Brokers, level: int
+def _recover_partitions(
+    topic: RecoveredTopic, brokers: BrokersByInventory, level: int
 ) -> tuple[PartitionMetadata, ...]:
     logs: dict[int, list[tuple[int, FoundLog]]] = {}
     for broker_id, log in topic.logs:
@@ -227,10 +233,10 @@ def _partitions(
         partition_logs = logs.get(index, [])
         if index < len(topic.known):
             known = topic.known[index]
-            brokers_with_logs = _holders(partition_logs, known.replicas)
+            brokers_with_logs = _brokers_with_logs(partition_logs, known.replicas)
         else:
             # An unread broker may have the longest log of a partition that no metadata has.
-            brokers_with_logs = _holders(partition_logs, ())
+            brokers_with_logs = _brokers_with_logs(partition_logs, ())
             replicas = sorted(brokers_with_logs | brokers.unread) or sorted(
                 {broker_id for broker_id, _ in topic.logs}
             )
@@ -262,7 +268,7 @@ def _partitions(
     return tuple(partitions)
 
 
-def _holders(logs: Sequence[tuple[int, FoundLog]], replicas: Collection[int]) -> set[int]:
+def _brokers_with_logs(logs: Sequence[tuple[int, FoundLog]], replicas: Collection[int]) -> set[int]:
     """Return the brokers whose logs count.
 
     A stray log on a broker that is not a replica counts as moved away if a log in use is at least

@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from broker.api import resolved
 from broker.api.discovery.referral import CLOSE_DELAY_MS
-from broker.api.handlers import handlers, load_later
+from broker.api.handlers import handlers, preload_handlers
 from broker.api.handlers.services import BrokerServices
 from broker.api.lasting_refusals import LastingRefusals
 from broker.api.network.client_times import client_times
@@ -28,15 +28,15 @@ from broker.coordinators.transactions.producer_limit import ProducerLimit
 from broker.http.gateway.gateway import Gateway
 from broker.http.readiness import FENCED, broker_reasons, replica_reasons
 from broker.node.load import CpuReader, LoadWatch
-from broker.node.recovery.copy_writer import CopyWriter
-from broker.node.recovery.returning_logs import return_logs_once
-from broker.node.roles.parts import STOPS, NodeParts, RunningBroker
+from broker.node.recovery.copy_writer import MetadataCopyWriter
+from broker.node.recovery.returning_logs import rename_logs_on_first_metadata
+from broker.node.roles.parts import STOPPING_STAGE, NodeParts, RunningBroker
 from broker.replication.health.disk_headroom import headroom_of
 from broker.rpc.server import GrpcServer
 from broker.rpc.tls import NodeTls
-from broker.server.broker import Broker, compactor
+from broker.server.broker import Broker, create_compactor
 from broker.server.settings import NodeSettings
-from broker.tls.certificates import Renewed, is_wrong_name
+from broker.tls.certificates import Reloadable, is_wrong_name
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
 from storage.manager.manager import LogDirectory, LogManager
@@ -45,7 +45,7 @@ from storage.work_counts import WorkCounts
 
 logger = logging.getLogger(__name__)
 
-LONELY_DRAIN_MS_MAX = 300
+DRAIN_WITHOUT_QUORUM_MS_MAX = 300
 
 
 class BrokerRole:
@@ -57,7 +57,7 @@ class BrokerRole:
         self._parts = parts
         self._gateway: Gateway | None = None
         self._cache = MetadataCache()
-        self._copies = CopyWriter(parts.vfs, self._cache, parts.clock)
+        self._copy_writer = MetadataCopyWriter(parts.vfs, self._cache, parts.clock)
         self._mounts = MissingMounts(parts.settings.node_id, self._cache)
         self.has_data = False
         """Whether the log directories had records or metadata when they were opened."""
@@ -83,30 +83,32 @@ class BrokerRole:
 
         logs = await asyncio.to_thread(open_logs)
         try:
-            await asyncio.to_thread(self._copies.open, logs.directories)
-            await asyncio.to_thread(self._mounts.find_empty, self._parts.vfs, logs.directories)
-            self.has_data = bool(logs.found_topic_ids or self._copies.controller_epoch_min)
+            await asyncio.to_thread(self._copy_writer.open, logs.directories)
+            await asyncio.to_thread(
+                self._mounts.find_empty_directories, self._parts.vfs, logs.directories
+            )
+            self.has_data = bool(logs.found_topic_ids or self._copy_writer.controller_epoch_min)
             yield logs
         finally:
             # Tasks that use the logs must be gone before they are closed.
             await self._parts.end_tasks()
-            await self._copies.write_changes()
+            await self._copy_writer.write_changes()
             await asyncio.to_thread(logs.close)
 
     def open_broker(
         self,
         logs: LogManager,
         internal: GrpcServer,
-        tls: Renewed[NodeTls],
+        tls: Reloadable[NodeTls],
         undo: contextlib.AsyncExitStack,
     ) -> Broker:
         """Create the components of this broker, and add their services to `internal`."""
         settings = self._parts.settings
         cache = self._cache
-        cache.controller_epoch = self._copies.controller_epoch_min
+        cache.controller_epoch = self._copy_writer.controller_epoch_min
         # Subscribe before the replicas do, which would create empty logs in place of the returning
         # logs.
-        return_logs_once(self._parts.vfs, logs.directories, cache, settings.node_id)
+        rename_logs_on_first_metadata(self._parts.vfs, logs.directories, cache, settings.node_id)
         broker = Broker(settings, logs, cache, self._parts.clock, tls)
         internal.proof.states.append(lambda: cache.state)
         broker.replicas.add_to_server(internal)
@@ -123,11 +125,11 @@ class BrokerRole:
         self._parts.readiness.add(
             lambda: broker_reasons(broker.client, cache.state, settings.node_id)
         )
-        self._parts.readiness.add_serving(
+        self._parts.readiness.add_serving_check(
             lambda: iter(() if broker.client.unfenced.is_set() else (FENCED,))
         )
-        self._parts.readiness.add_serving(broker.confirmation.serving_reasons)
-        self._parts.readiness.add_catching_up(
+        self._parts.readiness.add_serving_check(broker.confirmation.serving_reasons)
+        self._parts.readiness.add_catch_up_check(
             lambda: (
                 replica_reasons(cache.state, settings.node_id, able_only=True)
                 if broker.client.caught_up
@@ -159,22 +161,22 @@ class BrokerRole:
         the connections drain."""
         warn_of_unresolved(self._parts.settings.addresses)
         self._parts.start(group, broker.client.run(waits_for_id=self._parts.was_superseded))
-        if not await _until(broker.client.registered, stop):
+        if not await _wait_unless_stopped(broker.client.registered, stop):
             return
         self._mounts.check(broker.client.broker_epoch or 0)
-        if not await _until(self._mounts.checked, stop):
+        if not await _wait_unless_stopped(self._mounts.checked, stop):
             return
         await asyncio.to_thread(logs.mark_running, broker.client.broker_epoch or 0)
         self._parts.start(group, logs.run_writers())
-        logs.housekeeping.yield_to_start(broker.replicas.opened)
+        logs.housekeeping.postpone_until_opened(broker.replicas.opened)
         self._parts.start(group, logs.housekeeping.run())
         if len(logs.directories) > 1:
             self._parts.start(group, broker.directory_reports.run())
-        self._parts.start(group, self._copies.run())
+        self._parts.start(group, self._copy_writer.run())
         compaction = WorkCounts()
         cleaner = None
         if self._parts.settings.storage.compaction:
-            cleaner = compactor(
+            cleaner = create_compactor(
                 broker.live_settings.now, broker.replicas, self._parts.vfs, self._parts.clock
             )
             broker.live_settings.subscribe(
@@ -187,10 +189,10 @@ class BrokerRole:
             self._parts.start(group, cleaner.run())
         self._parts.start(group, broker.replicas.run())
         self._parts.start(group, broker.repair.run())
-        broker.client.logs_opened = broker.replicas.until_open
+        broker.client.wait_for_new_logs = broker.replicas.wait_until_open
         self._parts.start(group, broker.groups.run())
         self._parts.start(group, broker.transactions.run())
-        self._parts.start(group, broker.keep_producer_ids())
+        self._parts.start(group, broker.prefetch_producer_ids())
         self._parts.start(group, broker.share_coordinator.run())
         self._parts.start(group, broker.shares.run())
         self._parts.start(group, broker.topic_settings.run())
@@ -214,9 +216,9 @@ class BrokerRole:
         self._parts.start(group, producer_limit.run())
         self._parts.readiness.add_problems(producer_limit.problems)
         server = Server(
-            self._listeners(group, broker.services),
+            self._open_client_listeners(group, broker.services),
             Dispatcher(
-                self._parts.watch_handlers(
+                self._parts.wrap_handlers(
                     handlers(telemetry=broker.services.telemetry is not None)
                 ),
                 broker.services,
@@ -247,20 +249,20 @@ class BrokerRole:
         self._parts.on_broker(RunningBroker(broker, logs, server, cleaner))
         await server.start()
         # Once unfenced, the broker may be elected, so its replicas must be open first.
-        if not await _until(broker.replicas.opened, stop):
+        if not await _wait_unless_stopped(broker.replicas.opened, stop):
             await server.close()
             return
         broker.ready.set()
-        if not await _until(broker.client.unfenced, stop):
+        if not await _wait_unless_stopped(broker.client.unfenced, stop):
             await server.close()
             return
         self._parts.start(group, server.run())
         self._parts.start(group, broker.confirmation.run())
         if self._gateway is not None:
             self._gateway.open(server)
-            self._parts.readiness.add_serving(self._gateway.serving_reasons)
+            self._parts.readiness.add_serving_check(self._gateway.serving_reasons)
             self._parts.web.open(self._gateway)
-        self._parts.start(group, load_later())
+        self._parts.start(group, preload_handlers())
         shown = ", ".join(str(listener) for listener in self._parts.settings.addresses.listeners)
         logger.info("ottla-server node %d serves %s", self._parts.settings.node_id, shown)
         line = f"ottla-server node {self._parts.settings.node_id} serves {shown}\n"
@@ -268,7 +270,7 @@ class BrokerRole:
             self._parts.start(group, asyncio.to_thread(print, line, end="", flush=True))
         self._parts.readiness.stage = None
         await stop.wait()
-        self._parts.readiness.stage = STOPS
+        self._parts.readiness.stage = STOPPING_STAGE
         logger.info("draining")
         if broker.audit is not None:
             await broker.audit.flush()  # while the broker leads a partition of its topic
@@ -278,7 +280,7 @@ class BrokerRole:
         handed_over = await broker.client.controlled_shutdown(timeout_ms)
         # Without a quorum, the other brokers are stopping too, so waiting requests will not be
         # confirmed.
-        await server.close(None if handed_over else LONELY_DRAIN_MS_MAX)
+        await server.close(None if handed_over else DRAIN_WITHOUT_QUORUM_MS_MAX)
 
     def _watch_load(self, group: asyncio.TaskGroup, services: BrokerServices) -> None:
         watch = LoadWatch(CpuReader(self._parts.lag).read, client_times)
@@ -298,7 +300,7 @@ class BrokerRole:
         async def scrub_other_files(directory: LogDirectory) -> list[str]:
             if parts.scrub_voter is not None:
                 await parts.scrub_voter()
-            return await self._copies.scrub(directory)
+            return await self._copy_writer.scrub(directory)
 
         def problems() -> Iterator[Problem]:
             if ranges := broker.repair.ranges():
@@ -312,7 +314,9 @@ class BrokerRole:
         parts.readiness.add_problems(problems)
         parts.start(group, scrubber.run(broker.replicas.opened))
 
-    def _listeners(self, group: asyncio.TaskGroup, services: BrokerServices) -> list[Listener]:
+    def _open_client_listeners(
+        self, group: asyncio.TaskGroup, services: BrokerServices
+    ) -> list[Listener]:
         """Return the listeners for clients, and start renewing their certificates and keys."""
         opened = open_listeners(
             self._parts.settings.client_listeners(),
@@ -332,11 +336,11 @@ class BrokerRole:
                     yield Problem.with_steps(ProblemKind.CERTIFICATE_REFUSED, cause, step)
 
         self._parts.readiness.add_problems(wrong_names)
-        self._parts.readiness.add_serving(lambda: map(str, wrong_names()))
+        self._parts.readiness.add_serving_check(lambda: map(str, wrong_names()))
         for keys in opened.token_keys:
             self._parts.start(group, keys.run())
             self._parts.readiness.add(keys.reasons)
-            self._parts.readiness.add_serving(keys.reasons)
+            self._parts.readiness.add_serving_check(keys.reasons)
         proxies, overrides = self._parts.settings.network.proxies, self._parts.settings.of_listeners
         return [
             replace(
@@ -366,7 +370,7 @@ def _on_isolation(server: Server, broker: Broker) -> None:
     asyncio.get_running_loop().call_later(CLOSE_DELAY_MS / 1000, server.disconnect, reasons.get)
 
 
-async def _until(event: asyncio.Event, stop: asyncio.Event) -> bool:
+async def _wait_unless_stopped(event: asyncio.Event, stop: asyncio.Event) -> bool:
     """Wait for `event` or `stop`. Returns False if `stop` is set."""
     waits = [asyncio.ensure_future(event.wait()), asyncio.ensure_future(stop.wait())]
     try:

@@ -17,7 +17,7 @@ from broker.node.roles.time_file import TimeFile
 from broker.node.roles.voter_scrub import VoterScrub
 from broker.rpc.server import GrpcServer
 from broker.rpc.tls import NodeTls, quorum_tls
-from broker.tls.certificates import Renewed
+from broker.tls.certificates import Reloadable
 from controller.generated import metadata_pb2
 from controller.quorum import journal
 from controller.quorum.auto_join import JoinPolicy
@@ -28,11 +28,11 @@ from controller.quorum.bootstrap import (
     read_mark,
     refuse_newer_folder,
 )
-from controller.quorum.first_users import FirstUsers, read_first_users, remove_once_served
+from controller.quorum.first_users import FirstUsers, read_first_users, remove_once_cluster_exists
 from controller.quorum.raft_log import RaftMetadataLog
 from controller.quorum.remedies import DamagedVoter
 from controller.service import ControllerService
-from controller.state_machine import Crossing, MetadataStateMachine
+from controller.state_machine import EventBridge, MetadataStateMachine
 from ottla.core.errors import ConfigError
 from storage.ballast import fill_ballast
 from storage.errors import DISK_FULL, NewerFormat
@@ -59,7 +59,7 @@ class ControllerRole:
         self._advice = ControllerAdvice(parts)
 
     @property
-    def _is_alone(self) -> bool:
+    def _is_only_controller(self) -> bool:
         """Whether the settings name no other controller."""
         return len(self._parts.settings.addresses.voters()) == 1
 
@@ -67,7 +67,7 @@ class ControllerRole:
         """Raise ConfigError if a newer release wrote the metadata folder, or if it is
         not writable."""
         folder = self._parts.settings.identity.metadata_log_dir
-        with self._explaining(folder):
+        with self._explain_folder_errors(folder):
             refuse_newer_folder(folder, self._parts.vfs)
 
     @asynccontextmanager
@@ -75,7 +75,7 @@ class ControllerRole:
         self,
         group: asyncio.TaskGroup,
         internal: GrpcServer,
-        tls: Renewed[NodeTls],
+        tls: Reloadable[NodeTls],
         *,
         has_broker_data: bool,
     ) -> AsyncIterator[None]:
@@ -86,14 +86,14 @@ class ControllerRole:
         settings = self._parts.settings
         voters = settings.addresses.voters()
         folder = settings.identity.metadata_log_dir
-        with self._explaining(folder):
+        with self._explain_folder_errors(folder):
             self._maybe_format(voters)
             first_users = read_first_users(folder, self._parts.vfs)
         auto_join = None
         if settings.addresses.auto_join:
             auto_join, first_users = self._join_policy(first_users, has_broker_data)
         loop = asyncio.get_running_loop()
-        crossing = Crossing(loop)
+        crossing = EventBridge(loop)
         quorum = RaftMetadataLog(
             settings.node_id,
             voters,
@@ -118,10 +118,10 @@ class ControllerRole:
         )
         service.add_to_server(internal.registry)
         internal.proof.states.append(lambda: service.image.state)
-        with self._explaining(folder):
+        with self._explain_folder_errors(folder):
             await asyncio.to_thread(quorum.start)
         self._parts.readiness.add(lambda: controller_reasons(quorum))
-        self._parts.readiness.add_catching_up(lambda: controller_reasons(quorum))
+        self._parts.readiness.add_catch_up_check(lambda: controller_reasons(quorum))
         self._parts.readiness.add_problems(
             lambda: self._advice.problems([*service.problems(), *quorum.problems()])
         )
@@ -146,7 +146,9 @@ class ControllerRole:
             self._parts.start(group, disk.run(quorum, lambda: {*service.image.state.brokers}))
             self._parts.start(group, time_file.run(service.time.keeper))
             self._parts.start(group, self._watch_folder(folder, quorum))
-            self._parts.start(group, remove_once_served(folder, service.image, self._parts.vfs))
+            self._parts.start(
+                group, remove_once_cluster_exists(folder, service.image, self._parts.vfs)
+            )
             yield
         finally:
             await quorum.stop()
@@ -177,7 +179,7 @@ class ControllerRole:
         while True:
             with contextlib.suppress(OSError):
                 exists = await asyncio.to_thread(self._parts.vfs.exists, f"{folder}/{MARK_NAME}")
-                await self._advice.note_folder(quorum, exists=exists)
+                await self._advice.on_folder_checked(quorum, exists=exists)
                 if exists:
                     await asyncio.to_thread(quorum.save_mounts)
                     await asyncio.to_thread(fill_ballast, self._parts.vfs, folder)
@@ -214,17 +216,17 @@ class ControllerRole:
                 "with 'ottla user add'"
             )
         elif mark is None:
-            raise ConfigError(self._advice.without_metadata())
+            raise ConfigError(self._advice.no_metadata_message())
 
     @contextlib.contextmanager
-    def _explaining(self, folder: str) -> Iterator[None]:
+    def _explain_folder_errors(self, folder: str) -> Iterator[None]:
         """Turn errors from opening the folder into a ConfigError with a fitting remedy."""
         try:
             yield
         except DamagedVoter as error:
-            raise ConfigError(self._advice.with_damage(error)) from None
+            raise ConfigError(self._advice.damage_message(error)) from None
         except NewerFormat:
-            if self._is_alone:  # a flipped bit in the version looks the same
+            if self._is_only_controller:  # a flipped bit in the version looks the same
                 logger.error(
                     "if no newer release has run here, the file that the next line names is "
                     "damaged: move it away, %s",
@@ -235,7 +237,7 @@ class ControllerRole:
             remedy = "mend its permissions, or choose another folder in metadata.log.dir"
             if error.errno in DISK_FULL:
                 remedy = "free some space on its disk, or enlarge the disk"
-            elif error.errno == errno.EIO and self._is_alone:
+            elif error.errno == errno.EIO and self._is_only_controller:
                 remedy = "name an empty folder on a working disk in metadata.log.dir, then "
                 remedy += self._advice.replacement()
             else:  # an empty mount point often belongs to root

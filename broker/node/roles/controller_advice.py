@@ -15,10 +15,10 @@ from typing import Final
 from broker.node.roles.parts import NodeParts
 from broker.rpc.tls import node_tls, quorum_tls
 from controller.quorum import remedies
-from controller.quorum.messages import Identity
-from controller.quorum.non_voter import missing_mount_point, why_no_voter
+from controller.quorum.messages import VoterIdentity
+from controller.quorum.non_voter import missing_mount_point, non_voter_problem
 from controller.quorum.raft_log import RaftMetadataLog
-from controller.quorum.remedies import DamagedVoter, OwnController, Statuses
+from controller.quorum.remedies import DamagedVoter, LocalController, Statuses
 from controller.quorum.status_calls import StatusCalls
 from ottla.core.errors import ConfigError
 from ottla.core.health.problems import Problem, ProblemKind
@@ -28,7 +28,7 @@ from ottla.core.identifiers import NIL_UUID
 logger = logging.getLogger(__name__)
 
 VOTER_CHECK_SECONDS: Final = 1.0
-_OF_MEMBERSHIP: Final = (ProblemKind.NOT_A_VOTER, ProblemKind.NO_QUORUM)
+_MEMBERSHIP_PROBLEM_KINDS: Final = (ProblemKind.NOT_A_VOTER, ProblemKind.NO_QUORUM)
 
 
 class ControllerAdvice:
@@ -37,23 +37,23 @@ class ControllerAdvice:
     def __init__(self, parts: NodeParts) -> None:
         settings = parts.settings
         self._parts = parts
-        self._own = OwnController(
+        self._own_controller = LocalController(
             settings.node_id,
             os.path.abspath(settings.identity.metadata_log_dir),
             settings.addresses.voters()[settings.node_id],
             settings.addresses.advertised_internal(),
             settings.addresses.auto_join,
         )
-        self._no_voter: Problem | None = None
-        self._removed: Problem | None = None
+        self._non_voter_problem: Problem | None = None
+        self._folder_removed_problem: Problem | None = None
 
     # While the controller runs
 
     def problems(self, general: Iterable[Problem]) -> Iterator[Problem]:
         """Yield the problems found here, and those of `general` that they do not explain."""
-        yield from filter(None, (self._no_voter, self._removed))
+        yield from filter(None, (self._non_voter_problem, self._folder_removed_problem))
         for problem in general:
-            if self._no_voter is None or problem.kind not in _OF_MEMBERSHIP:
+            if self._non_voter_problem is None or problem.kind not in _MEMBERSHIP_PROBLEM_KINDS:
                 yield problem
 
     async def watch_voter(self, quorum: RaftMetadataLog) -> None:
@@ -66,43 +66,47 @@ class ControllerAdvice:
         """Find out why the quorum does not count this controller, and print each new remedy."""
         problem = None
         if quorum.as_non_voter() is not None:
-            others = await quorum.ask_others()
+            others = await quorum.query_other_controllers()
             if (node := quorum.as_non_voter()) is not None:
-                problem = why_no_voter(self._own, node, others)
-        before, self._no_voter = self._no_voter, problem
+                problem = non_voter_problem(self._own_controller, node, others)
+        before, self._non_voter_problem = self._non_voter_problem, problem
         if problem is not None and problem != before:
             logger.warning("%s", problem)
             has_command = problem.kind is ProblemKind.NOT_A_VOTER and problem.steps[-1].command
             if has_command and not self._parts.settings.process_log.is_json_output:
                 await asyncio.to_thread(print, problem, flush=True)
 
-    async def note_folder(self, quorum: RaftMetadataLog, *, exists: bool) -> None:
+    async def on_folder_checked(self, quorum: RaftMetadataLog, *, exists: bool) -> None:
         """Begin or end the problem that the files of the running controller were removed."""
         if exists:
-            self._removed = None
+            self._folder_removed_problem = None
             return
-        self._removed = Problem.with_steps(
+        self._folder_removed_problem = Problem.with_steps(
             ProblemKind.METADATA_REMOVED,
-            f"the files of {self._own.folder} were removed, so this controller cannot start again",
-            *remedies.replacement_steps(self._own, await quorum.ask_others(), is_running=True),
+            f"the files of {self._own_controller.folder} were removed, so this controller cannot start again",
+            *remedies.replacement_steps(
+                self._own_controller, await quorum.query_other_controllers(), is_running=True
+            ),
         )
 
     # If the controller cannot start. These methods block for a few seconds at most.
 
     def replacement(self) -> str:
         """Return the remedy for files that cannot be used."""
-        steps = remedies.replacement_steps(self._own, self._ask_others(), is_running=False)
+        steps = remedies.replacement_steps(
+            self._own_controller, self._query_other_controllers(), is_running=False
+        )
         return remedy_text(steps)
 
-    def with_damage(self, error: DamagedVoter) -> str:
+    def damage_message(self, error: DamagedVoter) -> str:
         """Return the exit message for damaged files."""
         if len(self._parts.settings.addresses.voters()) == 1:
             return f"{error.fault}, and this is the only controller: {self.replacement()}"
         return f"{error}; {self.replacement()}"
 
-    def without_metadata(self) -> str:
+    def no_metadata_message(self) -> str:
         """Return the exit message for an empty folder that no flag or setting explains."""
-        own, others = self._own, self._ask_others()
+        own, others = self._own_controller, self._query_other_controllers()
         cause = f"{own.folder} holds no metadata of a controller"
         node_ids = [own.node_id]
         join = manual_step(
@@ -114,26 +118,32 @@ class ControllerAdvice:
             return f"{cause}; {mount}"
         text = "mount its disk or correct metadata.log.dir"
         steps = [manual_step(Action.MOUNT_DISK, text, node_ids=node_ids, path=own.folder)]
-        if all(status.is_empty for status in remedies.responding(others).values()):
-            text = f"add --initialize, or set {remedies.AUTO_JOIN}=true"
+        if all(status.is_empty for status in remedies.responding_statuses(others).values()):
+            text = f"add --initialize, or set {remedies.AUTO_JOIN_SETTING}=true"
             initialize = manual_step(Action.CHANGE_SETTINGS, text, node_ids=node_ids)
             steps.append(initialize.only_if("if the whole cluster is new"))
-        lost = [join] if remedies.leader_among(others) else remedies.after_majority(others, [join])
+        lost = (
+            [join]
+            if remedies.find_leader_status(others)
+            else remedies.steps_requiring_majority(others, [join])
+        )
         condition = "if it is new or has lost its disk" if others else "if the metadata is lost"
         return f"{cause}; {remedy_text([*steps, lost[0].only_if(condition), *lost[1:]])}"
 
     def missing_mount(self) -> str:
         """Return the cause and the remedy if the disk is not mounted, and else an empty string."""
-        return self._mount_advice(self._ask_others())
+        return self._mount_advice(self._query_other_controllers())
 
     def _mount_advice(self, others: Statuses) -> str:
         if not (mount_point := missing_mount_point(others)):
             return ""
-        _, *steps = remedies.mount_steps(self._own.node_id, mount_point)  # the node is stopping
+        _, *steps = remedies.mount_steps(
+            self._own_controller.node_id, mount_point
+        )  # the node is stopping
         return f"no disk is mounted at {mount_point}; {remedy_text(steps)}"
 
-    def _ask_others(self) -> Statuses:
-        settings, own = self._parts.settings, self._own
+    def _query_other_controllers(self) -> Statuses:
+        settings, own = self._parts.settings, self._own_controller
         peers = {node_id: (address,) for node_id, address in settings.addresses.voters().items()}
         del peers[own.node_id]
         try:
@@ -141,7 +151,7 @@ class ControllerAdvice:
             mount_point = self._parts.vfs.mount_point(own.folder)
         except (ConfigError, OSError) as error:
             return dict.fromkeys(peers, f"cannot be asked ({error})")
-        identity = Identity(
+        identity = VoterIdentity(
             settings.cluster_id,
             own.node_id,
             directory_id=NIL_UUID,

@@ -33,7 +33,7 @@ class MetadataDisk:
         self._vfs = vfs
         self._is_shared: bool | None = None
         self._measured: list[Headroom] = []
-        self._of_others: list[Problem] = []
+        self._other_controllers_problems: list[Problem] = []
 
     async def run(self, quorum: RaftMetadataLog, broker_ids: Callable[[], set[int]]) -> None:
         """Measure the disk, and collect the reports of the other controllers, until cancelled."""
@@ -43,7 +43,9 @@ class MetadataDisk:
             reports = await asyncio.to_thread(
                 quorum.exchange_disk_problems, own_report, broker_ids()
             )
-            self._of_others = [problem for report in reports for problem in _decode(report)]
+            self._other_controllers_problems = [
+                problem for report in reports for problem in _decode_problems(report)
+            ]
             await asyncio.sleep(CHECK_SECONDS)
 
     def measure(self) -> None:
@@ -63,7 +65,7 @@ class MetadataDisk:
     def problems(self) -> Iterator[Problem]:
         """Yield a warning for each metadata disk that is low."""
         yield from self._own_problems()
-        yield from self._of_others
+        yield from self._other_controllers_problems
 
     def _own_problems(self) -> Iterator[Problem]:
         for headroom in self._measured:
@@ -82,7 +84,7 @@ class MetadataDisk:
                 )
 
 
-def _decode(report: str) -> list[Problem]:
+def _decode_problems(report: str) -> list[Problem]:
     """Return the problems in another controller's report, or [] if it is empty or unreadable."""
     try:
         return [

@@ -12,7 +12,7 @@ from broker.http.site.lazy import LazySite
 from broker.node.memory import MemoryWatch
 from broker.node.ok_to_stop import OkToStop
 from broker.server.settings import NodeSettings
-from broker.tls.certificates import Renewed
+from broker.tls.certificates import Reloadable
 from ottla.core.clock import Clock, ClusterClock, SystemClock
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
@@ -23,12 +23,12 @@ from storage.vfs import OsVfs
 if TYPE_CHECKING:
     from broker.api.handlers.spec import Handler
     from broker.api.network.listener import Server
-    from broker.rpc.server import Admits
+    from broker.rpc.server import CallFilter
     from broker.server.broker import Broker
     from storage.compaction.compactor import Compactor
     from storage.manager.manager import LogManager
 
-STOPS: Final = "the node is stopping"
+STOPPING_STAGE: Final = "the node is stopping"
 """The readiness stage of a node that is stopping."""
 
 
@@ -57,14 +57,14 @@ class NodeParts:
         self.ok_to_stop = OkToStop(settings.node_id, self.readiness)
         self.metrics = MetricsRoute(settings.web.metrics_token)
         self.web = LazySite(settings)
-        self.certificates: list[Renewed[Any]] = []
+        self.certificates: list[Reloadable[Any]] = []
         self.on_broker: Callable[[RunningBroker], None] = lambda broker: None
         """Called once, before the broker serves clients."""
         self.scrub_voter: Callable[[], Awaitable[None]] | None = None
         """Scrubs the voter's files. It is None unless the node is a controller."""
-        self.admits_call: Admits | None = None
+        self.admits_call: CallFilter | None = None
         """Decides which calls the internal listener accepts. Only a test sets it."""
-        self.watch_handlers: Callable[[Sequence[Handler]], Sequence[Handler]] = lambda found: found
+        self.wrap_handlers: Callable[[Sequence[Handler]], Sequence[Handler]] = lambda found: found
         """Returns the handlers that the broker uses. Only a test sets it."""
         self.has_controller: Callable[[], bool] = lambda: True
         """Returns False while a role that has started finds no active controller."""
@@ -73,7 +73,7 @@ class NodeParts:
         self.readiness.add_problems(self._problems)
         self._tasks: list[asyncio.Task[None]] = []
 
-    def has_formed(self) -> bool:
+    def has_joined_cluster(self) -> bool:
         """Whether the node has started, and is part of a cluster with a quorum."""
         return self.readiness.stage is None and self.has_controller()
 

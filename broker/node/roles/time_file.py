@@ -23,8 +23,8 @@ from storage.vfs import Vfs, read_file, replace_file
 
 logger = logging.getLogger(__name__)
 
-NAME: Final = "clock.state"
-SAVE_MS: Final = RESTART_MS_MAX // 3
+TIME_FILE_NAME: Final = "clock.state"
+SAVE_INTERVAL_MS: Final = RESTART_MS_MAX // 3
 _POLL_SECONDS: Final = 1.0
 _FIELDS: Final = struct.Struct(">q?qq")
 
@@ -34,7 +34,7 @@ class TimeFile:
 
     def __init__(self, vfs: Vfs, folder: str) -> None:
         self._vfs = vfs
-        self._path = f"{folder}/{NAME}"
+        self._path = f"{folder}/{TIME_FILE_NAME}"
 
     def load(self) -> ClusterTime | None:
         """Return the stored time, or None if there is no file. Blocks.
@@ -61,11 +61,13 @@ class TimeFile:
             logger.info("%s is written later: %s", self._path, error)
 
     async def run(self, keeper: Timekeeper) -> None:
-        """Save the time whenever it has moved by `SAVE_MS`. Runs until cancelled."""
+        """Save the time whenever it has moved by `SAVE_INTERVAL_MS`. Runs until cancelled."""
         saved = keeper.time
         while True:
             time = keeper.time
-            if time and (saved is None or abs(time.timestamp_ms - saved.timestamp_ms) >= SAVE_MS):
+            if time and (
+                saved is None or abs(time.timestamp_ms - saved.timestamp_ms) >= SAVE_INTERVAL_MS
+            ):
                 await asyncio.to_thread(self.save, saved := time)
             # Poll faster until the first save: the first process of a new cluster may be
             # short-lived.

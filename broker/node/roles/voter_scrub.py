@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from ottla.core.clock import Clock
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
-from storage.scrubbing.limits import RATE_MIN
+from storage.scrubbing.limits import BYTES_PER_SECOND_MIN
 from storage.scrubbing.state import ScrubState, load_state
 from storage.vfs import Vfs, replace_file
 
@@ -49,7 +49,7 @@ class VoterScrub:
             async with self._lock:
                 await self._load()  # an operator may have deleted the file
             pause_ms = min(interval_ms or INTERVAL_MS_MAX, INTERVAL_MS_MAX)
-            await asyncio.sleep(max(pause_ms / 1000, self._files.read_bytes / RATE_MIN))
+            await asyncio.sleep(max(pause_ms / 1000, self._files.read_bytes / BYTES_PER_SECOND_MIN))
             if interval_ms:
                 try:
                     await self.scrub()

@@ -16,7 +16,7 @@ from typing import Any, Final
 from broker.node.roles.parts import NodeParts
 from broker.node.testing import network
 from broker.node.testing.controlled import ControlledNode
-from broker.node.testing.disk import Disk
+from broker.node.testing.disk import FaultyDisk
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.tools.local.control import KEPT_FILE, LINE_BYTES_MAX, SECONDS_MAX, socket_path
 
@@ -70,7 +70,7 @@ def identify(node: ControlledNode) -> int:
 
 
 @contextlib.asynccontextmanager
-async def controlled(parts: NodeParts, folder: Path) -> AsyncIterator[None]:
+async def serve_test_control(parts: NodeParts, folder: Path) -> AsyncIterator[None]:
     """Apply the test's persistent commands, and serve its other commands until the block ends.
 
     Raises ConfigError if `folder` is missing, or if other users have access to it.
@@ -86,9 +86,9 @@ async def controlled(parts: NodeParts, folder: Path) -> AsyncIterator[None]:
         raise ConfigError(f"--test-control: cannot listen in {folder} ({error})") from None
     with contextlib.closing(server):
         logger.info("a test controls this node through %s", folder)
-        node.state(Disk)
+        node.state(FaultyDisk)
         network.install(node)
-        await channel.apply_kept()
+        await channel.apply_persistent_commands()
         yield
 
 
@@ -104,7 +104,7 @@ class _Channel:
         self._applied: dict[str, Any] = {}
         self._applying = asyncio.Lock()
 
-    async def apply_kept(self) -> None:
+    async def apply_persistent_commands(self) -> None:
         """Run each persistent command in KEPT_FILE whose arguments have changed."""
         async with self._applying:
             kept = json.loads((self._node.folder / KEPT_FILE).read_bytes())
@@ -117,7 +117,7 @@ class _Channel:
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer):
             try:
-                response = json.dumps({"result": await self._result(reader)})
+                response = json.dumps({"result": await self._run_request(reader)})
             except OttlaError as error:
                 response = json.dumps({"error": str(error)})
             except Exception as error:
@@ -126,10 +126,10 @@ class _Channel:
             if not writer.is_closing():
                 writer.write(response.encode() + b"\n")
 
-    async def _result(self, reader: asyncio.StreamReader) -> Any:
+    async def _run_request(self, reader: asyncio.StreamReader) -> Any:
         async with asyncio.timeout(SECONDS_MAX):
             request = json.loads(await reader.readline())
-        await self.apply_kept()
+        await self.apply_persistent_commands()
         if "command" not in request:
             return None
         return await run_command(self._node, request["command"], request["arguments"])

@@ -10,15 +10,15 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import astuple, replace
 
-from broker.control.commands import in_parts
+from broker.control.commands import split_for_commands
 from broker.control.requests import NewTopic
 from broker.node.testing.controlled import ControlledNode
 from broker.node.testing.settling import (
     WAIT_MS_MAX,
-    bounded,
     broker_of,
-    until_completed,
-    until_settled,
+    time_limited,
+    wait_for_coordinator,
+    wait_for_markers,
 )
 from broker.server.broker import Broker
 from controller.generated import metadata_pb2 as pb
@@ -71,11 +71,11 @@ async def renew_topics(node: ControlledNode, names: Sequence[str]) -> list[str]:
         if all(len(partition.isr) == len(partition.replicas) for partition in topic.partitions)
     }
     old_ids = {state.topic_ids[name] for name in wanted}
-    async with bounded("replace the topics"):
+    async with time_limited("replace the topics"):
         results = await client.delete_topics([*wanted], WAIT_MS_MAX)
         new = [wanted[result.name] for result in results if result.code is ErrorCode.NONE]
         created = await client.create_topics(new, timeout_ms=WAIT_MS_MAX)
-        _check((result.code, result.message) for result in created)
+        _raise_first_error((result.code, result.message) for result in created)
         await _purge(broker, lambda topic_id: topic_id in old_ids)
     return [topic.name for topic in new]
 
@@ -86,9 +86,9 @@ async def clear_metadata(
     """Reset the metadata, and return when all brokers have applied the changes. Run in one node."""
     broker = broker_of(node).broker
     kept = {*keep_topics, node.parts.settings.audit.topic or ""}
-    async with bounded("clear the metadata"):
+    async with time_limited("clear the metadata"):
         await _delete_mirrors(broker)
-        await _all(
+        await _gather_all(
             _delete_topics(broker, kept),
             _restore_settings(broker),
             _delete_quotas(broker),
@@ -104,8 +104,8 @@ async def clear_metadata(
 async def clear_coordinators(node: ControlledNode) -> None:
     """Delete the groups and transactional ids that this broker coordinates."""
     broker = broker_of(node).broker
-    async with bounded("delete groups and transactions"):
-        await _all(_delete_groups(broker), _delete_transactions(broker))
+    async with time_limited("delete groups and transactions"):
+        await _gather_all(_delete_groups(broker), _delete_transactions(broker))
 
 
 async def _delete_topics(broker: Broker, kept: set[str]) -> None:
@@ -117,7 +117,7 @@ async def _delete_topics(broker: Broker, kept: set[str]) -> None:
                 TOPIC, topic.name, [], replace_all=True, timeout_ms=WAIT_MS_MAX
             )
     results = await client.delete_topics([topic.topic_id for topic in topics], WAIT_MS_MAX)
-    _check((result.code, result.message) for result in results)
+    _raise_first_error((result.code, result.message) for result in results)
     await _purge(broker, lambda _: True)
 
 
@@ -126,7 +126,7 @@ async def _purge(broker: Broker, is_wanted: Callable[[Uuid], bool]) -> None:
     deleted = [topic for topic, _ in broker.services.metadata.state.undeletable_topics()]
     if names := [deleted_name(t.name, t.topic_id) for t in deleted if is_wanted(t.topic_id)]:
         results = await broker.client.delete_topics(names, WAIT_MS_MAX)
-        _check((result.code, result.message) for result in results)
+        _raise_first_error((result.code, result.message) for result in results)
 
 
 async def _delete_mirrors(broker: Broker) -> None:
@@ -149,7 +149,7 @@ async def _restore_settings(broker: Broker) -> None:
     wanted: dict[tuple[str, str], dict[str, str]] = {key: {} for key in configs if key[0] != TOPIC}
     for topic in (broker.groups.topic, broker.transactions.topic, broker.share_coordinator.topic):
         if topic.metadata is not None:
-            wanted[TOPIC, topic.name] = topic.first_settings
+            wanted[TOPIC, topic.name] = topic.initial_settings
     for key, values in wanted.items():
         if configs.get(key, {}) != values:
             changes = [ConfigChange(name, ConfigOperation.SET, values[name]) for name in values]
@@ -160,13 +160,17 @@ async def _restore_settings(broker: Broker) -> None:
 
 async def _delete_quotas(broker: Broker) -> None:
     quotas = broker.services.metadata.state.quotas
-    for part in in_parts([(entity, dict.fromkeys(values)) for entity, values in quotas.items()]):
-        _check(await broker.client.quotas.alter(part, validate_only=False, timeout_ms=WAIT_MS_MAX))
+    for part in split_for_commands(
+        [(entity, dict.fromkeys(values)) for entity, values in quotas.items()]
+    ):
+        _raise_first_error(
+            await broker.client.quotas.alter(part, validate_only=False, timeout_ms=WAIT_MS_MAX)
+        )
 
 
 async def _delete_acls(broker: Broker) -> None:
     filters = [AclFilter(*astuple(acl)) for acl in broker.services.metadata.state.acls]
-    _check(
+    _raise_first_error(
         (result.code, result.message)
         for result in await broker.client.acls.delete(filters, WAIT_MS_MAX)
     )
@@ -185,8 +189,10 @@ async def _restore_users(broker: Broker, users: Sequence[str]) -> None:
     changed = [key for key in {**known, **wanted} if known.get(key) != wanted.get(key)]
     # One command may not both set and remove credentials of the same user.
     for mechanism in {key[1] for key in changed}:
-        for part in in_parts([(*key, wanted.get(key)) for key in changed if key[1] == mechanism]):
-            _check((await broker.client.users.alter(part, WAIT_MS_MAX)).values())
+        for part in split_for_commands(
+            [(*key, wanted.get(key)) for key in changed if key[1] == mechanism]
+        ):
+            _raise_first_error((await broker.client.users.alter(part, WAIT_MS_MAX)).values())
 
 
 async def _clear_accounts(broker: Broker) -> None:
@@ -213,7 +219,7 @@ async def _delete_groups(broker: Broker) -> None:
             continue
         group_ids = {*machine.groups, *machine.offsets.group_ids, *machine.pending.groups}
         deletions += [broker.groups.delete(group_id) for group_id in group_ids]
-    await _all(*deletions, until_settled(runtime, broker))
+    await _gather_all(*deletions, wait_for_coordinator(runtime, broker))
 
 
 async def _delete_transactions(broker: Broker) -> None:
@@ -221,18 +227,18 @@ async def _delete_transactions(broker: Broker) -> None:
     while any(machine.transactions for machine in runtime.machines()):
         for index in runtime.indexes:
             runtime.tell(index, lambda machine, turn: machine.abort_or_forget_all(turn))
-        await until_completed(broker)
+        await wait_for_markers(broker)
         await asyncio.sleep(0)
 
 
-async def _all(*steps: Awaitable[None]) -> None:
+async def _gather_all(*steps: Awaitable[None]) -> None:
     """Let all steps end, so that none runs during the next test. Then raise the first error."""
     for result in await asyncio.gather(*steps, return_exceptions=True):
         if isinstance(result, BaseException):
             raise result
 
 
-def _check(results: Iterable[tuple[ErrorCode, str | None]]) -> None:
+def _raise_first_error(results: Iterable[tuple[ErrorCode, str | None]]) -> None:
     for code, message in results:
         if code is not ErrorCode.NONE:
             raise ProtocolError(code, message)

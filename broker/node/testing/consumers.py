@@ -11,7 +11,7 @@ from typing import Final
 from broker.api.fetching.fetched_partitions import FetchedPartition, FetchSession
 from broker.api.security.session import Session
 from broker.node.testing.controlled import ControlledNode
-from broker.node.testing.settling import bounded, until, until_completed
+from broker.node.testing.settling import poll_until, time_limited, wait_for_markers
 from broker.server.broker import Broker
 from ottla.core.identifiers import uuid_text
 from ottla.protocol.api import ApiKey
@@ -58,7 +58,7 @@ def recent_fetches(node: ControlledNode, age_ms_max: int) -> list[tuple[str, str
     since_ms = broker.services.clock.now_ms() - age_ms_max
     return [
         (session.fetcher[0], topic, partition.index)
-        for session, topic, partition in _fetched(broker)
+        for session, topic, partition in _fetched_partitions(broker)
         if session.used_ms >= since_ms
         and (replica := broker.replicas.maybe_partition(topic, partition.index)) is not None
         and partition.fetch_offset <= replica.log_end_offset
@@ -88,7 +88,7 @@ def topics_in_use(node: ControlledNode) -> list[str]:
     client_ids = set(fetching_clients(node))
     fetched = {
         topic
-        for session, topic, _ in _fetched(node.running.broker)
+        for session, topic, _ in _fetched_partitions(node.running.broker)
         if not session.is_closed and session.fetcher[0] in client_ids
     }
     return [*fetched.union(*map(node.named_topics.of, _consumer_connections(node)))]
@@ -98,11 +98,11 @@ def _consumer_connections(node: ControlledNode) -> list[Session]:
     return [
         session
         for session in ([] if node.running is None else node.running.server.sessions())
-        if any(route.row.spec.api_key is ApiKey.FETCH for route in session.routes.values())
+        if any(route.api_entry.spec.api_key is ApiKey.FETCH for route in session.routes.values())
     ]
 
 
-def _fetched(broker: Broker) -> Iterator[tuple[FetchSession, str, FetchedPartition]]:
+def _fetched_partitions(broker: Broker) -> Iterator[tuple[FetchSession, str, FetchedPartition]]:
     """Yield each partition of each fetch session, with the name of its topic."""
     names = {topic_id: name for name, topic_id in broker.services.metadata.state.topic_ids.items()}
     for sessions in broker.services.fetch_sessions.by_fetcher().values():
@@ -114,8 +114,8 @@ def _fetched(broker: Broker) -> Iterator[tuple[FetchSession, str, FetchedPartiti
 async def complete_transactions(node: ControlledNode) -> None:
     """Wait until transaction markers are written. A producer's commit returns before that."""
     if node.running is not None:
-        async with bounded("write the markers of transactions"):
-            await until_completed(node.running.broker)
+        async with time_limited("write the markers of transactions"):
+            await wait_for_markers(node.running.broker)
 
 
 async def wait_replicated(node: ControlledNode) -> None:
@@ -126,4 +126,4 @@ async def wait_replicated(node: ControlledNode) -> None:
     ends = [(replica, replica.log_end_offset) for replica in led if replica.log is not None]
     with contextlib.suppress(TimeoutError):  # the test may have stopped the followers
         async with asyncio.timeout(_REPLICATION_SECONDS_MAX):
-            await until(lambda: all(replica.high_watermark >= end for replica, end in ends))
+            await poll_until(lambda: all(replica.high_watermark >= end for replica, end in ends))

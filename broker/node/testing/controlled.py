@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from broker.api.handlers.spec import (
     Handler,
     HandlerSpec,
-    RareHandler,
+    LazyHandler,
     Reply,
     RequestContext,
     Response,
 )
 from broker.node.roles.parts import NodeParts
-from broker.node.testing.holding import HELD_APIS, Hold
+from broker.node.testing.holding import HELD_APIS, RequestHold
 from ottla.core.clock import MovedClock, SystemClock
 from ottla.protocol.api import ApiKey
 from ottla.tools.local.control import EXEMPT_CLIENT_ID
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 MEMBERS_MAX: Final = 100_000
 """The most members that are tracked. Beyond this, the longest silent member counts as disconnected.
 """
-_OF_MEMBERS: Final = frozenset(
+_GROUP_MEMBER_APIS: Final = frozenset(
     {
         ApiKey.JOIN_GROUP,
         ApiKey.SYNC_GROUP,
@@ -43,13 +43,13 @@ _OF_MEMBERS: Final = frozenset(
         ApiKey.STREAMS_GROUP_HEARTBEAT,
     }
 )
-_LOOK_UPS: Final = frozenset({ApiKey.METADATA, ApiKey.LIST_OFFSETS})
+_TOPIC_LOOKUP_APIS: Final = frozenset({ApiKey.METADATA, ApiKey.LIST_OFFSETS})
 TOPICS_MAX: Final = 10_000
 """The most topic names that are noted for one connection."""
 T = TypeVar("T")
 
 
-class Members:
+class MemberConnections:
     """Tracks the connection on which each group member sent its latest request.
 
     A connected member would send heartbeats while time passes.
@@ -82,7 +82,7 @@ class Members:
                 yield group_id, member_id, by_id[connection_id]
 
 
-class NamedTopics:
+class LookedUpTopics:
     """The topics that each open connection has looked up. A consumer may not fetch all of them."""
 
     def __init__(self) -> None:
@@ -101,7 +101,7 @@ class NamedTopics:
         return self._topics.get(session.connection_id, set())
 
 
-class _Watched(RareHandler):
+class _ObservedHandler(LazyHandler):
     __slots__ = ("_handler", "_node")
 
     def __init__(self, handler: Handler, node: ControlledNode) -> None:
@@ -116,20 +116,22 @@ class _Watched(RareHandler):
         def handle(
             services: BrokerServices, context: RequestContext, request: Any
         ) -> Reply[Response]:
-            if key in _OF_MEMBERS:
+            if key in _GROUP_MEMBER_APIS:
                 node.members.note(request.group_id, request.member_id, context.session)
-            elif key in _LOOK_UPS:
+            elif key in _TOPIC_LOOKUP_APIS:
                 node.named_topics.note(
                     context.session, (topic.name for topic in request.topics or ())
                 )
             if node.hold.is_on and key in HELD_APIS and context.client_id != EXEMPT_CLIENT_ID:
-                return node.hold.serve_afterwards(partial(spec.handle, services, context, request))
+                return node.hold.serve_after_release(
+                    partial(spec.handle, services, context, request)
+                )
             return spec.handle(services, context, request)
 
         return replace(spec, handle=handle)
 
 
-class LockClock(SystemClock):
+class ShareLockClock(SystemClock):
     """A clock whose monotonic time includes all jumps, so that locks expire. It never goes back.
 
     Wall time stays real, because share partitions compare it with the timestamps of records.
@@ -156,14 +158,14 @@ class ControlledNode:
         """The broker's parts, or None until it has registered. Set before clients are served."""
         self._waiting: list[Callable[[RunningBroker], None]] = []
         self._states: dict[object, Any] = {}
-        parts.on_broker = self._note_broker
+        parts.on_broker = self._on_broker_running
         self.clock = MovedClock(parts.clock)
-        self.lock_clock = LockClock()
-        self.members = Members()
-        self.named_topics = NamedTopics()
-        self.hold = Hold()
+        self.lock_clock = ShareLockClock()
+        self.members = MemberConnections()
+        self.named_topics = LookedUpTopics()
+        self.hold = RequestHold()
         parts.clock = self.clock
-        parts.watch_handlers = self._watch
+        parts.wrap_handlers = self._wrap_handlers
 
     def state(self, kind: Callable[[ControlledNode], T]) -> T:
         """Return the node's only instance of `kind`, in which a command keeps its state.
@@ -182,14 +184,14 @@ class ControlledNode:
         else:
             use(self.running)
 
-    def _watch(self, handlers: Sequence[Handler]) -> Sequence[Handler]:
-        watched = _OF_MEMBERS | _LOOK_UPS | HELD_APIS
+    def _wrap_handlers(self, handlers: Sequence[Handler]) -> Sequence[Handler]:
+        watched = _GROUP_MEMBER_APIS | _TOPIC_LOOKUP_APIS | HELD_APIS
         return [
-            _Watched(handler, self) if handler.api_key in watched else handler
+            _ObservedHandler(handler, self) if handler.api_key in watched else handler
             for handler in handlers
         ]
 
-    def _note_broker(self, running: RunningBroker) -> None:
+    def _on_broker_running(self, running: RunningBroker) -> None:
         self.running = running
         running.broker.shares.clock = self.lock_clock
         while self._waiting:

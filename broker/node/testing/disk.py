@@ -13,12 +13,12 @@ from ottla.tools.local.control import HitCounter
 from storage.vfs import Buffer, OpenMode
 from storage.vfs.real import OsFile, OsVfs
 
-_LOOK_SECONDS: Final = 0.02
+_POLL_SECONDS: Final = 0.02
 
 
 def slow_disks(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) -> None:
     """Slow exactly these disks down. Each fault has an `id`, a `node` and `seconds`."""
-    disk = node.state(Disk)
+    disk = node.state(FaultyDisk)
     disk.delays = [
         (HitCounter(node.folder, fault["id"]), fault["seconds"])
         for fault in faults
@@ -28,7 +28,7 @@ def slow_disks(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) -> Non
 
 def full_disks(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) -> None:
     """Fill exactly these disks. Each fault has a `node`."""
-    disk = node.state(Disk)
+    disk = node.state(FaultyDisk)
     was_full = disk.is_full
     disk.is_full = any(fault["node"] == node.parts.settings.node_id for fault in faults)
     if was_full and not disk.is_full and node.running is not None:
@@ -37,7 +37,7 @@ def full_disks(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) -> Non
                 directory.free_space.retry_now()  # else the next test would find the disk full
 
 
-class Disk(OsVfs):
+class FaultyDisk(OsVfs):
     """The file system of a test node. It applies slow and full disks to the log directories.
 
     It must exist before the node starts. Any thread may use it."""
@@ -51,29 +51,29 @@ class Disk(OsVfs):
         node.parts.vfs = self
 
     def open(self, path: str, mode: OpenMode) -> OsFile:
-        return _File(path, mode, self)
+        return _FaultyFile(path, mode, self)
 
     def mkdirs(self, path: str) -> None:
         if self.is_full and not self.is_dir(path):
-            self.obey(path, needs_space=True)
+            self.apply_faults(path, needs_space=True)
         super().mkdirs(path)
 
     def free_bytes(self, path: str) -> int:
-        return 0 if self.is_full and self._has(path) else super().free_bytes(path)
+        return 0 if self.is_full and self._is_in_log_directory(path) else super().free_bytes(path)
 
-    def obey(self, path: str, *, needs_space: bool) -> None:
+    def apply_faults(self, path: str, *, needs_space: bool) -> None:
         """Apply the faults to one operation: block the thread, or raise ENOSPC."""
-        if not self._has(path):
+        if not self._is_in_log_directory(path):
             return
         for counter, seconds in self.delays:
             deadline = time.monotonic() + seconds
             # A loop that waits here cannot receive the command that ends the fault.
             while counter.is_open() and (left := deadline - time.monotonic()) > 0:
-                time.sleep(min(left, _LOOK_SECONDS))
+                time.sleep(min(left, _POLL_SECONDS))
         if needs_space and self.is_full:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), path)
 
-    def _has(self, path: str) -> bool:
+    def _is_in_log_directory(self, path: str) -> bool:
         """Whether the innermost of the node's folders around `path` is a log directory."""
         inner = _as_prefix(path)
         enclosing = [folder for folder in (*self._logs, self._metadata) if inner.startswith(folder)]
@@ -84,24 +84,24 @@ def _as_prefix(path: str) -> str:
     return os.path.join(os.path.realpath(path), "")
 
 
-class _File(OsFile):
+class _FaultyFile(OsFile):
     __slots__ = ("_disk",)
 
-    def __init__(self, path: str, mode: OpenMode, disk: Disk) -> None:
+    def __init__(self, path: str, mode: OpenMode, disk: FaultyDisk) -> None:
         super().__init__(path, mode)
         self._disk = disk
 
     def write(self, data: Buffer) -> int:
         if self._disk.is_full or self._disk.delays:
-            self._disk.obey(self.path, needs_space=len(data) > 0)
+            self._disk.apply_faults(self.path, needs_space=len(data) > 0)
         return super().write(data)
 
     def pwrite(self, data: Buffer, position: int) -> int:
         if self._disk.is_full or self._disk.delays:
-            self._disk.obey(self.path, needs_space=position + len(data) > self.size())
+            self._disk.apply_faults(self.path, needs_space=position + len(data) > self.size())
         return super().pwrite(data, position)
 
     def fsync(self) -> None:
         if self._disk.delays:
-            self._disk.obey(self.path, needs_space=False)
+            self._disk.apply_faults(self.path, needs_space=False)
         super().fsync()

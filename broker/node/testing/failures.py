@@ -31,8 +31,8 @@ from ottla.protocol.messages.describe_log_dirs_response import DescribeLogDirsRe
 from ottla.protocol.messages.metadata_response import MetadataResponse
 
 TOPIC_ENTITIES: Final = (EntityType.TOPIC_NAME, EntityType.TOPIC_ID)
-MESSAGE: Final = "a test injected this error"
-BY_TOPIC: Final = frozenset(
+INJECTED_ERROR_MESSAGE: Final = "a test injected this error"
+PER_TOPIC_ERROR_APIS: Final = frozenset(
     {
         ApiKey.PRODUCE,
         ApiKey.LIST_OFFSETS,
@@ -47,7 +47,7 @@ BY_TOPIC: Final = frozenset(
     }
 )
 """In these APIs, as in Fetch and Metadata, one topic can fail while the others are served."""
-_OF_FETCH_SESSIONS: Final = frozenset(
+_FETCH_SESSION_ERRORS: Final = frozenset(
     {
         ErrorCode.FETCH_SESSION_ID_NOT_FOUND,
         ErrorCode.INVALID_FETCH_SESSION_EPOCH,
@@ -93,7 +93,7 @@ class Request:
         return found if only is None else found & {only, known.get(only)}
 
 
-def failure(
+def failing_handler(
     request: Request, code: ErrorCode, topic: str | None
 ) -> Callable[[], Reply[Response]] | None:
     """Return a function that serves `request` with the error, in place of the handler.
@@ -104,18 +104,18 @@ def failure(
     key, topics = request.spec.api_key, request.topics(topic)
     if topic is not None and not topics:
         return None
-    if key is ApiKey.FETCH and code not in _OF_FETCH_SESSIONS:
-        return partial(_fetch, request, code, topics) if topics else None
+    if key is ApiKey.FETCH and code not in _FETCH_SESSION_ERRORS:
+        return partial(_fail_fetch, request, code, topics) if topics else None
     if key is ApiKey.METADATA and code is not ErrorCode.REBOOTSTRAP_REQUIRED:
-        return partial(_metadata, request, code, topics) if topics else None
-    if key in BY_TOPIC:
-        return partial(_by_topic, request, code, topics) if topics else None
+        return partial(_fail_metadata, request, code, topics) if topics else None
+    if key in PER_TOPIC_ERROR_APIS:
+        return partial(_fail_topics, request, code, topics) if topics else None
     if code is ErrorCode.UNSUPPORTED_VERSION and request.spec.refuse is not None:
         return partial(EncodedResponse, request.spec.refuse(memoryview(b""), request.version))
     sasl = request.context.session.sasl
     if sasl is not None and sasl.expects_bare_token:
-        return _close
-    response: Any = request.error_response(code, MESSAGE)
+        return _close_connection
+    response: Any = request.error_response(code, INJECTED_ERROR_MESSAGE)
     if key is ApiKey.DESCRIBE_LOG_DIRS and request.version < 3:
         folders = request.services.replicas.log_manager.directories
         response.results = [
@@ -125,8 +125,8 @@ def failure(
     return (lambda: response) if _has_error(received) else None
 
 
-def _close() -> Response:
-    raise CloseConnection(MESSAGE)
+def _close_connection() -> Response:
+    raise CloseConnection(INJECTED_ERROR_MESSAGE)
 
 
 def _has_error(part: Any) -> bool:
@@ -138,7 +138,7 @@ def _has_error(part: Any) -> bool:
     return any(v if name.endswith("error_code") else _has_error(v) for name, v in values)
 
 
-def _by_topic(request: Request, code: ErrorCode, topics: set[Entity]) -> Reply[Response]:
+def _fail_topics(request: Request, code: ErrorCode, topics: set[Entity]) -> Reply[Response]:
     rest, failed = split(request.body, request.version, TOPIC_ENTITIES, lambda t: t not in topics)
     if request.spec.api_key is ApiKey.PRODUCE:
         for part in failed:
@@ -146,7 +146,9 @@ def _by_topic(request: Request, code: ErrorCode, topics: set[Entity]) -> Reply[R
     # The rest is served first, because with acks=0 an error closes the connection.
     result = None if rest is None else replace(request, body=rest).handle()
     request.services.errors.note(request.spec.api_key, code)
-    errors = [replace(request, body=part).error_response(code, MESSAGE) for part in failed]
+    errors = [
+        replace(request, body=part).error_response(code, INJECTED_ERROR_MESSAGE) for part in failed
+    ]
     return with_refusals(errors.pop(0) if rest is None else result, errors)
 
 
@@ -161,7 +163,7 @@ def _note_refused_batches(request: Request, code: ErrorCode) -> None:
             refused.note(topic.name or topic.topic_id, data.index, data.records, code, now_ms)
 
 
-def _fetch(request: Request, code: ErrorCode, topics: set[Entity]) -> Reply[Response]:
+def _fail_fetch(request: Request, code: ErrorCode, topics: set[Entity]) -> Reply[Response]:
     """Fail `topics` in a Fetch. The handler runs, so that the fetch session stays valid."""
     services = copy.copy(request.services)
     services.replicas = cast(Any, _FailingReplicas(request, code, topics))
@@ -184,10 +186,10 @@ class _FailingReplicas:
 
     def _check(self, topic: Entity) -> None:
         if topic in self._topics:
-            raise ProtocolError(self._code, MESSAGE)
+            raise ProtocolError(self._code, INJECTED_ERROR_MESSAGE)
 
 
-async def _metadata(request: Request, code: ErrorCode, topics: set[Entity]) -> Response:
+async def _fail_metadata(request: Request, code: ErrorCode, topics: set[Entity]) -> Response:
     """Fail `topics` in a Metadata response.
 
     The handler runs, because clients discard a response without brokers.

@@ -32,7 +32,7 @@ _HELD_SECONDS_MAX: Final = 120.0
 """The longest time that a request is delayed. It is longer than a reset may take."""
 
 
-class Hold:
+class RequestHold:
     """A switch that makes requests wait before their handler runs."""
 
     def __init__(self) -> None:
@@ -49,7 +49,7 @@ class Hold:
         else:
             self._ended.set()
 
-    async def serve_afterwards(self, handle: Callable[[], Reply[Response]]) -> Response:
+    async def serve_after_release(self, handle: Callable[[], Reply[Response]]) -> Response:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_HELD_SECONDS_MAX):
                 await self._ended.wait()

@@ -31,7 +31,7 @@ _SILENT_SECONDS_MAX: Final = 20.0
 _KEEPALIVE_SECONDS: Final = (channels.KEEPALIVE_MS + channels.PING_MS_MAX) / 1000
 """After this time gRPC ends a silent call."""
 _POLL_SECONDS: Final = 0.1
-_DISCARDED: Final = memoryview(bytearray(16 * 1024))
+_DISCARD_BUFFER: Final = memoryview(bytearray(16 * 1024))
 
 
 def partitions(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) -> None:
@@ -43,12 +43,12 @@ def partitions(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) -> Non
         if node.parts.settings.node_id in near
         for other in far
     }
-    node.state(Callers).cut(cut)
+    node.state(NetworkPartitions).cut(cut)
 
 
 def install(node: ControlledNode, replace: Callable[[Any, str, Any], None] = setattr) -> None:
     """Make all connections of this process obey the partitions. Call it before the node starts."""
-    callers = node.state(Callers)
+    callers = node.state(NetworkPartitions)
     agent = _user_agent(node.parts.settings.node_id)
 
     def request_headers(path: str, authority: str, *, tls: bool) -> Any:
@@ -68,16 +68,16 @@ def install(node: ControlledNode, replace: Callable[[Any, str, Any], None] = set
     replace(dialing, "request_headers", request_headers)
     replace(fencing, "open_connection", open_connection)
     replace(raft_transport, "RaftListener", CutListener)
-    replace(raft_transport, "Peer", partial(_CutPeer, callers))
+    replace(raft_transport, "Peer", partial(_PartitionedPeer, callers))
 
 
-class _CutPeer(Peer):
+class _PartitionedPeer(Peer):
     """A Raft peer that a test can cut off.
 
     While it is cut off, it drops messages, opens no call, and cannot prove its voter dead.
     """
 
-    def __init__(self, callers: Callers, *arguments: Any) -> None:
+    def __init__(self, callers: NetworkPartitions, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._callers = callers
         self._has_lost_message = False
@@ -119,13 +119,15 @@ def _user_agent(node_id: int) -> str:
     return f"ottla-test-node/{node_id}"
 
 
-class Callers:
+class NetworkPartitions:
     """Tracks the nodes that are cut off, and which node uses each accepted connection."""
 
     def __init__(self, node: ControlledNode) -> None:
-        self._open: weakref.WeakKeyDictionary[Http2Connection, str] = weakref.WeakKeyDictionary()
-        self._silenced: dict[_Silence, str] = {}
-        self._cut: set[str] = set()
+        self._callers_by_connection: weakref.WeakKeyDictionary[Http2Connection, str] = (
+            weakref.WeakKeyDictionary()
+        )
+        self._silenced: dict[_DiscardingProtocol, str] = {}
+        self._cut_off_user_agents: set[str] = set()
         self.ports: Mapping[int, int] = {}
         """The internal port of each node that is cut off. Any thread may read it."""
         node.parts.admits_call = self._admits
@@ -133,31 +135,33 @@ class Callers:
     def cut(self, ports: Mapping[int, int]) -> None:
         """Silence the connections of exactly these nodes."""
         self.ports = ports
-        self._cut = {_user_agent(node_id) for node_id in ports}
+        self._cut_off_user_agents = {_user_agent(node_id) for node_id in ports}
         for silence, caller in list(self._silenced.items()):
-            if caller not in self._cut:
+            if caller not in self._cut_off_user_agents:
                 silence.end()
-        for connection, caller in list(self._open.items()):
-            if caller in self._cut:
+        for connection, caller in list(self._callers_by_connection.items()):
+            if caller in self._cut_off_user_agents:
                 self._silence(connection, caller)
 
     def _admits(self, connection: Http2Connection, user_agent: str) -> bool:
         caller = user_agent.partition(" ")[0]  # gRPC appends its own name
-        if caller in self._cut:
+        if caller in self._cut_off_user_agents:
             self._silence(connection, caller)
             return False
-        self._open[connection] = caller
+        self._callers_by_connection[connection] = caller
         return True
 
     def _silence(self, connection: Http2Connection, caller: str) -> None:
-        has_served = self._open.pop(connection, None) is not None
+        has_served = self._callers_by_connection.pop(connection, None) is not None
         transport = connection.detach()
         if transport is not None and not transport.is_closing():
-            silence = _Silence(connection, transport, self._silenced.pop, hides_end=has_served)
+            silence = _DiscardingProtocol(
+                connection, transport, self._silenced.pop, hides_end=has_served
+            )
             self._silenced[silence] = caller
 
 
-class _Silence(asyncio.BufferedProtocol):
+class _DiscardingProtocol(asyncio.BufferedProtocol):
     """Takes the transport of `connection`, and discards all that it receives.
 
     With `hides_end`, the calls of the connection do not learn that the caller has closed it.
@@ -167,7 +171,7 @@ class _Silence(asyncio.BufferedProtocol):
         self,
         connection: Http2Connection,
         transport: asyncio.Transport,
-        on_end: Callable[[_Silence], object],
+        on_end: Callable[[_DiscardingProtocol], object],
         *,
         hides_end: bool,
     ) -> None:
@@ -180,7 +184,7 @@ class _Silence(asyncio.BufferedProtocol):
         transport.set_protocol(self)
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        return _DISCARDED
+        return _DISCARD_BUFFER
 
     def buffer_updated(self, nbytes: int) -> None:
         pass

@@ -13,12 +13,12 @@ from broker.api.handlers.services import BrokerServices
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext, Response
 from broker.api.network.dispatch import Dispatcher
 from broker.node.testing.controlled import ControlledNode
-from broker.node.testing.failures import Request, failure
+from broker.node.testing.failures import Request, failing_handler
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.tools.local.control import EXEMPT_CLIENT_ID, HitCounter
 
 
-class Delay:
+class ResponseDelay:
     """Delays responses by `seconds`, from the moment at which each is ready.
 
     The handler has run by then. Appends therefore keep their order, and no borrowed buffer is used
@@ -27,7 +27,7 @@ class Delay:
 
     def __init__(self, seconds: float) -> None:
         self._seconds = seconds
-        self._held: dict[asyncio.Future[Any], asyncio.Future[Any]] = {}
+        self._delayed: dict[asyncio.Future[Any], asyncio.Future[Any]] = {}
 
     def hold(self, response: Reply[Response]) -> Awaitable[Response]:
         """Return an awaitable that delivers the handler's response after the delay.
@@ -36,7 +36,7 @@ class Delay:
         a coroutine finish.
         """
         if isinstance(response, Coroutine):
-            return self._when_run(response)
+            return self._delay_coroutine(response)
         loop = asyncio.get_running_loop()
         if isinstance(response, asyncio.Future):
             ready = response
@@ -45,26 +45,26 @@ class Delay:
             ready.set_result(response)
         late = loop.create_future()
         late.add_done_callback(lambda _: ready.cancel())
-        ready.add_done_callback(partial(self._begin, late))
+        ready.add_done_callback(partial(self._start_timer, late))
         return late
 
     def end(self) -> None:
         """Release all responses at once."""
         self._seconds = 0
-        for late, ready in self._held.items():
+        for late, ready in self._delayed.items():
             _release(late, ready)
 
-    async def _when_run(self, response: Coroutine[Any, Any, Response]) -> Response:
+    async def _delay_coroutine(self, response: Coroutine[Any, Any, Response]) -> Response:
         return await self.hold(asyncio.ensure_future(response))
 
-    def _begin(self, late: asyncio.Future[Any], ready: asyncio.Future[Any]) -> None:
+    def _start_timer(self, late: asyncio.Future[Any], ready: asyncio.Future[Any]) -> None:
         if ready.cancelled():
             late.cancel()
             return
         ready.exception()  # retrieved, so that asyncio does not log it if the client leaves
         timer = late.get_loop().call_later(self._seconds, _release, late, ready)
-        self._held[late] = ready
-        late.add_done_callback(self._held.pop)
+        self._delayed[late] = ready
+        late.add_done_callback(self._delayed.pop)
         late.add_done_callback(lambda _: timer.cancel())
 
 
@@ -83,10 +83,14 @@ def request_faults(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) ->
     own_faults = [
         fault for fault in faults if fault.get("node") in (None, node.parts.settings.node_id)
     ]
-    node.with_broker(lambda broker: node.state(_create).apply(own_faults, broker.server.dispatcher))
+    node.with_broker(
+        lambda broker: node.state(_create_request_faults).apply(
+            own_faults, broker.server.dispatcher
+        )
+    )
 
 
-def _create(node: ControlledNode) -> RequestFaults:
+def _create_request_faults(node: ControlledNode) -> RequestFaults:
     return RequestFaults(node.folder)
 
 
@@ -95,7 +99,7 @@ class _Rule:
     api_key: int
     topic: str | None
     counter: HitCounter
-    effect: ErrorCode | Delay
+    effect: ErrorCode | ResponseDelay
 
 
 class RequestFaults:
@@ -107,18 +111,20 @@ class RequestFaults:
 
     def apply(self, faults: Sequence[Mapping[str, Any]], dispatcher: Dispatcher) -> None:
         ended = self._rules
-        self._rules = {fault["id"]: ended.pop(fault["id"], self._rule(fault)) for fault in faults}
+        self._rules = {
+            fault["id"]: ended.pop(fault["id"], self._build_rule(fault)) for fault in faults
+        }
         for rule in ended.values():
-            if isinstance(rule.effect, Delay):
+            if isinstance(rule.effect, ResponseDelay):
                 rule.effect.end()
         dispatcher.router.intercept({rule.api_key for rule in self._rules.values()}, self._serve)
 
-    def _rule(self, fault: Mapping[str, Any]) -> _Rule:
+    def _build_rule(self, fault: Mapping[str, Any]) -> _Rule:
         return _Rule(
             fault["api"],
             fault.get("topic"),
             HitCounter(self._folder, fault["id"], fault.get("times")),
-            ErrorCode(fault["error"]) if "error" in fault else Delay(fault["seconds"]),
+            ErrorCode(fault["error"]) if "error" in fault else ResponseDelay(fault["seconds"]),
         )
 
     def _serve(
@@ -128,7 +134,7 @@ class RequestFaults:
         if context.client_id == EXEMPT_CLIENT_ID:
             return request.handle()
         rules = [rule for rule in self._rules.values() if rule.api_key == spec.api_key]
-        delay = _delay(rules, request) if request.expects_response else None
+        delay = _matching_delay(rules, request) if request.expects_response else None
         if delay is None:
             return _respond(rules, request)
         try:
@@ -137,10 +143,10 @@ class RequestFaults:
             return delay.hold(request.error_response(error.code, error.message))
 
 
-def _delay(rules: Sequence[_Rule], request: Request) -> Delay | None:
+def _matching_delay(rules: Sequence[_Rule], request: Request) -> ResponseDelay | None:
     for rule in rules:
         if (
-            isinstance(rule.effect, Delay)
+            isinstance(rule.effect, ResponseDelay)
             and (rule.topic is None or request.topics(rule.topic))
             and rule.counter.take()
         ):
@@ -151,7 +157,7 @@ def _delay(rules: Sequence[_Rule], request: Request) -> Delay | None:
 def _respond(rules: Sequence[_Rule], request: Request) -> Reply[Response]:
     for rule in rules:
         if isinstance(rule.effect, ErrorCode):
-            fail = failure(request, rule.effect, rule.topic)
+            fail = failing_handler(request, rule.effect, rule.topic)
             if fail is not None and rule.counter.take():
                 return fail()
     return request.handle()

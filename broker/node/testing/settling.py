@@ -55,7 +55,7 @@ def broker_of(node: ControlledNode) -> RunningBroker:
 
 
 @contextlib.asynccontextmanager
-async def bounded(work: str) -> AsyncIterator[None]:
+async def time_limited(work: str) -> AsyncIterator[None]:
     """Raise an OttlaError that names `work` if the block takes too long."""
     try:
         async with asyncio.timeout(WAIT_MS_MAX / 1000):
@@ -64,13 +64,13 @@ async def bounded(work: str) -> AsyncIterator[None]:
         raise OttlaError(f"could not {work} within {WAIT_MS_MAX // 1000} s") from None
 
 
-async def until(is_done: Callable[[], bool]) -> None:
-    """Poll, so that the broker needs no events for tests. Use it inside `bounded`."""
+async def poll_until(is_done: Callable[[], bool]) -> None:
+    """Poll, so that the broker needs no events for tests. Use it inside `time_limited`."""
     while not is_done():  # noqa: ASYNC110
         await asyncio.sleep(_POLL_SECONDS)
 
 
-async def until_settled(runtime: CoordinatorRuntime[Any], broker: Broker) -> None:
+async def wait_for_coordinator(runtime: CoordinatorRuntime[Any], broker: Broker) -> None:
     """Wait until a coordinator has done the work that is due, and its records are committed."""
     now_ms = broker.services.clock.now_ms()
 
@@ -80,20 +80,20 @@ async def until_settled(runtime: CoordinatorRuntime[Any], broker: Broker) -> Non
             map(runtime.is_busy, runtime.indexes)
         )
 
-    await until(is_settled)
+    await poll_until(is_settled)
     partitions = [broker.replicas.partition(runtime.topic, index) for index in runtime.indexes]
     ends = [(partition, partition.log_end_offset) for partition in partitions]
-    await until(
+    await poll_until(
         lambda: all(
             partition.high_watermark >= end or not partition.is_leader for partition, end in ends
         )
     )
 
 
-async def until_completed(broker: Broker) -> None:
+async def wait_for_markers(broker: Broker) -> None:
     """Wait for the markers of all transactions whose end is decided, but not of later ones."""
     runtime = broker.transactions.runtime
-    await until_settled(runtime, broker)
+    await wait_for_coordinator(runtime, broker)
     prepared = [
         (machine, name, stored)
         for machine in runtime.machines()
@@ -101,7 +101,7 @@ async def until_completed(broker: Broker) -> None:
         if stored.state.is_prepared
     ]
     if prepared:
-        await until(
+        await poll_until(
             lambda: all(
                 machine.transactions.get(name) != stored or machine not in runtime.machines()
                 for machine, name, stored in prepared

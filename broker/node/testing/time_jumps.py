@@ -12,11 +12,11 @@ from broker.node.roles.parts import RunningBroker
 from broker.node.testing.controlled import ControlledNode
 from broker.node.testing.settling import (
     WAIT_MS_MAX,
-    bounded,
     broker_of,
-    until,
-    until_completed,
-    until_settled,
+    poll_until,
+    time_limited,
+    wait_for_coordinator,
+    wait_for_markers,
 )
 from broker.server.broker import Broker
 from controller.metadata.state import INTERNAL_TOPICS
@@ -48,10 +48,10 @@ async def expire(
         transactions.tell(index, lambda machine, turn: machine.on_time_jump(turn))
     for index in groups.indexes:
         groups.tell(index, lambda machine, turn: machine.on_time_jump(skipped_ms, alive, turn))
-    async with bounded("replicate what has expired"):
+    async with time_limited("replicate what has expired"):
         await _expire_locks(broker)
-        await until_completed(broker)
-        await until_settled(groups, broker)
+        await wait_for_markers(broker)
+        await wait_for_coordinator(groups, broker)
         if node.parts.settings.node_id == node_ids[0]:
             await _remove_expired_tokens(broker)
 
@@ -67,7 +67,7 @@ async def _expire_locks(broker: Broker) -> None:
         partition.expire_locks()
         if not partition.stored.is_settled:
             rounds[partition] = partition.stored.request_round()
-    await until(
+    await poll_until(
         lambda: all(
             share_partition.error is not None
             or (
@@ -92,7 +92,7 @@ async def age_logs(node: ControlledNode) -> tuple[bool, bool]:
     """
     if node.running is None:
         return False, False
-    async with bounded("apply retention and compaction"):
+    async with time_limited("apply retention and compaction"):
         return await _age_logs(node.running, expiry_timestamp_ms(node.clock))
 
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from ottla.core.errors import DecodeError
 from storage.names import CUT_SUFFIX
-from storage.segments.cut_files import CutFile, Keeper
+from storage.segments.cut_files import CutFile, CutFileWriter
 from storage.segments.locating import boundary_at
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 
-class _Piece(NamedTuple):
+class _FileRange(NamedTuple):
     """The bytes [`start`, `end`) of a segment's file. `offset` is the first offset in them."""
 
     file: VfsFile
@@ -34,7 +34,7 @@ class _Piece(NamedTuple):
     offset: int
 
 
-class CutCopy:
+class TruncationBackup:
     """Copies the end of one replica's log. It uses a thread, since that end can be long."""
 
     __slots__ = ("_cut", "_task")
@@ -55,20 +55,23 @@ class CutCopy:
         cut = (offset, log.log_end_offset, log.truncations)
         if cut == self._cut or not any(damage.end_offset > offset for damage in log.damage.ranges):
             return True
-        self._cut, self._task = cut, asyncio.get_running_loop().create_task(_keep(log, offset))
+        self._cut, self._task = (
+            cut,
+            asyncio.get_running_loop().create_task(_save_truncated_bytes(log, offset)),
+        )
         return False
 
 
-async def _keep(log: Log, offset: int) -> None:
+async def _save_truncated_bytes(log: Log, offset: int) -> None:
     def copy() -> list[CutFile]:
-        keeper = Keeper(log.vfs, log.folder, timestamp_ms, log.vfs.listdir(log.folder))
+        keeper = CutFileWriter(log.vfs, log.folder, timestamp_ms, log.vfs.listdir(log.folder))
         for piece in pieces:
             keeper.copy(*piece, CUT_SUFFIX)
         return keeper.files
 
     timestamp_ms, name = log.clock.timestamp_ms(), f"{log.topic}-{log.partition}"
     try:
-        pieces = [*_pieces(log, offset)]
+        pieces = [*_truncated_ranges(log, offset)]
         if sum(piece.end - piece.start for piece in pieces) > log.directory.free_space.left:
             raise OSError("the disk has no room for them")
         log.cut_files = await asyncio.to_thread(copy)
@@ -78,7 +81,7 @@ async def _keep(log: Log, offset: int) -> None:
         log.directory.losses.note(loss, log.clock.now_ms())
 
 
-def _pieces(log: Log, offset: int) -> Iterator[_Piece]:
+def _truncated_ranges(log: Log, offset: int) -> Iterator[_FileRange]:
     """Yield the bytes that a truncation to `offset` removes, split at the edges of
     damaged ranges."""
     for segment in log.segments:
@@ -91,4 +94,4 @@ def _pieces(log: Log, offset: int) -> Iterator[_Piece]:
                 edges[damage.position] = damage.base_offset
                 edges[damage.position + damage.size] = damage.end_offset
         for position, end in pairwise(sorted(edges)):
-            yield _Piece(segment.batches().file, position, end, edges[position])
+            yield _FileRange(segment.batches().file, position, end, edges[position])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 
-from broker.replication.follower.cut_copy import CutCopy
+from broker.replication.follower.cut_copy import TruncationBackup
 from broker.replication.partition import Partition
 from broker.replication.state.disk_delay import NO_DELAY
 from broker.replication.stream.frames import LastBatch, Subscribe
@@ -20,8 +20,8 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 from storage.log.log import Log
 from storage.lookups import LOADS_MAX
-from storage.manifest.standing import Standing
-from storage.vfs import from_cache
+from storage.manifest.standing import LogTrust
+from storage.vfs import run_from_page_cache
 
 logger = logging.getLogger(__name__)
 
@@ -79,7 +79,7 @@ class FollowedPartition:
         self.subscription: int | None = None
         self.retry_at_ms: int | None = None
         self.backoff = backoff
-        self.cut_copy = CutCopy()
+        self.cut_copy = TruncationBackup()
         self.rounds = 0
         """The number of truncations since the leader last accepted a subscription."""
         self.loads = 0
@@ -99,7 +99,7 @@ class FollowedPartition:
         """Build the SUBSCRIBE request, which describes this log to the leader (SAFETY rule 10).
 
         A leader counts a follower as soon as it accepts the request. For an unproven log, the
-        request is therefore one that no leader accepts, and `settle_unproven` gets the response.
+        request is therefore one that no leader accepts, and `resolve_unproven` gets the response.
 
         Raises NotCached if the request needs bytes that are not in the page cache.
         """
@@ -126,11 +126,11 @@ class FollowedPartition:
         log = partition.usable_log
         self.loads += 1
         may_block = self.loads > LOADS_MAX
-        found = last_batch_of(log) if may_block else from_cache(lambda: last_batch_of(log))
+        found = last_batch_of(log) if may_block else run_from_page_cache(lambda: last_batch_of(log))
         self.loads = 0
         return found
 
-    def settle_unproven(self, leader_start_offset: int) -> bool:
+    def resolve_unproven(self, leader_start_offset: int) -> bool:
         """Decide whether an unproven log stays, given the first offset that the leader has.
 
         If only its start is unproven, it stays unless the leader has earlier records. Otherwise the
@@ -138,7 +138,7 @@ class FollowedPartition:
         """
         partition = self.partition
         log = partition.usable_log
-        if log.facts.standing is Standing.UNPROVEN or leader_start_offset < log.log_start_offset:
+        if log.facts.standing is LogTrust.UNPROVEN or leader_start_offset < log.log_start_offset:
             partition.host.log_unproven(partition)
             return False
         log.facts.note_compared()
@@ -148,7 +148,7 @@ class FollowedPartition:
         """Handle the log's refusal of the batches at offset `position`."""
         partition = self.partition
         if log.log_end_offset < position:  # the log was reset for those batches
-            partition.truncated()
+            partition.on_truncated()
         partition.feed.recent.clear()  # the log may have accepted an abort marker
         partition.note_failure(error)
 
@@ -228,7 +228,7 @@ class FollowedPartition:
         except ProtocolError as error:
             partition.note_failure(error)
             raise
-        partition.truncated()
+        partition.on_truncated()
 
     def reset(self, log_start_offset: int) -> None:
         """Empty the log and restart it at the leader's log start offset.
@@ -252,7 +252,7 @@ class FollowedPartition:
         except ProtocolError as error:
             partition.note_failure(error)
             raise
-        partition.truncated()
+        partition.on_truncated()
 
     def replace_outdated(self, deleted_below: int, *, keeps_copy: bool) -> None:
         """Empty the log so that it is replicated again from the start. This is needed if the
@@ -283,7 +283,7 @@ class FollowedPartition:
         except ProtocolError as error:
             partition.note_failure(error)
             raise
-        partition.truncated()
+        partition.on_truncated()
 
     def _check_uncommitted(self, offset: int) -> None:
         """Raise Diverged if a record from `offset` on may be committed."""

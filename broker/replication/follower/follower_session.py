@@ -12,7 +12,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from typing import TypeAlias
 
-from broker.replication.compaction import LeaderLog, Report, continue_from
+from broker.replication.compaction import CompactionReport, LeaderCompactionState, can_continue_log
 from broker.replication.follower.followed_partition import Diverged, FollowedPartition, NotCopiedYet
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
@@ -29,8 +29,8 @@ from ottla.core.levels import Level
 from storage.directories.writer import DirectoryWriter
 from storage.errors import DiskFull
 from storage.log.log import Log
-from storage.manifest.deletions import Limits
-from storage.process.threads import readers
+from storage.manifest.deletions import DeletionLimits
+from storage.process.threads import reader_pool
 from storage.segments.blocks import checksum
 from storage.vfs import NotCached
 
@@ -39,9 +39,9 @@ logger = logging.getLogger(__name__)
 RETRY_MS_MAX = 1_000
 STORAGE_RETRY_MS = 5_000
 """How long a partition waits to subscribe again after a storage error other than a full disk."""
-REQUESTS_MAX = 250
+PENDING_SUBSCRIBES_MAX = 250
 """The limit on pending SUBSCRIBE requests. Thousands at once would stall leader and follower."""
-ROUNDS_MAX = 1_000
+TRUNCATIONS_MAX = 1_000
 """The limit on consecutive truncations of one log. Each truncation removes at least one leader
 epoch from the log, so reaching the limit indicates a bug."""
 
@@ -101,18 +101,18 @@ class FollowerSession:
         self._requests: dict[int, FollowedPartition] = {}
         self._streaming: dict[int, FollowedPartition] = {}
         self._paused: dict[FollowedPartition, None] = {}
-        self._unasked: OrderedDict[FollowedPartition, None] = OrderedDict()
+        self._awaiting_request_slot: OrderedDict[FollowedPartition, None] = OrderedDict()
         """Partitions that wait to subscribe until fewer than PENDING_SUBSCRIBES_MAX requests are
         pending."""
-        self._unwritten: dict[FollowedPartition, None] = {}
+        self._awaiting_writes: dict[FollowedPartition, None] = {}
         """Partitions that wait to subscribe until their queued writes are done."""
         self._unacknowledged: dict[FollowedPartition, None] = {}
         """Partitions whose acknowledgement waits for the throttle."""
         self._request_numbers = requests
-        self._elsewhere = elsewhere
+        self._switch_stream = elsewhere
         self._throttle = throttle
         self._catch_up = catch_up
-        self._out: list[bytes] = []
+        self._outgoing_frames: list[bytes] = []
         self._writer: DirectoryWriter | None = None
         """The writer of the log directory that received the last append."""
         self._timestamp_ms = 0
@@ -138,23 +138,23 @@ class FollowerSession:
         followed = FollowedPartition(partition, Backoff(2 * self._settings.retry_ms, RETRY_MS_MAX))
         self._followed[key] = followed
         partition.acknowledge = self.note_written
-        self._ask(followed)
+        self._subscribe(followed)
 
-    def leave_full(self) -> None:
+    def pause_full_partitions(self) -> None:
         """Stop replicating the partitions on full disks, and report to the leader that they cannot
         append. `on_tick` subscribes them again after a delay."""
         for followed in [*self._followed.values()]:
             if not followed.partition.full:
                 continue
             if followed.subscription is not None:
-                self._cannot_append(followed)
+                self._report_cannot_append(followed)
             elif followed.request is not None:
                 self._pause(followed, RETRY_MS_MAX, unsubscribe=True)
 
     def unfollow(self, key: PartitionKey) -> None:
         followed = self._followed.pop(key, None)
         if followed is not None:
-            self._leave(followed, unsubscribe=True)
+            self._stop_replicating(followed, unsubscribe=True)
             self._detach(followed.partition)
 
     def close(self) -> None:
@@ -174,7 +174,7 @@ class FollowerSession:
         self._timestamp_ms = self._clock.timestamp_ms()
         for kind, number, body in frames.iter_frames(message):
             if kind == frames.DATA and number in self._streaming:
-                self._data(self._streaming[number], body)
+                self._on_data(self._streaming[number], body)
             elif kind == frames.STATE and number in self._streaming:
                 self._streaming[number].leader_state = frames.STATE_BODY.unpack(body)[:2]
                 self._apply_leader_state(self._streaming[number])
@@ -182,10 +182,13 @@ class FollowerSession:
                 self._receive_control(kind, number, body)
         if self._writer is not None:
             self._writer.write_if_alone()
-        if not self._out and self.heard_ms - self._sent_ms >= self._settings.keepalive_ms // 2:
+        if (
+            not self._outgoing_frames
+            and self.heard_ms - self._sent_ms >= self._settings.keepalive_ms // 2
+        ):
             # Sent only in response, so the heartbeat proves to the leader that both directions
             # work.
-            self._tell(frames.frame(frames.HEARTBEAT, 0))
+            self._send(frames.frame(frames.HEARTBEAT, 0))
 
     def on_transit(self) -> None:
         """Respond to a part of a message, so that the leader does not time this follower out while
@@ -196,26 +199,26 @@ class FollowerSession:
     def _receive_control(self, kind: int, number: int, body: memoryview) -> None:
         followed = self._streaming.get(number)
         if kind == frames.SUBSCRIBED:
-            self._subscribed(number, body)
+            self._on_subscribed(number, body)
         elif kind in (frames.DIVERGING, frames.RESET, frames.REFUSED):
-            self._not_admitted(kind, number, body)
+            self._on_subscribe_rejected(kind, number, body)
         elif followed is None:
             pass  # a heartbeat, or a late frame of an ended subscription
         elif kind == frames.COMPACTION_LIMITS:
-            self._limits(number, Limits(*frames.LIMITS_BODY.unpack(body)))
+            self._on_compaction_limits(number, DeletionLimits(*frames.LIMITS_BODY.unpack(body)))
         elif kind == frames.CANCELLED:
             self._pause(followed, self._settings.retry_ms, unsubscribe=False)
         elif kind == frames.DAMAGED:
-            self._damaged(followed, *frames.DAMAGED_BODY.unpack(body))
+            self._on_damaged(followed, *frames.DAMAGED_BODY.unpack(body))
         elif kind == frames.OTHER_STREAM:
-            self._leave(followed, unsubscribe=False)
-            self._elsewhere(followed.partition)
+            self._stop_replicating(followed, unsubscribe=False)
+            self._switch_stream(followed.partition)
         elif kind == frames.LONG_DATA:
             (is_checked, crc, *_), start = frames.split_long_data(body)
-            self._data(followed, body, start, crc if is_checked else None)
-        self._ask_more()
+            self._on_data(followed, body, start, crc if is_checked else None)
+        self._subscribe_queued()
 
-    def _data(
+    def _on_data(
         self,
         followed: FollowedPartition,
         body: memoryview,
@@ -237,10 +240,10 @@ class FollowerSession:
                 if not log.directory.writer.is_running:
                     self.note_written(followed.partition)
             else:
-                self._leave(followed, unsubscribe=True)
-                self._ask(followed)
+                self._stop_replicating(followed, unsubscribe=True)
+                self._subscribe(followed)
         except (ProtocolError, DecodeError) as error:
-            self._failed(followed, error)
+            self._on_log_error(followed, error)
 
     def _append(
         self, followed: FollowedPartition, log: Log, batches: memoryview, crc: int | None
@@ -262,25 +265,25 @@ class FollowerSession:
             self._throttle.take(len(batches), self.heard_ms)
         self._writer = log.directory.writer
 
-    def _damaged(
+    def _on_damaged(
         self, followed: FollowedPartition, position: int, end_offset: int, leader_epoch: int
     ) -> None:
-        if self._guarded(
+        if self._try_log_change(
             followed, lambda: followed.append_placeholder(position, end_offset, leader_epoch)
         ):
             self._acknowledge(followed)
 
     def _is_throttled(self, followed: FollowedPartition) -> bool:
         partition, node_id = followed.partition, self._settings.node_id
-        return partition.throttled.takes(node_id) and node_id not in partition.isr
+        return partition.throttled.throttles_follower(node_id) and node_id not in partition.isr
 
-    def _subscribed(self, request: int, body: memoryview) -> None:
+    def _on_subscribed(self, request: int, body: memoryview) -> None:
         fields = frames.SUBSCRIBED_BODY.unpack(body)
         number, high_watermark, deleted_below, *described, size_bytes = fields
-        leader_log = LeaderLog(*described)
+        leader_log = LeaderCompactionState(*described)
         followed = self._requests.pop(request, None)
         if followed is None:
-            self._tell(frames.frame(frames.UNSUBSCRIBE, number))
+            self._send(frames.frame(frames.UNSUBSCRIBE, number))
             return
         followed.request = None
         followed.subscription = number
@@ -291,11 +294,11 @@ class FollowerSession:
                 log.directory.incoming.expect(
                     key, size_bytes=size_bytes, stored_bytes=log.size_bytes
                 )
-            if not continue_from(log, leader_log.removed):
-                self._outdated(followed, leader_log, deleted_below)
+            if not can_continue_log(log, leader_log.removed):
+                self._replace_outdated_log(followed, leader_log, deleted_below)
                 return
         except ProtocolError as error:
-            self._failed(followed, error)
+            self._on_log_error(followed, error)
             return
         followed.partition.note_compared()
         followed.backoff.reset()
@@ -307,14 +310,14 @@ class FollowerSession:
         followed.leader_state = high_watermark, deleted_below
         self._apply_leader_state(followed)
         if followed.partition.full and followed.subscription is not None:
-            self._cannot_append(followed)
+            self._report_cannot_append(followed)
         elif followed.partition.durable:
             followed.partition.request_flush()
         else:
             self._acknowledge(followed)
 
-    def _outdated(
-        self, followed: FollowedPartition, leader_log: LeaderLog, deleted_below: int
+    def _replace_outdated_log(
+        self, followed: FollowedPartition, leader_log: LeaderCompactionState, deleted_below: int
     ) -> None:
         """Empty the follower's log and replicate it again, because it may lack a tombstone or
         transaction marker that the leader has compacted away (compaction.py).
@@ -322,23 +325,23 @@ class FollowerSession:
         Emptying is postponed while the follower has queued writes. It is also postponed while the
         leader's log may be damaged, because repairing that log may need the follower's records.
         """
-        self._leave(followed, unsubscribe=True)
+        self._stop_replicating(followed, unsubscribe=True)
         if leader_log.may_have_damage:
             self._pause(followed, RETRY_MS_MAX, unsubscribe=False)
         elif _is_writing(followed.partition):
-            self._unwritten[followed] = None
+            self._awaiting_writes[followed] = None
         elif leader_log.must_keep_copy or followed.partition.is_unmatched:
             self._pause(followed, STORAGE_RETRY_MS, unsubscribe=False)
             followed.replace_outdated(deleted_below, keeps_copy=True)
         else:
             followed.replace_outdated(deleted_below, keeps_copy=False)
-            self._ask(followed)
+            self._subscribe(followed)
 
-    def _limits(self, number: int, limits: Limits) -> None:
-        def send(report: Report) -> None:
+    def _on_compaction_limits(self, number: int, limits: DeletionLimits) -> None:
+        def send(report: CompactionReport) -> None:
             if number in self._streaming:
                 body = frames.COMPACTED_BODY.pack(*report)
-                self._tell(frames.frame(frames.COMPACTED, number, body))
+                self._send(frames.frame(frames.COMPACTED, number, body))
 
         partition = self._streaming[number].partition
         partition.compaction.on_limits(limits, send)
@@ -351,14 +354,14 @@ class FollowerSession:
         try:
             log = partition.usable_log
             if partition.machine.on_leader_state(high_watermark, log.written_end_offset):
-                partition.moved()
+                partition.on_high_watermark_moved()
             is_saved = log.log_start_offset <= partition.machine.low_watermark.saved
             if deleted_below > log.deleted_below or not is_saved:
                 followed.delete_below(deleted_below)
         except ProtocolError as error:
-            self._failed(followed, error)
+            self._on_log_error(followed, error)
 
-    def _not_admitted(self, kind: int, request: int, body: memoryview) -> None:
+    def _on_subscribe_rejected(self, kind: int, request: int, body: memoryview) -> None:
         followed = self._requests.pop(request, None)
         if followed is None:
             return
@@ -369,28 +372,28 @@ class FollowerSession:
             self._pause(followed, followed.backoff.next_ms(), unsubscribe=False)
             return
         if _is_writing(followed.partition):  # a truncation would wait for the disk
-            self._unwritten[followed] = None
+            self._awaiting_writes[followed] = None
             return
         followed.rounds += 1
-        if followed.rounds > ROUNDS_MAX:
+        if followed.rounds > TRUNCATIONS_MAX:
             raise DecodeError(f"no end of truncations of {followed.partition!r}")
         if kind == frames.DIVERGING:
             diverging = Diverging(*frames.DIVERGING_BODY.unpack(body))
-            succeeded = self._guarded(followed, lambda: followed.truncate(diverging))
+            succeeded = self._try_log_change(followed, lambda: followed.truncate(diverging))
         else:
             (log_start,) = frames.OFFSET_BODY.unpack(body)
             if followed.partition.is_unproven:
-                self._guarded(followed, lambda: self._settle_unproven(followed, log_start))
+                self._try_log_change(followed, lambda: self._resolve_unproven(followed, log_start))
                 return
-            succeeded = self._guarded(followed, lambda: followed.reset(log_start))
+            succeeded = self._try_log_change(followed, lambda: followed.reset(log_start))
         if succeeded:
-            self._ask(followed)
+            self._subscribe(followed)
 
-    def _settle_unproven(self, followed: FollowedPartition, leader_start_offset: int) -> None:
-        if followed.settle_unproven(leader_start_offset):
-            self._ask(followed)
+    def _resolve_unproven(self, followed: FollowedPartition, leader_start_offset: int) -> None:
+        if followed.resolve_unproven(leader_start_offset):
+            self._subscribe(followed)
 
-    def _guarded(self, followed: FollowedPartition, action: Callable[[], None]) -> bool:
+    def _try_log_change(self, followed: FollowedPartition, action: Callable[[], None]) -> bool:
         try:
             action()
         except Diverged as lacking:
@@ -411,11 +414,13 @@ class FollowerSession:
             self._pause(followed, followed.backoff.next_ms(), unsubscribe=False)
             return False
         except ProtocolError as error:
-            self._failed(followed, error)
+            self._on_log_error(followed, error)
             return False
         return True
 
-    def _failed(self, followed: FollowedPartition, error: ProtocolError | DecodeError) -> None:
+    def _on_log_error(
+        self, followed: FollowedPartition, error: ProtocolError | DecodeError
+    ) -> None:
         """Unsubscribe after an error in the follower's log, and retry later. A storage error is
         reported to the leader, so that it shrinks the ISR and keeps committing (SAFETY rule 9)."""
         if not isinstance(error, DiskFull):  # the directory logs a full disk once
@@ -424,13 +429,13 @@ class FollowerSession:
             )
         storage = isinstance(error, ProtocolError) and error.code is ErrorCode.KAFKA_STORAGE_ERROR
         if storage and followed.subscription is not None:
-            self._cannot_append(followed)
+            self._report_cannot_append(followed)
         else:
             self._pause(followed, STORAGE_RETRY_MS if storage else RETRY_MS_MAX, unsubscribe=True)
 
-    def _cannot_append(self, followed: FollowedPartition) -> None:
+    def _report_cannot_append(self, followed: FollowedPartition) -> None:
         code = frames.CODE_BODY.pack(ErrorCode.KAFKA_STORAGE_ERROR)
-        self._tell(frames.frame(frames.CANNOT_APPEND, followed.subscription or 0, code))
+        self._send(frames.frame(frames.CANNOT_APPEND, followed.subscription or 0, code))
         # Wait 1 ms per partition, so that a full disk causes at most 1,000 retries a second.
         full_ms = max(RETRY_MS_MAX, len(self._followed))
         self._pause(
@@ -440,9 +445,9 @@ class FollowerSession:
     # ---- to the leader
 
     def next_message(self) -> list[bytes] | None:
-        if not self._out:
+        if not self._outgoing_frames:
             return None
-        parts, self._out = self._out, []
+        parts, self._outgoing_frames = self._outgoing_frames, []
         self._sent_ms = self.heard_ms
         return parts
 
@@ -458,20 +463,20 @@ class FollowerSession:
         if followed.subscription is not None and not has_dropped:
             self._acknowledge(followed)
             self._apply_leader_state(followed)
-        elif followed in self._unwritten:
-            del self._unwritten[followed]
-            self._ask(followed)
+        elif followed in self._awaiting_writes:
+            del self._awaiting_writes[followed]
+            self._subscribe(followed)
         elif has_dropped:
-            self._failed(followed, partition.usable_log.directory.free_space.error())
+            self._on_log_error(followed, partition.usable_log.directory.free_space.error())
 
     def note_disk_delay(self, partition: Partition) -> None:
         """Report to the leader how long the partition's disk writes take, if that has changed."""
         followed = self._followed.get((partition.topic_id, partition.index))
         if followed is None:
             return
-        if followed in self._unwritten:
-            del self._unwritten[followed]
-            self._ask(followed)
+        if followed in self._awaiting_writes:
+            del self._awaiting_writes[followed]
+            self._subscribe(followed)
         else:
             self._report_disk(followed)
 
@@ -480,7 +485,7 @@ class FollowerSession:
         if followed.subscription is not None and delay != followed.reported_disk:
             followed.reported_disk = delay
             body = frames.DELAY_BODY.pack(*delay)
-            self._tell(frames.frame(frames.DISK_DELAY, followed.subscription, body))
+            self._send(frames.frame(frames.DISK_DELAY, followed.subscription, body))
 
     def note_log_start(self, partition: Partition) -> None:
         """Send the leader the log start offset that this follower has saved to disk. A
@@ -488,58 +493,59 @@ class FollowerSession:
         followed = self._followed.get((partition.topic_id, partition.index))
         if followed is not None and followed.subscription is not None:
             body = frames.OFFSET_BODY.pack(followed.saved_log_start_offset)
-            self._tell(frames.frame(frames.LOG_START, followed.subscription, body))
+            self._send(frames.frame(frames.LOG_START, followed.subscription, body))
 
     def on_tick(self, now_ms: int) -> None:
         """Retry paused partitions, and send the acknowledgements that the throttle allows."""
         for followed in [*self._unacknowledged]:
             del self._unacknowledged[followed]
             self._acknowledge(followed)
-        self._ask_more()
+        self._subscribe_queued()
         if not self._paused:
             return
         due = [f for f in self._paused if f.retry_at_ms is not None and f.retry_at_ms <= now_ms]
         for followed in due:
             del self._paused[followed]
             followed.retry_at_ms = None
-            self._ask(followed)
+            self._subscribe(followed)
 
     def _acknowledge(self, followed: FollowedPartition) -> None:
         end_offset = followed.partition.counted_end
         if followed.subscription is None or end_offset == followed.acknowledged:
             return
-        if self._catch_up and self._must_wait(followed):
+        if self._catch_up and self._must_wait_for_throttle(followed):
             self._unacknowledged[followed] = None
             return
         if followed.partition.consumer_view.has_readers != followed.reported_readers:
             self._report_readers(followed, followed.subscription)
         followed.acknowledged = end_offset
-        self._tell(frames.acknowledgement(followed.subscription, end_offset))
+        self._send(frames.encode_acknowledgement(followed.subscription, end_offset))
 
-    def _must_wait(self, followed: FollowedPartition) -> bool:
+    def _must_wait_for_throttle(self, followed: FollowedPartition) -> bool:
         return self._throttle.wait_ms(self._clock.now_ms()) > 0 and self._is_throttled(followed)
 
     def _report_readers(self, followed: FollowedPartition, subscription: int) -> None:
         if followed.partition.host.level >= Level.READER_REPORTS:
             followed.reported_readers = followed.partition.consumer_view.has_readers
             body = frames.READERS_BODY.pack(followed.reported_readers)
-            self._tell(frames.frame(frames.READERS, subscription, body))
+            self._send(frames.frame(frames.READERS, subscription, body))
 
-    def _ask_more(self) -> None:
-        while self._unasked and len(self._requests) < REQUESTS_MAX:
-            followed, _ = self._unasked.popitem(last=False)
-            self._ask(followed)
+    def _subscribe_queued(self) -> None:
+        while self._awaiting_request_slot and len(self._requests) < PENDING_SUBSCRIBES_MAX:
+            followed, _ = self._awaiting_request_slot.popitem(last=False)
+            self._subscribe(followed)
 
-    def _ask(self, followed: FollowedPartition) -> None:
-        if len(self._requests) >= REQUESTS_MAX:
-            self._unasked[followed] = None
+    def _subscribe(self, followed: FollowedPartition) -> None:
+        if len(self._requests) >= PENDING_SUBSCRIBES_MAX:
+            self._awaiting_request_slot[followed] = None
             return
         broker_epoch = self._broker_epoch()
         partition = followed.partition
         if broker_epoch is None or (
             # With a full disk, subscribe only once the metadata lists this replica as full and
             # outside the ISR. Otherwise the leader would wait for its acknowledgements.
-            partition.full and not partition.machine.is_out_as_full(self._settings.node_id)
+            partition.full
+            and not partition.machine.is_excluded_for_full_disk(self._settings.node_id)
         ):
             self._pause(followed, RETRY_MS_MAX, unsubscribe=False)
             return
@@ -549,28 +555,28 @@ class FollowerSession:
         if _is_writing(partition) and (
             followed.reported_disk.now_ms < SLOW_MS or partition.usable_log.writes.has_slow_steps
         ):
-            self._unwritten[followed] = None
+            self._awaiting_writes[followed] = None
             return
         try:
             subscribe = followed.describe(broker_epoch)
         except NotCached as missing:
-            readers.submit(missing.file.pread, missing.size, missing.position)
+            reader_pool.submit(missing.file.pread, missing.size, missing.position)
             self._pause(followed, self._settings.retry_ms, unsubscribe=False)
             return
         except ProtocolError as error:
-            self._failed(followed, error)
+            self._on_log_error(followed, error)
             return
         request = next(self._request_numbers)
         followed.request = request
         self._requests[request] = followed
-        self._tell(frames.encode_subscribe(request, subscribe, partition.host.level))
+        self._send(frames.encode_subscribe(request, subscribe, partition.host.level))
 
     def _pause(self, followed: FollowedPartition, pause_ms: int, *, unsubscribe: bool) -> None:
-        self._leave(followed, unsubscribe=unsubscribe)
+        self._stop_replicating(followed, unsubscribe=unsubscribe)
         followed.retry_at_ms = self._clock.now_ms() + pause_ms
         self._paused[followed] = None
 
-    def _leave(self, followed: FollowedPartition, *, unsubscribe: bool) -> None:
+    def _stop_replicating(self, followed: FollowedPartition, *, unsubscribe: bool) -> None:
         """Stop replicating the partition: forget its pending SUBSCRIBE request, its subscription or
         its scheduled retry. With `unsubscribe`, notify the leader if it was subscribed."""
         if followed.request is not None:
@@ -579,16 +585,16 @@ class FollowerSession:
         if followed.subscription is not None:
             self._streaming.pop(followed.subscription, None)
             if unsubscribe:
-                self._tell(frames.frame(frames.UNSUBSCRIBE, followed.subscription))
+                self._send(frames.frame(frames.UNSUBSCRIBE, followed.subscription))
             followed.subscription = None
         followed.retry_at_ms = None
         self._paused.pop(followed, None)
-        self._unasked.pop(followed, None)
-        self._unwritten.pop(followed, None)
+        self._awaiting_request_slot.pop(followed, None)
+        self._awaiting_writes.pop(followed, None)
         self._unacknowledged.pop(followed, None)
 
-    def _tell(self, encoded: bytes) -> None:
-        self._out.append(encoded)
+    def _send(self, encoded: bytes) -> None:
+        self._outgoing_frames.append(encoded)
         self._wake()
 
 

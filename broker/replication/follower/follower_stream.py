@@ -39,7 +39,7 @@ from ottla.core.errors import DecodeError
 
 logger = logging.getLogger(__name__)
 
-SHARED_MS = 1_000
+YIELD_TO_CLIENTS_MS = 1_000
 """For this long after an append to another log, a catch-up stream leaves time for clients."""
 PAUSE_MS_MAX = 100
 SILENT_KEEPALIVES_MAX = 10
@@ -73,7 +73,7 @@ class FollowerStream:
         self.leader_id = leader_id
         self._append_count = append_count
         self._requests = requests
-        self._elsewhere = elsewhere
+        self._switch_stream = elsewhere
         self._catch_up = catch_up
         self._throttle = throttle
         self._address = address
@@ -84,7 +84,7 @@ class FollowerStream:
         self._rng = rng
         self._partitions: dict[PartitionKey, Partition] = {}
         self._session: FollowerSession | None = None
-        self._wanted = asyncio.Event()
+        self._is_needed = asyncio.Event()
         self._redial = asyncio.Event()
         self._is_heard = False
         self._used_ms = clock.now_ms()
@@ -96,7 +96,7 @@ class FollowerStream:
     def follow(self, partition: Partition) -> None:
         """Subscribe to a partition, now or once connected."""
         self._partitions[partition.topic_id, partition.index] = partition
-        self._wanted.set()
+        self._is_needed.set()
         if self._session is not None:
             self._session.follow(partition)
 
@@ -105,20 +105,20 @@ class FollowerStream:
         if self._session is not None:
             self._session.unfollow(key)
         if not self._partitions:
-            self._wanted.clear()
+            self._is_needed.clear()
 
     def keep_open(self) -> None:
         """Connect even without partitions to follow, so that both brokers can see that the other
         responds. An unused stream closes `idle_ms_max` after the last call."""
         self._used_ms = self._clock.now_ms()
-        self._wanted.set()
+        self._is_needed.set()
 
-    def take_silence(self) -> bool:
+    def poll_silence(self) -> bool:
         """Return whether the leader has sent nothing since the last call. Always False if the
         stream is neither connected nor trying to connect."""
         self._note_heard()
         is_heard, self._is_heard = self._is_heard, False
-        return not is_heard and (self._wanted.is_set() or self._session is not None)
+        return not is_heard and (self._is_needed.is_set() or self._session is not None)
 
     def _note_heard(self) -> None:
         if self._session is not None and self._session.is_heard:
@@ -128,9 +128,9 @@ class FollowerStream:
         if self._session is not None:
             self._session.note_disk_delay(partition)
 
-    def leave_full(self) -> None:
+    def pause_full_partitions(self) -> None:
         if self._session is not None:
-            self._session.leave_full()
+            self._session.pause_full_partitions()
 
     def note_log_start(self, partition: Partition) -> None:
         if self._session is not None:
@@ -146,7 +146,7 @@ class FollowerStream:
         backoff = Backoff(settings.reconnect_ms_min, settings.reconnect_ms_max, jitter=self._rng)
         logged_reason = ""
         while True:
-            await self._wanted.wait()
+            await self._is_needed.wait()
             self._redial.clear()
             try:
                 connected_ms = self._clock.now_ms()
@@ -160,7 +160,7 @@ class FollowerStream:
                     logged_reason = str(closed)
                     logger.info("no stream to broker %d: %s", self.leader_id, logged_reason)
             if not self._partitions and self._clock.now_ms() - self._used_ms > settings.idle_ms_max:
-                self._wanted.clear()
+                self._is_needed.clear()
             if self._clock.now_ms() - connected_ms > settings.reconnect_ms_max:
                 backoff.reset()
             with contextlib.suppress(TimeoutError):
@@ -183,7 +183,7 @@ class FollowerStream:
                 clock=self._clock,
                 wake=sender.wake,
                 requests=self._requests,
-                elsewhere=self._elsewhere,
+                elsewhere=self._switch_stream,
                 throttle=self._throttle,
                 catch_up=self._catch_up,
             )
@@ -194,7 +194,7 @@ class FollowerStream:
             try:
                 for partition in [*self._partitions.values()]:
                     session.follow(partition)
-                await self._pump(session, stream, sender)
+                await self._run_session(session, stream, sender)
             finally:
                 self._note_heard()
                 session.close()
@@ -244,7 +244,9 @@ class FollowerStream:
         waiting.reschedule(now + self._settings.handshake_ms_max / 1000)
         stream.try_write([frames.frame(frames.HEARTBEAT, 0)])
 
-    async def _pump(self, session: FollowerSession, stream: ReplicaStream, sender: Sender) -> None:
+    async def _run_session(
+        self, session: FollowerSession, stream: ReplicaStream, sender: Sender
+    ) -> None:
         """Run the session until the stream ends, then raise StreamClosed."""
         reason = ""
         try:
@@ -253,13 +255,13 @@ class FollowerStream:
                 self._used_ms = self._clock.now_ms()
                 group.create_task(run_ticks(partial(self._tick, session), self._tick_ms(session)))
                 if self._catch_up:
-                    await self._read_in_turns(session, stream)
+                    await self._read_with_pauses(session, stream)
                 await stream.read_each(session.receive)
         except* (StreamClosed, DecodeError) as ended:
             reason = "; ".join(str(error) for error in ended.exceptions)
         raise StreamClosed(reason)
 
-    async def _read_in_turns(self, session: FollowerSession, stream: ReplicaStream) -> NoReturn:
+    async def _read_with_pauses(self, session: FollowerSession, stream: ReplicaStream) -> NoReturn:
         """Handle one message per turn of the event loop. While other logs of this broker receive
         appends, pause for twice the handling time, so that clients are not delayed."""
         append_count, shared_until_ms = self._append_count(), 0
@@ -267,7 +269,7 @@ class FollowerStream:
             message = await stream.read()
             began_ms = self._clock.now_ms()
             if self._append_count() != append_count:
-                shared_until_ms = began_ms + SHARED_MS
+                shared_until_ms = began_ms + YIELD_TO_CLIENTS_MS
             session.receive(message)
             append_count, now_ms = self._append_count(), self._clock.now_ms()
             pause_ms = 2 * (now_ms - began_ms) if now_ms < shared_until_ms else 0
@@ -298,7 +300,7 @@ class FollowerStreams:
     stream on first use.
     """
 
-    __slots__ = ("_followed", "_on", "_open_stream", "_streams")
+    __slots__ = ("_followed", "_is_on_catch_up", "_open_stream", "_streams")
 
     def __init__(self, open_stream: Callable[[int, bool], FollowerStream]) -> None:
         self._open_stream = open_stream
@@ -306,7 +308,7 @@ class FollowerStreams:
         """The streams, by (leader id, whether it is the catch-up stream)."""
         self._followed: dict[PartitionKey, tuple[int, int]] = {}
         """The (leader id, leader epoch) that each partition follows."""
-        self._on: dict[PartitionKey, bool] = {}
+        self._is_on_catch_up: dict[PartitionKey, bool] = {}
         """Whether each partition is on the catch-up stream."""
 
     def follow(self, partition: Partition) -> None:
@@ -321,7 +323,7 @@ class FollowerStreams:
             return
         self.unfollow(key)
         self._followed[key] = target
-        self._put(partition, leader_id, catch_up=False)
+        self._assign_to_stream(partition, leader_id, catch_up=False)
 
     def switch(self, partition: Partition) -> None:
         """Move a partition between the in-sync and catch-up streams, as its leader requests."""
@@ -329,12 +331,12 @@ class FollowerStreams:
         target = self._followed.get(key)
         if target is None:
             return
-        catching_up = self._on[key]
+        catching_up = self._is_on_catch_up[key]
         self._streams[target[0], catching_up].unfollow(key)
-        self._put(partition, target[0], catch_up=not catching_up)
+        self._assign_to_stream(partition, target[0], catch_up=not catching_up)
 
-    def _put(self, partition: Partition, leader_id: int, *, catch_up: bool) -> None:
-        self._on[partition.topic_id, partition.index] = catch_up
+    def _assign_to_stream(self, partition: Partition, leader_id: int, *, catch_up: bool) -> None:
+        self._is_on_catch_up[partition.topic_id, partition.index] = catch_up
         self._stream_to(leader_id, catch_up=catch_up).follow(partition)
 
     def _stream_to(self, leader_id: int, *, catch_up: bool) -> FollowerStream:
@@ -349,24 +351,24 @@ class FollowerStreams:
         partitions to follow, so that both brokers can see that the other responds."""
         self._stream_to(leader_id, catch_up=False).keep_open()
 
-    def take_silence(self, leader_id: int) -> bool:
+    def poll_silence(self, leader_id: int) -> bool:
         """Whether the in-sync stream to `leader_id` has received nothing since the last call."""
         stream = self._streams.get((leader_id, False))
-        return stream is not None and stream.take_silence()
+        return stream is not None and stream.poll_silence()
 
     def unfollow(self, key: PartitionKey) -> None:
         target = self._followed.pop(key, None)
         if target is not None:
-            self._streams[target[0], self._on.pop(key)].unfollow(key)
+            self._streams[target[0], self._is_on_catch_up.pop(key)].unfollow(key)
 
     def redial(self, leader_id: int) -> None:
         for (leader, _), stream in self._streams.items():
             if leader == leader_id:
                 stream.redial()
 
-    def leave_full(self) -> None:
+    def pause_full_partitions(self) -> None:
         for stream in self._streams.values():
-            stream.leave_full()
+            stream.pause_full_partitions()
 
     def note_disk_delay(self, partition: Partition) -> None:
         if (stream := self._stream_of(partition)) is not None:
@@ -379,4 +381,4 @@ class FollowerStreams:
     def _stream_of(self, partition: Partition) -> FollowerStream | None:
         key = (partition.topic_id, partition.index)
         target = self._followed.get(key)
-        return None if target is None else self._streams[target[0], self._on[key]]
+        return None if target is None else self._streams[target[0], self._is_on_catch_up[key]]

@@ -23,7 +23,7 @@ from ottla.core.health.steps import Step, command_step
 from ottla.core.text.units import bytes_text
 from storage.log.reclaiming import is_worth_rewriting
 from storage.segments.locating import locate
-from storage.vfs import NotCached, from_cache
+from storage.vfs import NotCached, run_from_page_cache
 
 if TYPE_CHECKING:
     from controller.metadata.state import ClusterState
@@ -42,59 +42,59 @@ _FOLDER_INODES: Final = 2  # the folder of a log, and its partition.metadata
 
 
 @dataclass(frozen=True, slots=True)
-class Amount:
+class DiskSpace:
     """An amount of disk space, in bytes and inodes."""
 
     size_bytes: int = 0
     inodes: int = 0
 
-    def __add__(self, other: Amount) -> Amount:
-        return Amount(self.size_bytes + other.size_bytes, self.inodes + other.inodes)
+    def __add__(self, other: DiskSpace) -> DiskSpace:
+        return DiskSpace(self.size_bytes + other.size_bytes, self.inodes + other.inodes)
 
-    def __sub__(self, other: Amount) -> Amount:
+    def __sub__(self, other: DiskSpace) -> DiskSpace:
         """Return what is still lacking once `other` is freed."""
-        return Amount(
+        return DiskSpace(
             max(0, self.size_bytes - other.size_bytes), max(0, self.inodes - other.inodes)
         )
 
-    def covers(self, lacking: Amount) -> bool:
+    def covers(self, lacking: DiskSpace) -> bool:
         return self.size_bytes >= lacking.size_bytes and self.inodes >= lacking.inodes
 
-    def fewest(self, offers: Mapping[T, Amount], count_max: int) -> list[T]:
+    def choose_fewest_covering(self, offers: Mapping[T, DiskSpace], count_max: int) -> list[T]:
         """Choose at most `count_max` keys of `offers` that together free this much space. Returns
         [] if they cannot."""
         lacking, remaining = self, dict(offers)
         chosen: list[T] = []
         while remaining and len(chosen) < count_max:
-            best = max(remaining, key=lambda key: lacking._share(remaining[key]))
+            best = max(remaining, key=lambda key: lacking._coverage(remaining[key]))
             chosen.append(best)
-            if (lacking := lacking - remaining.pop(best)) == Amount():
+            if (lacking := lacking - remaining.pop(best)) == DiskSpace():
                 return chosen
         return []
 
-    def _share(self, offer: Amount) -> tuple[float, float]:
+    def _coverage(self, offer: DiskSpace) -> tuple[float, float]:
         """Return a sort key: the share of this amount that `offer` covers, then its excess."""
         pairs = (offer.size_bytes, self.size_bytes), (offer.inodes, self.inodes)
         shares = [offered / lacking for offered, lacking in pairs if lacking]
         return sum(min(share, 1) for share in shares), sum(shares)
 
 
-def size_of(logs: Iterable[Log]) -> Amount:
+def size_of(logs: Iterable[Log]) -> DiskSpace:
     """Return the least disk space that removing these logs frees."""
-    total = Amount()
+    total = DiskSpace()
     for log in logs:
         sealed_inodes = (len(log.segment_list) - 1) * _SEGMENT_INODES
-        total += Amount(log.size_bytes, sealed_inodes + 1 + _FOLDER_INODES)
+        total += DiskSpace(log.size_bytes, sealed_inodes + 1 + _FOLDER_INODES)
     return total
 
 
-def unsaved_indexes(logs: Iterable[Log]) -> Amount:
+def unsaved_index_inodes(logs: Iterable[Log]) -> DiskSpace:
     """Return the inodes that the indexes of sealed segments will use as soon as any are free."""
     count = sum(segment.dirty and segment.sealed for log in logs for segment in log.segments)
-    return Amount(inodes=count * _INDEX_INODES)
+    return DiskSpace(inodes=count * _INDEX_INODES)
 
 
-def old_segments(logs: LogManager, log: Log) -> Iterator[tuple[int, Amount]]:
+def deletable_segments(logs: LogManager, log: Log) -> Iterator[tuple[int, DiskSpace]]:
     """Yield (end offset, what its deletion frees) for each deletable segment, oldest first.
 
     Only committed records that the archive does not need count.
@@ -104,12 +104,12 @@ def old_segments(logs: LogManager, log: Log) -> Iterator[tuple[int, Amount]]:
         if segment.next_offset <= end_offset:
             if segment.size:  # an empty segment replaces the active one
                 inodes = 0 if segment is log.active_segment else _SEGMENT_INODES
-                yield segment.next_offset, Amount(segment.size, inodes)
+                yield segment.next_offset, DiskSpace(segment.size, inodes)
             continue
         if segment.base_offset < end_offset and log.directory.free_space.full:
             position = _position_before(segment, end_offset)
             if is_worth_rewriting(position, segment.size, log.directory.free_space.free):
-                yield end_offset, Amount(position)
+                yield end_offset, DiskSpace(position)
         return
 
 
@@ -119,14 +119,18 @@ def _position_before(segment: Segment, offset: int) -> int:
     If the batch is not cached, the result is a cautious estimate.
     """
     try:
-        return from_cache(lambda: locate(segment, offset - 1))[0]
+        return run_from_page_cache(lambda: locate(segment, offset - 1))[0]
     except (NotCached, OSError, DecodeError):
         share = (segment.next_offset - offset) / (segment.next_offset - segment.base_offset)
         return int(segment.size * (1 - 2 * share))
 
 
 def deletion_steps(
-    logs: LogManager, replicas: Sequence[Log], state: ClusterState, lacking: Amount, margin: Amount
+    logs: LogManager,
+    replicas: Sequence[Log],
+    state: ClusterState,
+    lacking: DiskSpace,
+    margin: DiskSpace,
 ) -> list[Step]:
     """Return steps that free `lacking` by deleting records of `replicas`, or [] if none do.
 
@@ -138,17 +142,17 @@ def deletion_steps(
         if _may_lose_records(logs, log, state):
             topics.setdefault(log.topic, []).append(log)
     freeable = {
-        log: sum((amount for _, amount in old_segments(logs, log)), Amount())
+        log: sum((amount for _, amount in deletable_segments(logs, log)), DiskSpace())
         for topic_logs in topics.values()
         if topic_logs[0].config.deletes and _has_leaders(state, topic_logs[0])
         for log in topic_logs
     }
-    if chosen := lacking.fewest(freeable, PARTITIONS_MAX):
-        steps = _larger_segments(chosen, state) if lacking.inodes else []
+    if chosen := lacking.choose_fewest_covering(freeable, PARTITIONS_MAX):
+        steps = _larger_segment_steps(chosen, state) if lacking.inodes else []
         lacking += margin
         for log in chosen:
-            end_offset, lacking = _cut(logs, log, lacking)
-            steps.append(_delete_oldest(logs, log, end_offset))
+            end_offset, lacking = _find_deletion_offset(logs, log, lacking)
+            steps.append(_delete_oldest_step(logs, log, end_offset))
         return steps
     archived = {
         topic: topic_logs
@@ -156,22 +160,22 @@ def deletion_steps(
         if all(logs.hold(log).end_offset >= log.log_end_offset for log in topic_logs)
     }
     records = {
-        topic: sum((freeable[log] for log in topic_logs), Amount())
+        topic: sum((freeable[log] for log in topic_logs), DiskSpace())
         for topic, topic_logs in archived.items()
         if topic_logs[0] in freeable
     }
-    if names := lacking.fewest(records, TOPICS_MAX):
+    if names := lacking.choose_fewest_covering(records, TOPICS_MAX):
         emptied = [log for topic in names for log in archived[topic]]
-        steps = _larger_segments(emptied, state) if lacking.inodes else []
-        return steps + [_empty(archived[topic], state) for topic in names]
+        steps = _larger_segment_steps(emptied, state) if lacking.inodes else []
+        return steps + [_empty_topic_step(archived[topic], state) for topic in names]
     topic_sizes = {topic: size_of(topic_logs) for topic, topic_logs in archived.items()}
     return [
-        _empty(archived[topic], state)
+        _empty_topic_step(archived[topic], state)
         # A topic stays if emptying it frees as much. It then keeps the inodes of its folders.
         if not lacking.inodes
-        and records.get(topic, Amount()).size_bytes == topic_sizes[topic].size_bytes
-        else _delete(archived[topic], state, lacking)
-        for topic in lacking.fewest(topic_sizes, TOPICS_MAX)
+        and records.get(topic, DiskSpace()).size_bytes == topic_sizes[topic].size_bytes
+        else _delete_topic_step(archived[topic], state, lacking)
+        for topic in lacking.choose_fewest_covering(topic_sizes, TOPICS_MAX)
     ]
 
 
@@ -190,17 +194,17 @@ def _has_leaders(state: ClusterState, log: Log) -> bool:
     return all(partition.leader_id is not None for partition in partitions)
 
 
-def _cut(logs: LogManager, log: Log, lacking: Amount) -> tuple[int, Amount]:
+def _find_deletion_offset(logs: LogManager, log: Log, lacking: DiskSpace) -> tuple[int, DiskSpace]:
     """Return the lowest offset below which enough is deleted, and what is then still lacking."""
     end_offset = log.log_start_offset
-    for next_offset, amount in old_segments(logs, log):
+    for next_offset, amount in deletable_segments(logs, log):
         end_offset, lacking = max(end_offset, next_offset), lacking - amount
-        if lacking == Amount():
+        if lacking == DiskSpace():
             break
     return end_offset, lacking
 
 
-def _larger_segments(chosen: Sequence[Log], state: ClusterState) -> list[Step]:
+def _larger_segment_steps(chosen: Sequence[Log], state: ClusterState) -> list[Step]:
     """Return steps that keep topics with tiny segments from using up the inodes again."""
     steps = {}
     for log in chosen:
@@ -213,9 +217,11 @@ def _larger_segments(chosen: Sequence[Log], state: ClusterState) -> list[Step]:
     return [*steps.values()]
 
 
-def _delete_oldest(logs: LogManager, log: Log, end_offset: int) -> Step:
+def _delete_oldest_step(logs: LogManager, log: Log, end_offset: int) -> Step:
     size_bytes = sum(
-        amount.size_bytes for offset, amount in old_segments(logs, log) if offset <= end_offset
+        amount.size_bytes
+        for offset, amount in deletable_segments(logs, log)
+        if offset <= end_offset
     )
     count, total = end_offset - log.log_start_offset, log.log_end_offset - log.log_start_offset
     if count < total:
@@ -231,26 +237,26 @@ def _delete_oldest(logs: LogManager, log: Log, end_offset: int) -> Step:
     )
 
 
-def _empty(topic_logs: Sequence[Log], state: ClusterState) -> Step:
+def _empty_topic_step(topic_logs: Sequence[Log], state: ClusterState) -> Step:
     return command_step(
-        f"give up all records of the topic ({_topic_size(topic_logs, state)}) "
+        f"give up all records of the topic ({_topic_size_text(topic_logs, state)}) "
         "on all replicas with {}",
         *("topic", "delete-records", topic_logs[0].topic, "--before", "end"),
         loses_records=True,
     )
 
 
-def _delete(topic_logs: Sequence[Log], state: ClusterState, lacking: Amount) -> Step:
+def _delete_topic_step(topic_logs: Sequence[Log], state: ClusterState, lacking: DiskSpace) -> Step:
     # A broker erases the logs of deleted topics early only if it lacks bytes.
     options = ["--purge"] if lacking.inodes else []
     return command_step(
-        f"give up a whole topic with all its records ({_topic_size(topic_logs, state)}) with {{}}",
+        f"give up a whole topic with all its records ({_topic_size_text(topic_logs, state)}) with {{}}",
         *("topic", "delete", topic_logs[0].topic, *options),
         loses_records=True,
     )
 
 
-def _topic_size(topic_logs: Sequence[Log], state: ClusterState) -> str:
+def _topic_size_text(topic_logs: Sequence[Log], state: ClusterState) -> str:
     """Describe the size of a topic. Only its logs on this disk, `topic_logs`, are known."""
     text = bytes_text(size_of(topic_logs).size_bytes)
     if not topic_logs[0].config.compacts:  # compaction leaves gaps between the offsets

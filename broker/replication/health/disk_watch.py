@@ -19,7 +19,7 @@ from broker.replication.follower.follower_stream import FollowerStreams
 from broker.replication.logs.replica_logs import PartitionKey
 from broker.replication.partition import Partition
 from broker.replication.state.disk_delay import NO_DELAY, SAMPLE_MS, DelayHistory, DiskDelay
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.levels import Level
@@ -83,7 +83,7 @@ class DiskWatch:
             await self.sample()
 
     async def sample(self) -> None:
-        is_enabled = rules_of(self._metadata.state) >= Level.RESIGNATIONS
+        is_enabled = finalized_level(self._metadata.state) >= Level.RESIGNATIONS
         changed = set()
         for directory, (appends, syncs) in self._histories.items():
             was_slow = appends.is_slow or syncs.is_slow

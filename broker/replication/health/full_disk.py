@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
 from broker.replication.health.deletions import (
-    Amount,
+    DiskSpace,
+    deletable_segments,
     deletion_steps,
-    old_segments,
     size_of,
-    unsaved_indexes,
+    unsaved_index_inodes,
 )
 from broker.replication.health.disk_headroom import headroom_of, incoming_bytes
 from controller.partitions.cordons import cordoned_brokers
@@ -48,14 +48,16 @@ def space_problems(
 ) -> Iterator[Problem]:
     """Yield `disk_full` or `disk_low` if an online log directory has that problem."""
     headroom = headroom_of(logs, directory, state, broker_id)
-    below_limit = Amount(headroom.lacking_bytes, headroom.lacking_inodes)
+    below_limit = DiskSpace(headroom.lacking_bytes, headroom.lacking_inodes)
     if directory.free_space.full:
-        yield _Disk(logs, directory, state, broker_id).full(below_limit)
+        yield _DiskAdvisor(logs, directory, state, broker_id).full(below_limit)
     elif headroom.is_low:
-        yield _Disk(logs, directory, state, broker_id).low(headroom.describe(), below_limit)
+        yield _DiskAdvisor(logs, directory, state, broker_id).disk_low_problem(
+            headroom.describe(), below_limit
+        )
 
 
-class _Disk:
+class _DiskAdvisor:
     """Finds what uses the space of one log directory, and proposes steps that free it."""
 
     def __init__(
@@ -85,25 +87,29 @@ class _Disk:
         neighbours = [
             other for other in logs.directories if other.mount_point == directory.mount_point
         ]
-        self._deleted = Amount(sum(map(leftovers.deleted_bytes, neighbours)))
+        self._deleted_space = DiskSpace(sum(map(leftovers.deleted_bytes, neighbours)))
         """The deleted records whose files the broker has yet to remove."""
-        self._redundant: list[SetAsideFolder] = []
-        self._doubtful: list[SetAsideFolder] = []
+        self._redundant_folders: list[SetAsideFolder] = []
+        self._possibly_unique_folders: list[SetAsideFolder] = []
         """The folders that were set aside, and may be the only copy of their records."""
         folders = [folder for neighbour in neighbours for folder in leftovers.set_aside(neighbour)]
         for folder in sorted(folders, key=lambda folder: -folder.size_bytes):
-            (self._redundant if leftovers.is_redundant(folder) else self._doubtful).append(folder)
+            (
+                self._redundant_folders
+                if leftovers.is_redundant(folder)
+                else self._possibly_unique_folders
+            ).append(folder)
 
-    def low(self, what_is_left: str, lacking: Amount) -> Problem:
+    def disk_low_problem(self, what_is_left: str, lacking: DiskSpace) -> Problem:
         return Problem.with_steps(
             ProblemKind.DISK_LOW,
             f"the disk of log directory {self._directory.path} {what_is_left}"
-            f"{self._users(lacking)}",
+            f"{self._describe_usage(lacking)}",
             *self._first_steps(lacking, "before writes are refused"),
-            *self._without_loss(lacking),
+            *self._lossless_steps(lacking),
         )
 
-    def full(self, below_limit: Amount) -> Problem:
+    def full(self, below_limit: DiskSpace) -> Problem:
         """Return the problem of a full disk. Freeing `below_limit` would also end `disk_low`."""
         space, inodes = self._directory.free_space, self._directory.free_space.capacity.inodes
         lacking_inodes = 0 if inodes is None else max(0, RESUME_INODES - inodes.free)
@@ -123,44 +129,46 @@ class _Disk:
         if lacking_inodes:
             cause += " because its inodes are used up"
         # Space that copies or indexes fill again at once does not end the outage.
-        lacking = Amount(space.lacking_bytes, lacking_inodes)
+        lacking = DiskSpace(space.lacking_bytes, lacking_inodes)
         if lacking.size_bytes:
-            lacking += Amount(sum(self._incoming.values()))
+            lacking += DiskSpace(sum(self._incoming.values()))
         if lacking.inodes:
-            indexes = unsaved_indexes([*self._replicas, *self._copies])
+            indexes = unsaved_index_inodes([*self._replicas, *self._copies])
             lacking += indexes
-            below_limit += indexes + Amount(inodes=ballast.PIECES_MAX)
+            below_limit += indexes + DiskSpace(inodes=ballast.PIECES_MAX)
         return Problem.with_steps(
             ProblemKind.DISK_FULL,
-            cause + self._users(lacking),
+            cause + self._describe_usage(lacking),
             *self._first_steps(lacking, "(writes resume without a restart)"),
-            *self._without_loss(lacking),
-            *self._with_loss(lacking, below_limit - lacking),
+            *self._lossless_steps(lacking),
+            *self._lossy_steps(lacking, below_limit - lacking),
         )
 
     # The cause
 
-    def _users(self, lacking: Amount) -> str:
+    def _describe_usage(self, lacking: DiskSpace) -> str:
         """Return the clauses that name what uses the bytes or inodes."""
         text = ""
-        if lacking.inodes and (most_segments := self._ranked(lambda log: len(log.segment_list))):
+        if lacking.inodes and (
+            most_segments := self._top_topics(lambda log: len(log.segment_list))
+        ):
             shown = ", ".join(f"{topic} ({count:,})" for topic, count in most_segments)
             text += f", and the topics with the most segments are {shown}"
         if not lacking.size_bytes:
             return text
-        if largest := self._ranked(lambda log: log.size_bytes):
+        if largest := self._top_topics(lambda log: log.size_bytes):
             shown = ", ".join(f"{topic} ({bytes_text(size)})" for topic, size in largest)
             text += f", and its largest topics are {shown}"
         space, mount_point = self._directory.free_space, self._directory.mount_point
         stored_bytes = sum(
             log.size_bytes for log in self._logs.logs() if log.directory.mount_point == mount_point
         )
-        own_bytes = stored_bytes + self._deleted.size_bytes
-        if self._deleted.size_bytes:
-            text += f"; {bytes_text(self._deleted.size_bytes)} are deleted, and not yet freed"
+        own_bytes = stored_bytes + self._deleted_space.size_bytes
+        if self._deleted_space.size_bytes:
+            text += f"; {bytes_text(self._deleted_space.size_bytes)} are deleted, and not yet freed"
         for folders, remark in (
-            (self._redundant, "whose records its logs have too"),
-            (self._doubtful, "which may be the only copy of their records"),
+            (self._redundant_folders, "whose records its logs have too"),
+            (self._possibly_unique_folders, "which may be the only copy of their records"),
         ):
             if size_bytes := _size_of_folders(folders).size_bytes:
                 own_bytes += size_bytes
@@ -171,31 +179,31 @@ class _Disk:
         other_bytes = space.capacity.size_bytes - space.free - own_bytes
         if other_bytes > stored_bytes:
             text += f"; {bytes_text(other_bytes)} are not records of this broker"
-        if any(map(self._is_held, self._replicas)):
+        if any(map(self._awaits_archiving, self._replicas)):
             text += "; retention keeps what is not archived yet ('ottla backup status')"
         return text
 
-    def _ranked(self, measure: Callable[[Log], int]) -> list[tuple[str, int]]:
+    def _top_topics(self, measure: Callable[[Log], int]) -> list[tuple[str, int]]:
         totals: Counter[str] = Counter()
         for log in self._replicas:
             totals[log.topic] += measure(log)
         return (+totals).most_common(TOPICS_SHOWN_MAX)
 
-    def _is_held(self, log: Log) -> bool:
+    def _awaits_archiving(self, log: Log) -> bool:
         return self._logs.hold(log).end_offset < self._logs.high_watermark(log)
 
     # The steps
 
-    def _first_steps(self, lacking: Amount, ending: str) -> list[Step]:
-        enlarge = self._enlarge(lacking, ending)
-        if not self._deleted.covers(lacking):
+    def _first_steps(self, lacking: DiskSpace, ending: str) -> list[Step]:
+        enlarge = self._enlarge_step(lacking, ending)
+        if not self._deleted_space.covers(lacking):
             return [enlarge]
         text = "wait until the broker has freed the deleted records"
         if not self._directory.free_space.full:
             text += ", which it does at the latest when the disk is full"
         return [manual_step(Action.WAIT, text), enlarge.only_if("if the problem stays")]
 
-    def _enlarge(self, lacking: Amount, ending: str) -> Step:
+    def _enlarge_step(self, lacking: DiskSpace, ending: str) -> Step:
         files = "many other files" if lacking.inodes else "other files"
         return manual_step(
             Action.ENLARGE_DISK,
@@ -204,36 +212,40 @@ class _Disk:
             path=self._directory.path,
         )
 
-    def _without_loss(self, lacking: Amount) -> Iterator[Step]:
-        if (self._deleted + _size_of_folders(self._redundant)).covers(lacking):
-            yield from _alternative("otherwise", self._remove_redundant())
-        if self._moved.covers(lacking):
-            yield from _alternative("otherwise", self._cancel())
-        yield from _alternative("otherwise", self._leave_to_archive(lacking))
-        if self._can_drain() and (self._moved + size_of(self._replicas)).covers(lacking):
+    def _lossless_steps(self, lacking: DiskSpace) -> Iterator[Step]:
+        if (self._deleted_space + _size_of_folders(self._redundant_folders)).covers(lacking):
+            yield from _alternative("otherwise", self._remove_redundant_steps())
+        if self._incoming_move_space.covers(lacking):
+            yield from _alternative("otherwise", self._cancel_move_steps())
+        yield from _alternative("otherwise", self._shorten_local_retention_steps(lacking))
+        if self._can_drain() and (self._incoming_move_space + size_of(self._replicas)).covers(
+            lacking
+        ):
             yield command_step(
                 "move the replicas there with {}", "broker", "drain", self._broker_id
             ).only_if("if other brokers have space")
-        if self._doubtful and _size_of_folders(self._doubtful + self._redundant).covers(lacking):
+        if self._possibly_unique_folders and _size_of_folders(
+            self._possibly_unique_folders + self._redundant_folders
+        ).covers(lacking):
             yield manual_step(
                 Action.INVESTIGATE,
                 "copy the folders that were set aside to another disk, or examine them as 'Folders "
                 "that were set aside' in docs/operate/recovery.md describes",
                 node_ids=[self._broker_id],
-                path=self._doubtful[0].path,
+                path=self._possibly_unique_folders[0].path,
             ).only_if("otherwise")
 
-    def _with_loss(self, lacking: Amount, margin: Amount) -> Iterator[Step]:
-        lacking -= self._moved + size_of(self._abandoned) + self._deleted
-        redundant = _size_of_folders(self._redundant)
-        if lacking == Amount() or redundant.covers(lacking):
+    def _lossy_steps(self, lacking: DiskSpace, margin: DiskSpace) -> Iterator[Step]:
+        lacking -= self._incoming_move_space + size_of(self._abandoned) + self._deleted_space
+        redundant = _size_of_folders(self._redundant_folders)
+        if lacking == DiskSpace() or redundant.covers(lacking):
             return
         lacking -= redundant
         if steps := deletion_steps(self._logs, self._replicas, self._state, lacking, margin):
-            harmless = [*self._remove_redundant(), *self._cancel()]
+            harmless = [*self._remove_redundant_steps(), *self._cancel_move_steps()]
             yield from _alternative("as a last resort", [*harmless, *steps])
 
-    def _remove_redundant(self) -> list[Step]:
+    def _remove_redundant_steps(self) -> list[Step]:
         """Return steps that delete the largest redundant folders. The next report names others."""
         return [
             manual_step(
@@ -242,19 +254,19 @@ class _Disk:
                 node_ids=[self._broker_id],
                 path=folder.path,
             )
-            for folder in self._redundant[:FOLDERS_NAMED_MAX]
+            for folder in self._redundant_folders[:FOLDERS_NAMED_MAX]
         ]
 
     @property
-    def _moved(self) -> Amount:
+    def _incoming_move_space(self) -> DiskSpace:
         """The space that cancelling the moves to this disk saves, including bytes yet to arrive."""
         return self._size_of_copies(self._copies)
 
-    def _size_of_copies(self, copies: Sequence[Log]) -> Amount:
+    def _size_of_copies(self, copies: Sequence[Log]) -> DiskSpace:
         keys = ((log.topic_id, log.partition) for log in copies)
-        return size_of(copies) + Amount(sum(self._incoming.get(key, 0) for key in keys))
+        return size_of(copies) + DiskSpace(sum(self._incoming.get(key, 0) for key in keys))
 
-    def _cancel(self) -> list[Step]:
+    def _cancel_move_steps(self) -> list[Step]:
         """Return steps that cancel the largest moves to this disk. The next report names others.
 
         Each step names its partitions, so that the topic's moves to other disks continue.
@@ -272,22 +284,22 @@ class _Disk:
             steps.append(command_step(text, "reassign", "cancel", "--topic", topic, *options))
         return steps
 
-    def _leave_to_archive(self, lacking: Amount) -> list[Step]:
+    def _shorten_local_retention_steps(self, lacking: DiskSpace) -> list[Step]:
         """Return steps that remove the archived segments of tiered topics, if that is enough."""
-        archived: dict[str, Amount] = {}
+        archived: dict[str, DiskSpace] = {}
         for log in self._replicas:
             config, hold = log.config, self._logs.hold(log)
             if not config.is_tiered or config.is_copy_disabled or hold.tiered_start_offset is None:
                 continue
             if config.local_retention_ms is None or config.local_retention_ms > SHORT_RETENTION_MS:
-                for _, amount in old_segments(self._logs, log):
-                    archived[log.topic] = archived.get(log.topic, Amount()) + amount
+                for _, amount in deletable_segments(self._logs, log):
+                    archived[log.topic] = archived.get(log.topic, DiskSpace()) + amount
         return [
             command_step(
                 "keep only the archive's copy of old records with {}",
                 *("config", "set", f"local.retention.ms={SHORT_RETENTION_MS}", "--topic", topic),
             )
-            for topic in lacking.fewest(archived, TOPICS_NAMED_MAX)
+            for topic in lacking.choose_fewest_covering(archived, TOPICS_NAMED_MAX)
         ]
 
     def _can_drain(self) -> bool:
@@ -306,8 +318,10 @@ class _Disk:
         )
 
 
-def _size_of_folders(folders: Sequence[SetAsideFolder]) -> Amount:
-    return sum((Amount(folder.size_bytes, folder.file_count + 1) for folder in folders), Amount())
+def _size_of_folders(folders: Sequence[SetAsideFolder]) -> DiskSpace:
+    return sum(
+        (DiskSpace(folder.size_bytes, folder.file_count + 1) for folder in folders), DiskSpace()
+    )
 
 
 def _alternative(condition: str, steps: Sequence[Step]) -> list[Step]:

@@ -79,7 +79,8 @@ class MissingLogs:
         if key not in self.missing:
             if (
                 index >= topic.undeleted_partition_count
-                or self._node_id in info.without_directory  # the controller knows (SAFETY rule 21)
+                or self._node_id
+                in info.replicas_missing_directory  # the controller knows (SAFETY rule 21)
                 or not self._unused.is_missing(topic.name, index, topic.topic_id)
             ):
                 return True

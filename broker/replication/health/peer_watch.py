@@ -43,7 +43,7 @@ from broker.replication.logs.replica_logs import PartitionKey
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
 from controller import distance
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from ottla.core.addresses import Address
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
@@ -80,7 +80,7 @@ class PeerWatch:
         self._settings = settings
         self._silence_ms_max = settings.silence_ms_max
         self._is_opening = is_opening
-        self._counted_ms = 0
+        self._tick_clock_ms = 0
         """The clock for time-outs. It advances by TICK_MS per tick, even if the tick is late, so
         that a pause of this process does not make other brokers look silent."""
         self._broker_epochs: dict[int, int] = {}
@@ -101,7 +101,7 @@ class PeerWatch:
         """Start a grace period, because this broker has become the partition's leader. The
         followers get `silence_ms_max` to connect before silence can remove them from the ISR."""
         key = (partition.topic_id, partition.index)
-        self._new_leaderships[key] = self._counted_ms
+        self._new_leaderships[key] = self._tick_clock_ms
         self._new_leaderships.move_to_end(key)
         self._report_unreachable(partition)
 
@@ -109,7 +109,7 @@ class PeerWatch:
         """Report the live brokers from which this broker cannot replicate."""
         for peer in sorted(self._silent_leaders):
             broker = self._metadata.state.brokers.get(peer)
-            silent_ms = self._counted_ms - self._leader_heard_ms[peer]
+            silent_ms = self._tick_clock_ms - self._leader_heard_ms[peer]
             if broker is None or not broker.active or silent_ms <= self._silence_ms_max:
                 continue
             address = Address(broker.internal_host, broker.internal_port)
@@ -133,17 +133,17 @@ class PeerWatch:
 
     async def tick(self) -> None:
         """Update which brokers are silent, and pass that to the partitions led here."""
-        self._counted_ms += TICK_MS
+        self._tick_clock_ms += TICK_MS
         distant_ms = min(distance.silence_ms_min(), self._settings.replica_lag_ms_max // 2)
         self._silence_ms_max = max(self._settings.silence_ms_max, distant_ms)
         self._note_registrations()
         have_leaders_changed = self._watch_leaders()
         have_followers_changed = self._watch_followers()
-        due = self._take_settled_leaderships()
+        due = self._pop_expired_grace_periods()
         if have_leaders_changed or have_followers_changed:
             due = [*self._partitions]
         if due:
-            await for_each(due, self._report)
+            await for_each(due, self._notify_partition)
 
     def _note_registrations(self) -> None:
         before = self._broker_epochs
@@ -154,18 +154,18 @@ class PeerWatch:
         }
         for peer, broker_epoch in self._broker_epochs.items():
             if before.get(peer) != broker_epoch:
-                self._follower_heard_ms[peer] = self._leader_heard_ms[peer] = self._counted_ms
+                self._follower_heard_ms[peer] = self._leader_heard_ms[peer] = self._tick_clock_ms
 
     def _watch_leaders(self) -> bool:
         """Update the set of silent leaders, and return whether it has changed."""
-        now_ms, is_opening = self._counted_ms, self._is_opening()
+        now_ms, is_opening = self._tick_clock_ms, self._is_opening()
         silent = {peer for peer in self._silent_leaders if peer in self._metadata.state.brokers}
         for peer in self._broker_epochs:
             # Keep a stream even without partitions: to notice when a silent broker is back, and so
             # that leaders do not consider this broker silent while it opens its logs.
             if peer in self._silent_leaders or is_opening:
                 self._streams.keep_open(peer)
-            if not self._streams.take_silence(peer):
+            if not self._streams.poll_silence(peer):
                 self._leader_heard_ms[peer] = now_ms
                 silent.discard(peer)
             # Half the limit, so that this broker notices before the silent leader resigns.
@@ -176,13 +176,13 @@ class PeerWatch:
 
     def _watch_followers(self) -> bool:
         """Update the set of silent followers, and return whether it has changed."""
-        is_enabled = rules_of(self._metadata.state) >= Level.RESIGNATIONS
-        heard = self._service.take_heard()
+        is_enabled = finalized_level(self._metadata.state) >= Level.RESIGNATIONS
+        heard = self._service.pop_heard_followers()
         silent = set()
         for peer in self._broker_epochs:
             if peer in heard or not is_enabled:
-                self._follower_heard_ms[peer] = self._counted_ms
-            elif self._counted_ms - self._follower_heard_ms[peer] >= self._silence_ms_max:
+                self._follower_heard_ms[peer] = self._tick_clock_ms
+            elif self._tick_clock_ms - self._follower_heard_ms[peer] >= self._silence_ms_max:
                 silent.add(peer)
         before, self._silent_followers = self._silent_followers, frozenset(silent)
         for peer in sorted(silent - before):
@@ -195,11 +195,11 @@ class PeerWatch:
                 )
         return silent != before
 
-    def _take_settled_leaderships(self) -> list[PartitionKey]:
+    def _pop_expired_grace_periods(self) -> list[PartitionKey]:
         """Remove and return the partitions whose grace period (`on_leader`) has expired."""
         expired = []
         for key, began_ms in self._new_leaderships.items():
-            if self._counted_ms - began_ms <= self._silence_ms_max:
+            if self._tick_clock_ms - began_ms <= self._silence_ms_max:
                 break
             expired.append(key)
         for key in expired:
@@ -207,16 +207,16 @@ class PeerWatch:
         return expired
 
     def _report_unreachable(self, partition: Partition) -> None:
-        is_reported = rules_of(self._metadata.state) >= Level.SUCCESSORS
+        is_reported = finalized_level(self._metadata.state) >= Level.SUCCESSORS
         partition.machine.on_unreachable(self._silent_leaders, is_reported=is_reported)
 
-    def _report(self, key: PartitionKey) -> None:
+    def _notify_partition(self, key: PartitionKey) -> None:
         partition = self._partitions.get(key)
         if partition is None or not partition.is_leader:
             return
         self._report_unreachable(partition)
         if key not in self._new_leaderships:
             partition.machine.on_silent(self._silent_followers)
-            if rules_of(self._metadata.state) >= Level.SUCCESSORS:
+            if finalized_level(self._metadata.state) >= Level.SUCCESSORS:
                 partition.machine.on_silent_brokers(self._silent_followers)
         partition.tick()

@@ -59,7 +59,7 @@ class ReplicaHealth:
     def states(self) -> dict[PartitionKey, ReplicaState]:
         """Return the replicas that cannot serve, and why."""
         states = dict(self._replica_logs.failed)
-        if any(directory.offline or directory.is_unable for directory in self._directories):
+        if any(directory.offline or directory.is_full_or_stuck for directory in self._directories):
             for key, partition in self._partitions.items():
                 if key in states or partition.log is None:
                     continue
@@ -83,7 +83,7 @@ class ReplicaHealth:
             self._replica_logs.note_unusable(key, is_damaged=log.health.damaged)
             self._streams.unfollow(key)
             self._changed.set()
-        self._look_at_directories()
+        self._check_directories()
 
     def log_diverged(self, partition: Partition, state: LogState) -> None:
         """Take a replica offline because its log is damaged, or cannot be continued from the
@@ -98,10 +98,10 @@ class ReplicaHealth:
         self._replica_logs.note_damaged(key, state)
         self._changed.set()
 
-    def look(self, partitions: Iterable[Partition] | None = None) -> None:
+    def check_replicas(self, partitions: Iterable[Partition] | None = None) -> None:
         """React to log directories that have failed or filled up. Then check each replica in
         `partitions` (default: all), and take it offline if its log is damaged."""
-        self._look_at_directories()
+        self._check_directories()
         for partition in [*self._partitions.values()] if partitions is None else partitions:
             log = partition.log
             if (
@@ -112,7 +112,7 @@ class ReplicaHealth:
                 partition.go_offline()
                 self.log_failed(partition)
 
-    def _look_at_directories(self) -> None:
+    def _check_directories(self) -> None:
         for directory in self._directories:
             if directory.offline:
                 self._take_offline(directory)
@@ -120,13 +120,13 @@ class ReplicaHealth:
         mounted = [directory for directory in self._directories if not directory.is_unmounted]
         if mounted and all(directory.offline for directory in mounted):
             self._all_failed()
-        full = frozenset(d.path for d in self._directories if d.is_unable)
+        full = frozenset(d.path for d in self._directories if d.is_full_or_stuck)
         if full != self._full:
             has_become_full = not full <= self._full
             self._full = full
             self._changed.set()
             if has_become_full:
-                self._streams.leave_full()
+                self._streams.pause_full_partitions()
 
     def _take_offline(self, directory: LogDirectory) -> None:
         for key, partition in self._partitions.items():

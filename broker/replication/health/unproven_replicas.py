@@ -11,7 +11,7 @@ from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.control.requests import ReplicaState
 from broker.replication.logs.replica_logs import PartitionKey
 from broker.replication.partition import Partition
-from broker.replication.state.probation import Outcome, Probation
+from broker.replication.state.probation import Probation, ProbationOutcome
 from controller.metadata.state import PartitionMetadata
 
 logger = logging.getLogger(__name__)
@@ -68,12 +68,12 @@ class UnprovenReplicas:
                 for info in topic.partitions
                 if self._node_id in info.elr
             ]
-        self._unproven = [key for key in self._unproven if self._apply(key)]
+        self._unproven = [key for key in self._unproven if self._update_probation(key)]
         if self._resigning and not self._resigning.issubset(self._unproven):
             self._resigning.intersection_update(self._unproven)
             self._changed.set()
 
-    def _apply(self, key: PartitionKey) -> bool:
+    def _update_probation(self, key: PartitionKey) -> bool:
         """Start or end a replica's probation, according to the current metadata.
 
         Return whether the replica is still unproven: it is in the ELR, or leads as the only ISR
@@ -94,18 +94,22 @@ class UnprovenReplicas:
         return leads_alone or self._node_id in info.elr
 
     def _probation(self, replica: Partition, info: PartitionMetadata) -> Probation | None:
-        if replica.log is None or replica.log.directory.knows_log_ends:
+        if replica.log is None or replica.log.directory.can_detect_short_logs:
             return None  # recovery itself detects a shortened log
         probation = replica.serving.probation
         if probation is None or probation.leader_epoch != info.leader_epoch:
             now_ms = replica.host.clock.now_ms()
-            return Probation(info.leader_epoch, info.elr, now_ms, partial(self._decided, replica))
+            return Probation(
+                info.leader_epoch, info.elr, now_ms, partial(self._on_probation_decided, replica)
+            )
         probation.witnesses = info.elr
         return probation
 
-    def _decided(self, replica: Partition, outcome: Outcome, follower_id: int) -> None:
+    def _on_probation_decided(
+        self, replica: Partition, outcome: ProbationOutcome, follower_id: int
+    ) -> None:
         replica.consumer_view.wake_fetchers()
-        if outcome is Outcome.FAILED:
+        if outcome is ProbationOutcome.FAILED:
             logger.info(
                 "%s-%d: broker %d has records that this broker lacks: resigning as leader",
                 replica.topic,
@@ -114,7 +118,7 @@ class UnprovenReplicas:
             )
             self._resigning.add((replica.topic_id, replica.index))
             self._changed.set()
-        elif outcome is Outcome.DISPUTED:
+        elif outcome is ProbationOutcome.DISPUTED:
             logger.warning(
                 "%s-%d: this broker crashed, and broker %d has a longer log: the partition waits "
                 "for its other eligible replicas. Start their brokers, or unregister them to "

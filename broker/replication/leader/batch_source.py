@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 
 from broker.replication.feed import Batches
-from broker.replication.leader.cold_reads import CheckedRun, SliceReader, read_checked
+from broker.replication.leader.cold_reads import CheckedBatches, SliceReader, read_checked
 from broker.replication.leader.send_queue import SendQueue
 from broker.replication.leader.subscription import Subscription
 from broker.replication.stream import frames
@@ -14,7 +14,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.damage.log_damage import NotRepaired
 from storage.lookups import LOADS_MAX
 from storage.segments.slices import LogSlice
-from storage.vfs import NotCached, from_cache
+from storage.vfs import NotCached, run_from_page_cache
 
 COLD_READS_MAX = 4
 """The limit on concurrent disk reads per stream. Each reads up to one message's worth of data, or
@@ -56,10 +56,10 @@ class BatchSource:
         self._catch_up = catch_up
         self._partition_credit_bytes = partition_credit_bytes
         self._send = send
-        self._give_up = give_up
-        self._send_elsewhere = send_elsewhere
+        self._cancel_unreadable = give_up
+        self._switch_stream = send_elsewhere
         self._cold_reads = 0
-        self._at_damage: dict[Subscription, None] = {}
+        self._awaiting_repair: dict[Subscription, None] = {}
         """Subscriptions that wait for a repair of the leader's log. Each tick retries them."""
 
     def find(self, subscription: Subscription, available: int) -> Batches | None:
@@ -82,9 +82,9 @@ class BatchSource:
         try:
             return self._read_log(subscription, bytes_max)
         except NotRepaired as error:
-            self._met_damage(subscription, error)
+            self._on_damage(subscription, error)
         except ProtocolError as error:
-            self._give_up(subscription, error.code)
+            self._cancel_unreadable(subscription, error.code)
         return None
 
     def _read_log(self, subscription: Subscription, bytes_max: int) -> Batches | None:
@@ -93,14 +93,14 @@ class BatchSource:
             return read
         find = partial(subscription.find, bytes_max)
         try:
-            found = from_cache(find) if subscription.loads < LOADS_MAX else find()
+            found = run_from_page_cache(find) if subscription.loads < LOADS_MAX else find()
         except NotCached as missing:
             wanted = LogSlice(missing.file, missing.position, missing.size, 0, 0)
             self._read_cold(subscription, wanted, is_for_look_up=True)
             return None
         subscription.loads = 0
-        if subscription.belongs_elsewhere(found):
-            self._send_elsewhere(subscription)
+        if subscription.should_switch_stream(found):
+            self._switch_stream(subscription)
             return None
         if found is None or isinstance(found, tuple):
             return found
@@ -125,7 +125,7 @@ class BatchSource:
             self._queue.add(subscription, wakes=False)  # woken when another read ends
             return
 
-        def done(read: CheckedRun | OSError) -> None:
+        def done(read: CheckedBatches | OSError) -> None:
             self._cold_reads -= 1
             subscription.reading = False
             if not subscription.active:
@@ -140,19 +140,19 @@ class BatchSource:
                 try:
                     subscription.fail_reading(read)
                 except NotRepaired:
-                    self._at_damage[subscription] = None
+                    self._awaiting_repair[subscription] = None
                 except ProtocolError as error:
-                    self._give_up(subscription, error.code)
+                    self._cancel_unreadable(subscription, error.code)
             self._queue.wake_if_waiting()
 
         self._cold_reads += 1
         subscription.reading = True
         self._reader.read(found, done)
 
-    def _met_damage(self, subscription: Subscription, error: NotRepaired) -> None:
+    def _on_damage(self, subscription: Subscription, error: NotRepaired) -> None:
         position = subscription.position
         if (placeholder := subscription.skip_damage(error)) is None:
-            self._at_damage[subscription] = None
+            self._awaiting_repair[subscription] = None
         else:
             body = frames.DAMAGED_BODY.pack(position, *placeholder)
             self._send(frames.frame(frames.DAMAGED, subscription.number, body))
@@ -160,5 +160,5 @@ class BatchSource:
 
     def retry_damaged(self) -> None:
         """Queue the subscriptions that wait for a repair, so that they read the log again."""
-        while self._at_damage:
-            self._queue.add(self._at_damage.popitem()[0])
+        while self._awaiting_repair:
+            self._queue.add(self._awaiting_repair.popitem()[0])

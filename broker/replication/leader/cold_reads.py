@@ -20,23 +20,23 @@ if TYPE_CHECKING:
     from storage.segments.slices import LogSlice
 
 THREADS = 2
-FOLLOWING_BYTES = 2 * 1024 * 1024
+READ_AHEAD_BYTES = 2 * 1024 * 1024
 
 
-class CheckedRun(NamedTuple):
+class CheckedBatches(NamedTuple):
     """Whole batches that were read from the log and checked, and the offset after them."""
 
     batches: list[Buffer]
     next_offset: int
 
 
-Done = Callable[[CheckedRun | OSError], None]
+ReadCallback = Callable[[CheckedBatches | OSError], None]
 
 
-def read_checked(found: LogSlice) -> CheckedRun:
+def read_checked(found: LogSlice) -> CheckedBatches:
     """Read the batches of a slice and check them. Raises DamagedBatch or OSError."""
     data, next_offset = found.read_with_end()
-    return CheckedRun([data], next_offset)
+    return CheckedBatches([data], next_offset)
 
 
 class SliceReader(Protocol):
@@ -44,7 +44,7 @@ class SliceReader(Protocol):
 
     def is_cached(self, found: LogSlice) -> bool: ...
 
-    def read(self, found: LogSlice, done: Done) -> None:
+    def read(self, found: LogSlice, done: ReadCallback) -> None:
         """Read in the background, then call `done` on the loop with the bytes or the error."""
         ...
 
@@ -64,7 +64,7 @@ class ColdReads:
         except OSError:
             return False  # `read` will report the error
 
-    def read(self, found: LogSlice, done: Done) -> None:
+    def read(self, found: LogSlice, done: ReadCallback) -> None:
         """Read in a thread. After `close` this does nothing, since the streams are ending."""
         if self._closed:
             return
@@ -76,11 +76,11 @@ class ColdReads:
         self._executor.shutdown(wait=False, cancel_futures=True)
 
 
-def _read(found: LogSlice) -> CheckedRun | OSError:
+def _read(found: LogSlice) -> CheckedBatches | OSError:
     try:
         run = read_checked(found)
     except OSError as error:
         return error
     with contextlib.suppress(OSError):  # the file may be closed by now
-        read_ahead(found.fileno(), found.position + found.size, FOLLOWING_BYTES)
+        read_ahead(found.fileno(), found.position + found.size, READ_AHEAD_BYTES)
     return run

@@ -24,7 +24,7 @@ RUN_BYTES_MIN: Final = 16 * 1024
 """Fewer bytes are cheaper to append batch by batch than as a run."""
 
 
-def append_copied(partition: Partition, batches: bytearray, record_count: int) -> None:
+def append_mirrored(partition: Partition, batches: bytearray, record_count: int) -> None:
     """Append mirrored batches. They must carry this leader's epoch and start at its log end.
 
     The caller has checked their CRCs and their order, and must not change `batches` afterwards.
@@ -39,17 +39,17 @@ def append_copied(partition: Partition, batches: bytearray, record_count: int) -
         log.append_as_follower(view, is_checked=is_run)
     except ProtocolError as error:
         log.begin_epoch(partition.leader_epoch, log.log_end_offset)  # appends drop an empty epoch
-        partition.written()  # the disk may have accepted the first batches
+        partition.on_written()  # the disk may have accepted the first batches
         partition.note_failure(error)
         raise
     partition.traffic.bytes_in += len(view)
     partition.traffic.records_in += record_count
-    partition.feed.appended(base_offset, log.log_end_offset, view)
+    partition.feed.on_appended(base_offset, log.log_end_offset, view)
     partition.feed.recent.clear()  # a copied marker may abort records that predate mirroring
     if partition.flush_due:
         partition.request_flush()
     if not log.directory.writer.is_running:
-        partition.written()
+        partition.on_written()
 
 
 def begin_at(partition: Partition, offset: int) -> None:
@@ -72,7 +72,7 @@ def begin_at(partition: Partition, offset: int) -> None:
         raise
     log.begin_epoch(partition.leader_epoch, offset)
     partition.feed.cancel_all(ErrorCode.OFFSET_OUT_OF_RANGE)
-    partition.run(partition.machine.on_begun_at(offset, partition.host.clock.now_ms()))
+    partition.run(partition.machine.on_log_started_at(offset, partition.host.clock.now_ms()))
     partition.host.save_log_start(partition)
 
 
@@ -92,5 +92,5 @@ def abort_open_transactions(partition: Partition) -> int:
         patch_offset_and_epoch(marker, 0, base_offset=offset, leader_epoch=partition.leader_epoch)
         markers += marker
     if markers:
-        append_copied(partition, markers, len(opened))
+        append_mirrored(partition, markers, len(opened))
     return len(opened)

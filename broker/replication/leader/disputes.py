@@ -28,7 +28,7 @@ def check_may_overrule(leader: Partition, follower_id: int, offset: int) -> None
     """
     serving = leader.serving
     if serving.has_unchecked_tail and offset < serving.opened_end_offset and len(leader.isr) == 1:
-        serving.disputing = leader.leader_epoch, follower_id
+        serving.disputing_follower = leader.leader_epoch, follower_id
         raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, "the leader's tail is unchecked too")
 
 
@@ -37,7 +37,7 @@ def dispute_problems(replicas: Iterable[Partition], state: ClusterState) -> Iter
     followers = {
         replica: disputing[1]
         for replica in replicas
-        if (disputing := replica.serving.disputing) is not None
+        if (disputing := replica.serving.disputing_follower) is not None
         and disputing[0] == replica.leader_epoch
         and len(replica.isr) == 1
     }

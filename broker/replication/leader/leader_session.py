@@ -11,9 +11,9 @@ import logging
 from collections.abc import Callable
 from functools import partial
 
-from broker.replication.compaction import LeaderLog, Report
+from broker.replication.compaction import CompactionReport, LeaderCompactionState
 from broker.replication.leader.batch_source import BatchSource
-from broker.replication.leader.cold_reads import CheckedRun, SliceReader
+from broker.replication.leader.cold_reads import CheckedBatches, SliceReader
 from broker.replication.leader.send_queue import SendQueue
 from broker.replication.leader.subscription import Subscription
 from broker.replication.partition import Partition
@@ -27,10 +27,10 @@ from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.lookups import LOADS_MAX
-from storage.manifest.deletions import Limits
+from storage.manifest.deletions import DeletionLimits
 from storage.segments.blocks import checksum
 from storage.segments.slices import LogSlice
-from storage.vfs import NotCached, from_cache
+from storage.vfs import NotCached, run_from_page_cache
 
 logger = logging.getLogger(__name__)
 
@@ -97,7 +97,7 @@ class LeaderSession:
         self._next_number = 1
         self._parts: list[Buffer] = []
         """The frames of the next message, in order."""
-        self._untold: dict[Subscription, None] = {}
+        self._with_unsent_state: dict[Subscription, None] = {}
         """Subscriptions whose high watermark or `deleted_below` moved since the last frame."""
         self._is_state_due = False
         self._queue = SendQueue(
@@ -116,10 +116,10 @@ class LeaderSession:
             catch_up=catch_up,
             partition_credit_bytes=partition_credit_bytes,
             send=self._send,
-            give_up=self._give_up,
-            send_elsewhere=self._send_elsewhere,
+            give_up=self._cancel_unreadable,
+            send_elsewhere=self._switch_stream,
         )
-        self.appended = self._queue.appended
+        self.on_appended = self._queue.on_appended
         self._now_ms = self._last_message_ms = clock.now_ms()
         """The time, which is read once for each message, and when the last message was sent."""
 
@@ -133,7 +133,7 @@ class LeaderSession:
         self._now_ms = self._clock.now_ms()
         for kind, number, body in frames.iter_frames(message):
             if kind == frames.ACKNOWLEDGE:
-                self._acknowledged(number, frames.acknowledged_offset(body))
+                self._on_acknowledged(number, frames.decode_acknowledged_offset(body))
             elif kind == frames.SUBSCRIBE:
                 self._subscribe(number, frames.decode_subscribe(body))
             elif number in self._subscriptions:  # otherwise the frame is late
@@ -145,7 +145,7 @@ class LeaderSession:
         """Count a part of a message as a sign of life from the follower."""
         self.receive(b"")
 
-    def _acknowledged(self, number: int, end_offset: int) -> None:
+    def _on_acknowledged(self, number: int, end_offset: int) -> None:
         if (subscription := self._subscriptions.get(number)) is None:
             return  # a late acknowledgement of an ended subscription
         if end_offset > subscription.position:
@@ -153,9 +153,11 @@ class LeaderSession:
                 f"broker {self.follower_id} acknowledges {end_offset}; "
                 f"it was sent up to {subscription.position}"
             )
-        self._queue.acknowledged(subscription, end_offset, self._now_ms)
+        self._queue.on_acknowledged(subscription, end_offset, self._now_ms)
         machine = subscription.partition.machine
-        if subscription.position < machine.log_end_offset and not self._queue.defers(subscription):
+        if subscription.position < machine.log_end_offset and not self._queue.maybe_defer(
+            subscription
+        ):
             self._queue.add(subscription)
         # If a follower could join the ISR on the catch-up stream, acks=all would wait for a stream
         # that carries backlogs and throttled data.
@@ -170,19 +172,19 @@ class LeaderSession:
                 self.drop(subscription)
                 subscription.end()
             case frames.CANNOT_APPEND:
-                self._cannot_append(subscription, *frames.CODE_BODY.unpack(body))
+                self._on_cannot_append(subscription, *frames.CODE_BODY.unpack(body))
             case frames.LOG_START:
                 subscription.log_start_saved(*frames.OFFSET_BODY.unpack(body))
             case frames.COMPACTED:
-                report = Report(*frames.COMPACTED_BODY.unpack(body))
+                report = CompactionReport(*frames.COMPACTED_BODY.unpack(body))
                 subscription.partition.compaction.on_report(self.follower_id, report)
                 subscription.partition.check_soon()
             case frames.DISK_DELAY:
-                subscription.disk_reported(DiskDelay(*frames.DELAY_BODY.unpack(body)))
+                subscription.on_disk_delay_report(DiskDelay(*frames.DELAY_BODY.unpack(body)))
                 self._queue.regroup(subscription)
             case frames.READERS:
                 (subscription.has_readers,) = frames.READERS_BODY.unpack(body)
-                self.mark_state(subscription)
+                self.mark_state_changed(subscription)
 
     def _subscribe(self, request: int, subscribe: Subscribe, loads: int = 0) -> None:
         """Respond to a SUBSCRIBE request, which has already waited for `loads` disk reads."""
@@ -199,7 +201,7 @@ class LeaderSession:
             differs = False
             if subscribe.last_batch is not None and (log := subscription.partition.log) is not None:
                 compare = partial(has_other_batch, log, subscribe)
-                differs = from_cache(compare) if loads < LOADS_MAX else compare()
+                differs = run_from_page_cache(compare) if loads < LOADS_MAX else compare()
             verdict = subscription.admit(subscribe, request, has_other_batch=differs)
         except NotCached as missing:
             self._subscribe_after_load(request, subscribe, loads, missing)
@@ -215,7 +217,7 @@ class LeaderSession:
                 body = frames.OFFSET_BODY.pack(verdict.log_start_offset)
                 self._send(frames.frame(frames.RESET, request, body))
             case Matched():
-                self._admitted(request, subscribe, subscription)
+                self._start_subscription(request, subscribe, subscription)
 
     def _subscribe_after_load(
         self, request: int, subscribe: Subscribe, loads: int, missing: NotCached
@@ -226,7 +228,7 @@ class LeaderSession:
             self._refuse(request, ErrorCode.REQUEST_TIMED_OUT)
             return
 
-        def done(_: CheckedRun | OSError) -> None:
+        def done(_: CheckedBatches | OSError) -> None:
             self._cold_requests -= 1
             if not self.closed:
                 self._subscribe(request, subscribe, loads + 1)
@@ -237,7 +239,9 @@ class LeaderSession:
     def _refuse(self, request: int, code: ErrorCode) -> None:
         self._send(frames.frame(frames.REFUSED, request, frames.CODE_BODY.pack(code)))
 
-    def _admitted(self, request: int, subscribe: Subscribe, subscription: Subscription) -> None:
+    def _start_subscription(
+        self, request: int, subscribe: Subscribe, subscription: Subscription
+    ) -> None:
         number = subscription.number
         self._next_number += 1
         partition = subscription.partition
@@ -251,17 +255,17 @@ class LeaderSession:
             number,
             partition.high_watermark,
             partition.deleted_below,
-            *(described or LeaderLog()),
+            *(described or LeaderCompactionState()),
             0 if self.follower_id in partition.isr else partition.usable_log.size_bytes,
             level=partition.host.level,
         )
         self._send(frames.frame(frames.SUBSCRIBED, request, body))
-        if partition.machine.is_out_as_full(self.follower_id):
+        if partition.machine.is_excluded_for_full_disk(self.follower_id):
             # SUBSCRIBED has the offsets that the follower needs to free disk space. Cancel at once,
             # so that the high watermark does not wait for this follower.
             code = frames.CODE_BODY.pack(ErrorCode.KAFKA_STORAGE_ERROR)
             self._send(frames.frame(frames.CANCELLED, number, code))
-            subscription.reported_full(subscribe.log_start_offset)
+            subscription.on_follower_disk_full(subscribe.log_start_offset)
             return
         self._subscriptions[number] = subscription
         self._queue.regroup(subscription)
@@ -269,7 +273,7 @@ class LeaderSession:
         subscription.log_start_saved(subscribe.log_start_offset)
         self._queue.add(subscription)
 
-    def _cannot_append(self, subscription: Subscription, code: int) -> None:
+    def _on_cannot_append(self, subscription: Subscription, code: int) -> None:
         partition = subscription.partition
         logger.warning(
             "broker %d cannot append to %s-%d (error %d)",
@@ -283,15 +287,15 @@ class LeaderSession:
 
     # ---- from the partitions
 
-    def mark_state(self, subscription: Subscription) -> None:
+    def mark_state_changed(self, subscription: Subscription) -> None:
         """Note that the high watermark or `deleted_below` has changed. The follower receives both
         with the next DATA frame or the next `on_tick`, or at once if consumers read there."""
-        self._untold[subscription] = None
+        self._with_unsent_state[subscription] = None
         if subscription.has_readers:
             self._is_state_due = True
             self._wake()
 
-    def send_limits(self, subscription: Subscription, limits: Limits) -> None:
+    def send_limits(self, subscription: Subscription, limits: DeletionLimits) -> None:
         if limits != subscription.limits:
             subscription.limits = limits
             body = frames.LIMITS_BODY.pack(*limits)
@@ -303,17 +307,17 @@ class LeaderSession:
         body = frames.CODE_BODY.pack(code)
         self._send(frames.frame(frames.CANCELLED, subscription.number, body))
 
-    def _give_up(self, subscription: Subscription, code: ErrorCode) -> None:
+    def _cancel_unreadable(self, subscription: Subscription, code: ErrorCode) -> None:
         """Cancel a subscription after a failed log read. The follower will subscribe again."""
         if subscription.active:
             subscription.end()
             self.cancel(subscription, code)
 
-    def _send_elsewhere(self, subscription: Subscription) -> None:
+    def _switch_stream(self, subscription: Subscription) -> None:
         """Make the follower subscribe again on its other stream (in-sync or catch-up)."""
         subscription.end()
         if self.catch_up:
-            subscription.note_arrived()
+            subscription.note_caught_up()
         self.drop(subscription)
         self._send(frames.frame(frames.OTHER_STREAM, subscription.number))
 
@@ -325,7 +329,7 @@ class LeaderSession:
         subscription.active = False
         subscription.read = None
         self._queue.forget(subscription)
-        self._untold.pop(subscription, None)
+        self._with_unsent_state.pop(subscription, None)
         self._queue.wake_if_waiting()
 
     # ---- to the follower
@@ -335,20 +339,20 @@ class LeaderSession:
         self._now_ms = self._clock.now_ms()
         self._queue.fill_message(self._message_bytes, self._now_ms)
         if self._is_state_due:
-            self._add_states()
+            self._add_state_frames()
         if not self._parts:
             return None
         self._last_message_ms = self._now_ms
         parts, self._parts = self._parts, []
         return parts
 
-    def _add_states(self) -> None:
+    def _add_state_frames(self) -> None:
         self._is_state_due = False
-        for subscription in self._untold:
+        for subscription in self._with_unsent_state:
             partition = subscription.partition
             offsets = partition.machine.high_watermark, partition.usable_log.deleted_below
             self._parts.append(frames.state(subscription.number, *offsets))
-        self._untold.clear()
+        self._with_unsent_state.clear()
 
     def _add_data(self, subscription: Subscription, available: int) -> int:
         """Add a DATA frame to the message if flow control allows, and return the size of its
@@ -359,34 +363,36 @@ class LeaderSession:
         size = sum(map(len, batches))
         partition = subscription.partition
         offsets = partition.machine.high_watermark, partition.usable_log.deleted_below
-        fields = self._checksum_field(subscription, found) if isinstance(found, CheckedRun) else b""
-        header = frames.data_header(
+        fields = (
+            self._checksum_field(subscription, found) if isinstance(found, CheckedBatches) else b""
+        )
+        header = frames.encode_data_header(
             subscription.number, subscription.position, *offsets, size, fields
         )
         self._parts += (header, *batches)
         subscription.position = next_offset
-        self._queue.sent(subscription, size, self._now_ms)
+        self._queue.on_sent(subscription, size, self._now_ms)
         partition.traffic.replication_bytes_out += size
-        self._untold.pop(subscription, None)
-        partition.feed.sent()
+        self._with_unsent_state.pop(subscription, None)
+        partition.feed.on_sent()
         if next_offset < partition.machine.log_end_offset or self.catch_up:
-            self._go_on(subscription)
+            self._requeue(subscription)
         return size
 
     @staticmethod
-    def _checksum_field(subscription: Subscription, run: CheckedRun) -> bytes:
+    def _checksum_field(subscription: Subscription, run: CheckedBatches) -> bytes:
         (batches,) = run.batches
         level = subscription.partition.host.level
         return frames.DATA_FIELDS.pack(True, checksum(batches), level=level)
 
-    def _go_on(self, subscription: Subscription) -> None:
-        subscription.gather_until_ms = 0  # a follower that lags has nothing to wait for
+    def _requeue(self, subscription: Subscription) -> None:
+        subscription.linger_until_ms = 0  # a follower that lags has nothing to wait for
         if subscription.throttled:
-            self._go_on_throttled(subscription)
+            self._requeue_throttled(subscription)
         else:
             self._queue.add(subscription)
 
-    def _go_on_throttled(self, subscription: Subscription) -> None:
+    def _requeue_throttled(self, subscription: Subscription) -> None:
         """After a send to a throttled follower, move the partition to the in-sync stream if the
         follower has nearly caught up. Otherwise queue the partition for its next send.
 
@@ -394,19 +400,19 @@ class LeaderSession:
         this send, because the next send may first have to wait for the throttle.
         """
         try:
-            arrived = subscription.has_arrived()
+            arrived = subscription.has_caught_up()
         except ProtocolError as error:
-            self._give_up(subscription, error.code)
+            self._cancel_unreadable(subscription, error.code)
             return
         if arrived:
-            self._send_elsewhere(subscription)
+            self._switch_stream(subscription)
         else:
             self._queue.add(subscription)
 
     def on_tick(self, now_ms: int) -> None:
         """Send changed high watermarks and deletions, or a heartbeat if idle."""
         self._source.retry_damaged()
-        if self._untold:
+        if self._with_unsent_state:
             self._is_state_due = True
             self._wake()
         elif not self._parts and now_ms - self._last_message_ms >= self._keepalive_ms:

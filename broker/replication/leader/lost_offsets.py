@@ -11,7 +11,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
-from broker.replication.leader.copied_batches import append_copied
+from broker.replication.leader.copied_batches import append_mirrored
 from ottla.core.errors import ProtocolError
 from storage.segments.placeholders import given_up
 
@@ -46,7 +46,7 @@ def skip_lost_offsets(
         end_offset = min(base_offset + BATCH_OFFSETS_MAX, resume_offset)
         batches += given_up(base_offset, end_offset, partition.leader_epoch)
     try:
-        append_copied(partition, batches, record_count=0)
+        append_mirrored(partition, batches, record_count=0)
     except ProtocolError as error:
         logger.error("%s cannot skip the offsets of its lost records: %s", log.name, error)
     else:

@@ -45,7 +45,7 @@ def check_deletion(partition: Partition, offset: int) -> int:
     return offset
 
 
-def needs_floor(partition: Partition) -> bool:
+def needs_start_offset_in_metadata(partition: Partition) -> bool:
     """Whether the new log start offset must be stored in the cluster metadata before records are
     deleted. The stored offset is called the *floor*.
 

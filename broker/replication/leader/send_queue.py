@@ -11,30 +11,30 @@ from collections.abc import Callable
 from itertools import takewhile
 from typing import Final, TypeAlias
 
-from broker.replication.leader.subscription import Group, InFlight, Subscription
+from broker.replication.leader.subscription import InFlight, SendGroup, Subscription
 from broker.replication.throttle import NOT_THROTTLED, UNLIMITED, Throttle
 from ottla.core import checked
 from ottla.core.clock import Clock
 
-GATHER_BYTES: Final = 128 * 1024
+LINGER_BYTES: Final = 128 * 1024
 """A stream stops holding data back for batching once it has this many unsent bytes."""
-UNAWAITED_BYTES: Final = 512 * 1024
+UNAWAITED_LINGER_BYTES: Final = 512 * 1024
 """If no acks=all producer waits for a partition, its data can be held back beyond LINGER_BYTES,
-until the partition has this many unsent bytes (`SendQueue.defers`)."""
-LATE_MS: Final = 3
+until the partition has this many unsent bytes (`SendQueue.maybe_defer`)."""
+LATE_ACK_MS: Final = 3
 """An acknowledgement is *late* if it takes this much longer than the stream's shortest round trip.
 That indicates a busy broker."""
-QUIET_BYTES: Final = 8 * 1024
+LATE_ACK_BYTES_MIN: Final = 8 * 1024
 """An acknowledgement that covers fewer bytes than this never counts as late (LATE_ACK_MS). A late
 one makes the leader hold new data back, which would delay low-traffic partitions."""
-ARRIVAL_MS_MAX: Final = 20
+LINGER_MS_MAX: Final = 20
 """Roughly the longest time for which the leader holds new data back for batching, while it waits
 for the follower to acknowledge the previous message."""
 ROUND_TRIP_MS_MAX: Final = 1_000
-LARGE_BYTES: Final = 128 * 1024
+LARGE_FRAME_BYTES: Final = 128 * 1024
 """A frame of at least this size is *large*. Partitions with large frames send after the others."""
-SHARED_MS: Final = 1_000
-SHARED_BYTES_PER_MS: Final = 256 * 1024
+LARGE_FRAME_LIMIT_MS: Final = 1_000
+LARGE_FRAME_BYTES_PER_MS: Final = 256 * 1024
 """Limits large frames, so that small frames do not queue behind them.
 
 A large frame is sent only while the stream's unacknowledged bytes are below this value times the
@@ -104,11 +104,11 @@ class SendQueue:
         self._catch_up = catch_up
         self._throttle = throttle
         self._in_flight = InFlight()
-        self._internal = Group(self._in_flight)
-        self._others = Group(self._in_flight)
-        self._large = Group(self._in_flight)
-        self._slow = Group(InFlight())
-        self._throttled = Group(InFlight())
+        self._internal = SendGroup(self._in_flight)
+        self._others = SendGroup(self._in_flight)
+        self._large = SendGroup(self._in_flight)
+        self._slow = SendGroup(InFlight())
+        self._throttled = SendGroup(InFlight())
         self._small_groups = (self._internal, self._others, self._slow)
         self._deferred: dict[Subscription, None] = {}
         """Subscriptions whose data is held back for batching, longest-waiting first."""
@@ -118,7 +118,7 @@ class SendQueue:
         self._awaited: Subscription | None = None
         """New data lingers until the follower has acknowledged this subscription's data."""
         self._sent_ms = 0
-        self._shared_until_ms = 0
+        self._large_limited_until_ms = 0
         self._round_trip_ms = ROUND_TRIP_MS_MAX
 
     # ---- groups
@@ -138,7 +138,7 @@ class SendQueue:
             del before[subscription]
             group[subscription] = None
 
-    def _group_of(self, subscription: Subscription) -> Group:
+    def _group_of(self, subscription: Subscription) -> SendGroup:
         if subscription.throttled:
             return self._throttled
         if subscription.slow:
@@ -171,19 +171,19 @@ class SendQueue:
         if wakes:
             self._wake()
 
-    def appended(self, subscription: Subscription, size: int) -> None:
+    def on_appended(self, subscription: Subscription, size: int) -> None:
         """Note that the leader has written `size` more bytes of the subscription's partition."""
         self._gathered_bytes += size
         subscription.gathered_bytes += size
-        if self._gathered_bytes >= GATHER_BYTES:
-            if size >= LARGE_BYTES and subscription not in subscription.group:
+        if self._gathered_bytes >= LINGER_BYTES:
+            if size >= LARGE_FRAME_BYTES and subscription not in subscription.group:
                 self._set_large(subscription, True)
             if any(self._small_groups):
                 self._wake()
-        if not (subscription.gather_until_ms and self.defers(subscription)):
+        if not (subscription.linger_until_ms and self.maybe_defer(subscription)):
             self.add(subscription)
 
-    def defers(self, subscription: Subscription) -> bool:
+    def maybe_defer(self, subscription: Subscription) -> bool:
         """Hold a subscription's data back to send more in one frame, or return False.
 
         Data is held only if no acks=all producer waits for it, and less than UNAWAITED_LINGER_BYTES
@@ -197,8 +197,8 @@ class SendQueue:
         if (
             subscription.partition.feed.awaited_end_offset > subscription.position
             or subscription in subscription.group
-            or subscription.gathered_bytes >= UNAWAITED_BYTES
-            or self._clock.now_ms() >= subscription.gather_until_ms
+            or subscription.gathered_bytes >= UNAWAITED_LINGER_BYTES
+            or self._clock.now_ms() >= subscription.linger_until_ms
         ):
             return False
         self._deferred[subscription] = None
@@ -222,35 +222,35 @@ class SendQueue:
     def fill_message(self, bytes_max: int, now_ms: int) -> None:
         """Let the queued subscriptions send. The total can exceed `bytes_max` by one batch."""
         if self._deferred:
-            self._end_waits(now_ms)
+            self._release_deferred(now_ms)
         size = 0
-        if not (self._awaited and self._awaited.in_flight_bytes and self._lingers(now_ms)):
+        if not (self._awaited and self._awaited.in_flight_bytes and self._should_linger(now_ms)):
             for group in filter(None, self._small_groups):
-                size += self._take_turns(group, self._credit_bytes, bytes_max - size)
+                size += self._send_round_robin(group, self._credit_bytes, bytes_max - size)
         if any(self.waiting):
-            self._fill_rest(size, bytes_max, now_ms)
+            self._fill_large_and_throttled(size, bytes_max, now_ms)
         elif size:
             self._gathered_bytes = 0
 
-    def _end_waits(self, now_ms: int) -> None:
+    def _release_deferred(self, now_ms: int) -> None:
         for due in [
-            *takewhile(lambda subscription: subscription.gather_until_ms <= now_ms, self._deferred)
+            *takewhile(lambda subscription: subscription.linger_until_ms <= now_ms, self._deferred)
         ]:
             del self._deferred[due]
             self.add(due, wakes=False)
         if self._deferred:
             self._wake_later()
 
-    def _lingers(self, now_ms: int) -> bool:
+    def _should_linger(self, now_ms: int) -> bool:
         """Whether small batches go on waiting for the acknowledgement of the last message."""
-        is_due = self._gathered_bytes >= GATHER_BYTES or now_ms - self._sent_ms >= ARRIVAL_MS_MAX
+        is_due = self._gathered_bytes >= LINGER_BYTES or now_ms - self._sent_ms >= LINGER_MS_MAX
         if is_due or self._catch_up:
             return False
         if any(self._small_groups):
             self._wake_later()
         return True
 
-    def _take_turns(self, group: Group, credit_bytes: int, bytes_max: int) -> int:
+    def _send_round_robin(self, group: SendGroup, credit_bytes: int, bytes_max: int) -> int:
         """Let each queued subscription of the group send at most one frame. Returns the
         bytes sent."""
         size = 0
@@ -262,19 +262,19 @@ class SendQueue:
             size += self._send(subscription, bytes_max - size)
         return size
 
-    def _fill_rest(self, size: int, bytes_max: int, now_ms: int) -> None:
+    def _fill_large_and_throttled(self, size: int, bytes_max: int, now_ms: int) -> None:
         """Continue a message that has `size` bytes of small frames, and plan the next one."""
         is_cut_short = size > 0 and any(self._small_groups)
         if self._large and not size:  # separately, so that large frames delay no small ones
             credit = self._credit_bytes
-            if now_ms < self._shared_until_ms:
-                credit = min(credit, SHARED_BYTES_PER_MS * max(self._round_trip_ms, 1))
-            size = self._take_turns(self._large, credit, min(bytes_max, credit))
+            if now_ms < self._large_limited_until_ms:
+                credit = min(credit, LARGE_FRAME_BYTES_PER_MS * max(self._round_trip_ms, 1))
+            size = self._send_round_robin(self._large, credit, min(bytes_max, credit))
         if self._throttled and size < bytes_max:
             size += self._send_throttled(bytes_max - size, now_ms)
         if size:
             # Data that did not fit into this message does not linger.
-            self._gathered_bytes = GATHER_BYTES if is_cut_short or self._large else 0
+            self._gathered_bytes = LINGER_BYTES if is_cut_short or self._large else 0
             self.wake_if_waiting()
 
     def _send_throttled(self, bytes_max: int, now_ms: int) -> int:
@@ -286,7 +286,7 @@ class SendQueue:
             if not group or size >= bytes_max or (in_flight_bytes and in_flight_bytes >= credit):
                 break
             subscription, _ = group.popitem(last=False)
-            if self._must_wait(now_ms) and subscription.is_throttled_here():
+            if self._must_wait_for_throttle(now_ms) and subscription.is_leader_throttled():
                 group[subscription] = None
             elif subscription.is_throttled():
                 size += self._send(subscription, min(bytes_max - size, credit - in_flight_bytes))
@@ -294,7 +294,7 @@ class SendQueue:
                 self.add(subscription)  # to another group
         return size
 
-    def _must_wait(self, now_ms: int) -> bool:
+    def _must_wait_for_throttle(self, now_ms: int) -> bool:
         return self._throttle is not None and self._throttle.wait_ms(now_ms) > 0
 
     @property
@@ -307,7 +307,7 @@ class SendQueue:
 
     # ---- bytes in flight
 
-    def sent(self, subscription: Subscription, size: int, now_ms: int) -> None:
+    def on_sent(self, subscription: Subscription, size: int, now_ms: int) -> None:
         """Count a frame that ends at the subscription's position as in flight."""
         if checked.is_on:
             checked.compare(subscription, id(subscription.group), id(self._group_of(subscription)))
@@ -315,13 +315,13 @@ class SendQueue:
         subscription.in_flight_bytes += size
         subscription.group.in_flight.bytes += size
         subscription.gathered_bytes = 0
-        subscription.gather_until_ms = now_ms + ARRIVAL_MS_MAX
+        subscription.linger_until_ms = now_ms + LINGER_MS_MAX
         self._deferred.pop(subscription, None)
         self._sent_ms = now_ms
-        if size >= LARGE_BYTES or subscription.large:
-            self._set_large(subscription, size >= LARGE_BYTES)
+        if size >= LARGE_FRAME_BYTES or subscription.large:
+            self._set_large(subscription, size >= LARGE_FRAME_BYTES)
         else:
-            self._shared_until_ms = now_ms + SHARED_MS
+            self._large_limited_until_ms = now_ms + LARGE_FRAME_LIMIT_MS
         # Do not linger for an acknowledgement that an fsync, a slow disk or a large frame delays.
         if not (subscription.partition.durable or subscription.slow or subscription.large):
             self._awaited = subscription
@@ -329,10 +329,10 @@ class SendQueue:
             self._count_for_throttle(subscription, size, now_ms)
 
     def _count_for_throttle(self, subscription: Subscription, size: int, now_ms: int) -> None:
-        if self._throttle is not None and subscription.is_throttled_here():
+        if self._throttle is not None and subscription.is_leader_throttled():
             self._throttle.take(size, now_ms)
 
-    def acknowledged(self, subscription: Subscription, log_end_offset: int, now_ms: int) -> None:
+    def on_acknowledged(self, subscription: Subscription, log_end_offset: int, now_ms: int) -> None:
         """Stop counting frames below `log_end_offset` as in flight, and measure the round trip."""
         freed = 0
         while subscription.in_flight and subscription.in_flight[0][0] <= log_end_offset:
@@ -342,5 +342,5 @@ class SendQueue:
         subscription.group.in_flight.bytes -= freed
         if freed and now_ms - sent_ms < self._round_trip_ms:
             self._round_trip_ms = now_ms - sent_ms
-        if freed < QUIET_BYTES or now_ms - sent_ms < self._round_trip_ms + LATE_MS:
-            subscription.gather_until_ms = 0
+        if freed < LATE_ACK_BYTES_MIN or now_ms - sent_ms < self._round_trip_ms + LATE_ACK_MS:
+            subscription.linger_until_ms = 0

@@ -27,7 +27,7 @@ from broker.generated.replication_pb2 import (
 )
 from broker.replication.leader.cold_reads import ColdReads
 from broker.replication.leader.leader_session import LeaderSession
-from broker.replication.leader.send_queue import ARRIVAL_MS_MAX
+from broker.replication.leader.send_queue import LINGER_MS_MAX
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
 from broker.replication.stream.sender import Sender, run_ticks
@@ -52,7 +52,7 @@ logger = logging.getLogger(__name__)
 HELLO_BYTES_MAX = 1_024
 
 
-class Refused(Exception):
+class HandshakeRefused(Exception):
     """The leader rejects the handshake. The peer receives the error text."""
 
 
@@ -88,7 +88,7 @@ class ReplicationService:
         """The (follower id, kind) of each open stream. The kind is in-sync or catch-up."""
         return tuple(self._sessions)
 
-    def take_heard(self) -> set[int]:
+    def pop_heard_followers(self) -> set[int]:
         """Return the followers that sent a message on their in-sync stream since the last call."""
         for session in self._sessions.values():
             self._note_heard(session)
@@ -122,7 +122,7 @@ class ReplicationService:
     async def _call(self, _requests: object, context: CallContext) -> None:
         try:
             await self.serve(context.open_stream(), context)
-        except Refused as refusal:
+        except HandshakeRefused as refusal:
             logger.warning("refused a replication stream from %s: %s", context.peer(), refusal)
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, str(refusal))
         except StreamClosed:
@@ -138,7 +138,7 @@ class ReplicationService:
             find=self._find,
             clock=self._clock,
             wake=sender.wake,
-            wake_later=partial(sender.wake_within, ARRIVAL_MS_MAX),
+            wake_later=partial(sender.wake_within, LINGER_MS_MAX),
             on_closed=is_closed.set,
             credit_bytes=hello.credit_bytes,
             partition_credit_bytes=hello.partition_credit_bytes,
@@ -149,7 +149,7 @@ class ReplicationService:
             catch_up=hello.kind == STREAM_KIND_CATCH_UP,
             throttle=self.throttle,
         )
-        self._take_place(hello, session)
+        self._register_session(hello, session)
         stream.on_transit = session.on_transit
         logger.info(
             "broker %d %s from here on",
@@ -159,19 +159,23 @@ class ReplicationService:
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(sender.run(session.next_message))
-                group.create_task(_end_when(is_closed))
+                group.create_task(_raise_when_closed(is_closed))
                 group.create_task(run_ticks(partial(self._tick, session), settings.heartbeat_ms))
                 await stream.read_each(session.receive)
         except* StreamClosed as closed:
-            logger.info("the stream of broker %d ended: %s", hello.follower_id, _first(closed))
+            logger.info(
+                "the stream of broker %d ended: %s", hello.follower_id, _first_exception(closed)
+            )
         except* DecodeError as broken:
-            logger.warning("closing broker %d's stream: %s", hello.follower_id, _first(broken))
+            logger.warning(
+                "closing broker %d's stream: %s", hello.follower_id, _first_exception(broken)
+            )
         finally:
             session.close()
             self._note_heard(session)
-            self._leave_place(hello, session)
+            self._unregister_session(hello, session)
 
-    def _take_place(self, hello: StreamHello, session: LeaderSession) -> None:
+    def _register_session(self, hello: StreamHello, session: LeaderSession) -> None:
         """Register a session, and close the follower's previous session of the same stream kind.
 
         If the follower has restarted, close both of its previous sessions.
@@ -190,9 +194,9 @@ class ReplicationService:
     def _check_not_replaced(self, hello: StreamHello) -> None:
         if hello.follower_broker_epoch < self._epochs.get(hello.follower_id, -1):
             # Otherwise the old process's acknowledgements would count for the new one.
-            raise Refused(f"another process has registered as broker {hello.follower_id}")
+            raise HandshakeRefused(f"another process has registered as broker {hello.follower_id}")
 
-    def _leave_place(self, hello: StreamHello, session: LeaderSession) -> None:
+    def _unregister_session(self, hello: StreamHello, session: LeaderSession) -> None:
         follower_id = hello.follower_id
         if self._sessions.get((follower_id, hello.kind)) is session:
             del self._sessions[follower_id, hello.kind]
@@ -205,26 +209,26 @@ class ReplicationService:
             async with asyncio.timeout(settings.handshake_ms_max / 1000):
                 first = await stream.read()
         except TimeoutError as error:
-            raise Refused("no hello came in time") from error
+            raise HandshakeRefused("no hello came in time") from error
         hello = StreamHello()
         try:
             if len(first) > HELLO_BYTES_MAX:
-                raise Refused("the hello is too large")
+                raise HandshakeRefused("the hello is too large")
             hello.ParseFromString(bytes(first))
         except ProtobufDecodeError as error:
-            raise Refused("the first message is no hello") from error
+            raise HandshakeRefused("the first message is no hello") from error
         if hello.cluster_id != settings.cluster_id:
-            raise Refused("this node belongs to another cluster")
+            raise HandshakeRefused("this node belongs to another cluster")
         if hello.protocol_version != PROTOCOL_VERSION:
-            raise Refused(f"protocol version {PROTOCOL_VERSION} is spoken here")
+            raise HandshakeRefused(f"protocol version {PROTOCOL_VERSION} is spoken here")
         if hello.leader_id != settings.node_id:
-            raise Refused(f"this is node {settings.node_id}, not {hello.leader_id}")
+            raise HandshakeRefused(f"this is node {settings.node_id}, not {hello.leader_id}")
         if hello.follower_id == settings.node_id:
-            raise Refused(f"node {settings.node_id} does not follow itself")
-        if (fault := caller.fault_as(hello.follower_id)) is not None:
-            raise Refused(fault)
+            raise HandshakeRefused(f"node {settings.node_id} does not follow itself")
+        if (fault := caller.identity_fault(hello.follower_id)) is not None:
+            raise HandshakeRefused(fault)
         if hello.kind not in (STREAM_KIND_IN_SYNC, STREAM_KIND_CATCH_UP):
-            raise Refused(f"no stream of kind {hello.kind} is known")
+            raise HandshakeRefused(f"no stream of kind {hello.kind} is known")
         self._check_not_replaced(hello)
         welcome = StreamWelcome(
             protocol_version=PROTOCOL_VERSION,
@@ -240,12 +244,12 @@ class ReplicationService:
         return self._settings.heartbeat_ms
 
 
-async def _end_when(is_closed: asyncio.Event) -> None:
+async def _raise_when_closed(is_closed: asyncio.Event) -> None:
     await is_closed.wait()
     raise StreamClosed("it was silent, or a newer stream took its place")
 
 
-def _first(group: BaseExceptionGroup[BaseException]) -> BaseException:
+def _first_exception(group: BaseExceptionGroup[BaseException]) -> BaseException:
     error: BaseException = group
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]

@@ -10,9 +10,9 @@ from collections import OrderedDict, deque
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NoReturn
 
-from broker.replication.compaction import Report, is_outdated
+from broker.replication.compaction import CompactionReport, is_outdated
 from broker.replication.feed import Batches, Stream
-from broker.replication.leader.cold_reads import CheckedRun
+from broker.replication.leader.cold_reads import CheckedBatches
 from broker.replication.leader.disputes import check_may_overrule
 from broker.replication.partition import Partition
 from broker.replication.state.disk_delay import SLOW_MS, DiskDelay
@@ -20,21 +20,21 @@ from broker.replication.stream.frames import Subscribe
 from broker.replication.stream.truncation import (
     SET_ASIDE,
     Diverging,
+    LogComparison,
     Matched,
     ResetTo,
-    Verdict,
-    decide_verdict,
+    compare_logs,
     has_lost_records,
 )
 from broker.replication.throttle import NOT_THROTTLED
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.damage.log_damage import NotRepaired
-from storage.manifest.deletions import Limits, Removed
+from storage.manifest.deletions import DeletionLimits, RemovedDeletions
 
 if TYPE_CHECKING:
     from storage.log.log import LogSlice
 
-FAR_BYTES = 16 * 1024 * 1024
+FAR_BEHIND_BYTES = 16 * 1024 * 1024
 """A follower outside the ISR moves to the catch-up stream if it lags by more than this. Such a
 backlog is more than a stream may have in flight, and more than the leader keeps in memory."""
 BACKLOG_BYTES = 256 * 1024
@@ -43,10 +43,10 @@ BACKLOG_BYTES = 256 * 1024
 The small backlogs of many partitions would otherwise delay the in-sync stream as much as a large
 one.
 """
-NEAR_BYTES = 4 * 1024 * 1024
+CAUGHT_UP_BYTES = 4 * 1024 * 1024
 """An unthrottled follower returns to the in-sync stream once it has copied its initial backlog and
 lags by at most this many bytes."""
-THROTTLED_NEAR_BYTES = 64 * 1024
+THROTTLED_CAUGHT_UP_BYTES = 64 * 1024
 """A throttled follower that lags by more than this moves to the catch-up stream, where throttling
 delays no commits. After it has caught up and returned to the in-sync stream, it moves again only if
 it lags by more than CAUGHT_UP_BYTES."""
@@ -59,7 +59,7 @@ class InFlight:
     bytes: int = 0
 
 
-class Group(OrderedDict["Subscription", None]):
+class SendGroup(OrderedDict["Subscription", None]):
     """The subscriptions of one priority that wait to send, in order (send_queue.py)."""
 
     def __init__(self, in_flight: InFlight) -> None:
@@ -67,7 +67,7 @@ class Group(OrderedDict["Subscription", None]):
         self.in_flight = in_flight
 
 
-_NO_GROUP = Group(InFlight())
+_NO_GROUP = SendGroup(InFlight())
 
 
 class Subscription:
@@ -85,7 +85,6 @@ class Subscription:
         "backlog_end_offset",
         "catch_up",
         "follower_id",
-        "gather_until_ms",
         "gathered_bytes",
         "group",
         "has_readers",
@@ -93,6 +92,7 @@ class Subscription:
         "in_flight_bytes",
         "large",
         "limits",
+        "linger_until_ms",
         "loads",
         "number",
         "partition",
@@ -125,7 +125,7 @@ class Subscription:
         self.in_flight_bytes = 0
         self.gathered_bytes = 0
         """Bytes appended to the leader's log since the last frame was sent."""
-        self.gather_until_ms = 0
+        self.linger_until_ms = 0
         """Data may be held back for batching until this time, unless an acks=all producer waits."""
         self.group = _NO_GROUP
         self.has_readers = False
@@ -140,12 +140,12 @@ class Subscription:
         self.loads = 0  # disk reads that the current offset look-up has needed
         self.reading = False
         """True while a thread reads this subscription's data from disk."""
-        self.read: CheckedRun | None = None
+        self.read: CheckedBatches | None = None
         """Unsent batches that a thread has read, starting at `position`."""
-        self.limits: Limits | None = None
+        self.limits: DeletionLimits | None = None
         """Which tombstones and transaction markers the follower's compaction may remove, as last
         sent to the follower."""
-        self.removed = Removed()
+        self.removed = RemovedDeletions()
         """How far the leader's compaction had removed tombstones and transaction markers when the
         subscription began. Used to detect later removals that the follower would miss."""
         self.active = True
@@ -154,7 +154,7 @@ class Subscription:
 
     def admit(
         self, subscribe: Subscribe, request: int, *, has_other_batch: bool = False
-    ) -> Verdict:
+    ) -> LogComparison:
         """Compare the follower's log with the leader's, to respond to a SUBSCRIBE request.
         `request` is the sequence number of `subscribe`.
 
@@ -180,7 +180,7 @@ class Subscription:
             )
         if not machine.on_subscribe_request(self.follower_id, subscribe.broker_epoch, request):
             raise ProtocolError(ErrorCode.INVALID_UPDATE_VERSION, "it has asked anew since")
-        self.disk_reported(subscribe.disk)
+        self.on_disk_delay_report(subscribe.disk)
         probation = partition.serving.probation
         if probation and probation.leader_epoch == subscribe.leader_epoch == machine.leader_epoch:
             probation.on_follower(
@@ -198,11 +198,9 @@ class Subscription:
             return Diverging(SET_ASIDE, subscribe.log_end_offset - 1)
         return verdict
 
-    def _compare(self, subscribe: Subscribe) -> Verdict:
+    def _compare(self, subscribe: Subscribe) -> LogComparison:
         log = self.partition.usable_log
-        return decide_verdict(
-            subscribe, log.epochs.entries, log.log_start_offset, log.log_end_offset
-        )
+        return compare_logs(subscribe, log.epochs.entries, log.log_start_offset, log.log_end_offset)
 
     def has_lost_records(self, subscribe: Subscribe) -> bool:
         """Whether the follower may have records that this leader has lost (SAFETY rule 48)."""
@@ -214,7 +212,9 @@ class Subscription:
         partition = self.partition
         partition.feed.add(self)
         self.removed = partition.usable_log.deletions.removed
-        partition.compaction.on_report(self.follower_id, Report())  # forget its earlier progress
+        partition.compaction.on_report(
+            self.follower_id, CompactionReport()
+        )  # forget its earlier progress
         # With flush.messages=1 or a slow disk, the follower may not have synced or written up to
         # `position`, so only its acknowledgements count for the high watermark. On the catch-up
         # stream no offset counts, or acks=all could wait for a follower that is still far behind.
@@ -226,7 +226,7 @@ class Subscription:
             )
         )
 
-    def reported_full(self, log_start_offset: int) -> None:
+    def on_follower_disk_full(self, log_start_offset: int) -> None:
         """Record the log start offset of a follower whose disk is too full to receive data. A
         DeleteRecords request may be waiting for that offset."""
         partition = self.partition
@@ -241,7 +241,7 @@ class Subscription:
 
     # ---- from the follower
 
-    def disk_reported(self, delay: DiskDelay) -> None:
+    def on_disk_delay_report(self, delay: DiskDelay) -> None:
         self.slow = delay.now_ms >= SLOW_MS
         self.partition.machine.on_disk_delay(self.follower_id, delay)
         if self.slow:
@@ -297,7 +297,7 @@ class Subscription:
         damage = log.damage.at(position)
         if damage is None or error.wait_ms:
             return None
-        if not partition.host.follower_at_damage(partition, damage):
+        if not partition.host.on_follower_at_damage(partition, damage):
             return None
         later_epochs = (start for _, start in log.epochs.entries if start > position)
         self.position = min([damage.end_offset, *later_epochs])
@@ -327,18 +327,20 @@ class Subscription:
         throttled = partition.throttled
         if throttled is NOT_THROTTLED or self._is_in_sync():
             return False
-        return throttled.sends(partition.machine.node_id) or throttled.takes(self.follower_id)
+        return throttled.throttles_leader(
+            partition.machine.node_id
+        ) or throttled.throttles_follower(self.follower_id)
 
-    def is_throttled_here(self) -> bool:
+    def is_leader_throttled(self) -> bool:
         """Whether the data sent counts against `leader.replication.throttled.rate`. It does if the
         follower is outside the ISR and `leader.replication.throttled.replicas` lists the leader."""
         partition = self.partition
         throttled = partition.throttled
         if throttled is NOT_THROTTLED or self._is_in_sync():
             return False
-        return throttled.sends(partition.machine.node_id)
+        return throttled.throttles_leader(partition.machine.node_id)
 
-    def belongs_elsewhere(self, found: Batches | LogSlice | None) -> bool:
+    def should_switch_stream(self, found: Batches | LogSlice | None) -> bool:
         """Whether the follower should switch streams, given the result of `find` (SAFETY rule 11).
 
         An ISR member stays on the in-sync stream, because acks=all waits for it. For any other
@@ -356,31 +358,33 @@ class Subscription:
         partition = self.partition
         if self.catch_up:
             if self.is_throttled():
-                return not self._lags_by_more(THROTTLED_NEAR_BYTES, found)
+                return not self._lags_by_more(THROTTLED_CAUGHT_UP_BYTES, found)
             if isinstance(found, tuple):
                 return True
             if self.position < self.backlog_end_offset:
                 return False
-            return not partition.usable_log.reader.holds_more_than(found, NEAR_BYTES)
+            return not partition.usable_log.reader.has_more_bytes_than(found, CAUGHT_UP_BYTES)
         if self.follower_id in partition.machine.maximal_isr:
             return False
         follower = partition.machine.followers.get(self.follower_id)
         arrived = follower is not None and follower.arrived
         if self.is_throttled():
-            return self._lags_by_more(NEAR_BYTES if arrived else THROTTLED_NEAR_BYTES, found)
+            return self._lags_by_more(
+                CAUGHT_UP_BYTES if arrived else THROTTLED_CAUGHT_UP_BYTES, found
+            )
         if isinstance(found, tuple):
             return False
-        return partition.usable_log.reader.holds_more_than(
-            found, FAR_BYTES if arrived else min(FAR_BYTES, BACKLOG_BYTES)
+        return partition.usable_log.reader.has_more_bytes_than(
+            found, FAR_BEHIND_BYTES if arrived else min(FAR_BEHIND_BYTES, BACKLOG_BYTES)
         )
 
-    def has_arrived(self) -> bool:
+    def has_caught_up(self) -> bool:
         """Whether a throttled follower has nearly caught up. It must then move to the in-sync
         stream, because it cannot join the ISR while on the catch-up stream."""
-        return not self._lags_by_more(THROTTLED_NEAR_BYTES)
+        return not self._lags_by_more(THROTTLED_CAUGHT_UP_BYTES)
 
-    def note_arrived(self) -> None:
-        self.partition.machine.on_arrived(self.follower_id)
+    def note_caught_up(self) -> None:
+        self.partition.machine.on_caught_up(self.follower_id)
 
     def _is_in_sync(self) -> bool:
         return self.follower_id in self.partition.machine.maximal_isr
@@ -393,4 +397,4 @@ class Subscription:
                 found = log.read(self.position, 1, end_offset=log.log_end_offset)
             except NotRepaired:
                 return self.catch_up  # the follower stays on its stream
-        return found is not None and log.reader.holds_more_than(found, bytes_max)
+        return found is not None and log.reader.has_more_bytes_than(found, bytes_max)

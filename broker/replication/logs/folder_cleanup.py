@@ -24,7 +24,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, assert_never
 
 from broker.control.metadata_cache import MetadataCache
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState
 from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.core.levels import Level
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from storage.manager.unused_folders import UnusedFolder, UnusedFolders
 
 SPACE_CHECK_MS: Final = 500
-CHECKS_PER_SEARCH: Final = 10
+SPACE_CHECKS_PER_SCAN: Final = 10
 """While folders of deleted or unknown topics remain, the log directories are scanned for unused
 folders every SPACE_CHECKS_PER_SCAN * SPACE_CHECK_MS milliseconds."""
 MARGIN_BYTES_MIN: Final = 4 << 20
@@ -42,7 +42,7 @@ MARGIN_BYTES_MIN: Final = 4 << 20
 a margin. The margin is half of that setting, but at least this many bytes."""
 
 
-class Fate(Enum):
+class FolderStatus(Enum):
     """A partition's status in the metadata, which decides whether this broker keeps its folder.
 
     RESTORABLE means that the topic is deleted, but can still be undeleted. GIVEN_UP means that
@@ -57,16 +57,18 @@ class Fate(Enum):
     UNKNOWN = auto()
 
 
-def fate_of(state: ClusterState, node_id: int, topic_id: Uuid, index: int) -> Fate:
+def folder_status_of(state: ClusterState, node_id: int, topic_id: Uuid, index: int) -> FolderStatus:
     if (partition := state.partition(topic_id, index)) is not None:
         if node_id in partition.replicas:
-            return Fate.ASSIGNED
-        return Fate.GIVEN_UP if node_id in partition.given_up_replicas else Fate.MOVED
+            return FolderStatus.ASSIGNED
+        return (
+            FolderStatus.GIVEN_UP if node_id in partition.given_up_replicas else FolderStatus.MOVED
+        )
     if topic_id not in state.deleted_topics:
-        return Fate.UNKNOWN
+        return FolderStatus.UNKNOWN
     partitions = state.deleted_partitions.get(topic_id, ())
     is_ours = index < len(partitions) and node_id in partitions[index].replicas
-    return Fate.RESTORABLE if is_ours else Fate.DELETED
+    return FolderStatus.RESTORABLE if is_ours else FolderStatus.DELETED
 
 
 class FolderCleanup:
@@ -99,28 +101,28 @@ class FolderCleanup:
         self._kept = []
         found = await asyncio.to_thread(self._unused.find_all)
         for folder in found:
-            await self._decide(unknown, folder)
+            await self._clean_up_folder(unknown, folder)
         self._unused.unknown = unknown
 
-    def _fate(self, folder: UnusedFolder) -> Fate:
-        return fate_of(self._metadata.state, self._node_id, *folder.key)
+    def _folder_status(self, folder: UnusedFolder) -> FolderStatus:
+        return folder_status_of(self._metadata.state, self._node_id, *folder.key)
 
-    async def _decide(self, unknown: list[UnusedFolder], folder: UnusedFolder) -> None:
+    async def _clean_up_folder(self, unknown: list[UnusedFolder], folder: UnusedFolder) -> None:
         unused, in_thread = self._unused, asyncio.to_thread
-        match fate := self._fate(folder):
-            case Fate.ASSIGNED:
+        match fate := self._folder_status(folder):
+            case FolderStatus.ASSIGNED:
                 pass
-            case Fate.MOVED | Fate.GIVEN_UP:
+            case FolderStatus.MOVED | FolderStatus.GIVEN_UP:
                 reason = "its partition has moved to other brokers"
                 await in_thread(unused.set_aside, folder, reason)
-            case Fate.DELETED:
+            case FolderStatus.DELETED:
                 await in_thread(unused.remove, folder, "its topic is deleted")
-            case Fate.RESTORABLE:
+            case FolderStatus.RESTORABLE:
                 self._kept.append(
                     folder if folder.is_kept else await in_thread(unused.keep, folder)
                 )
-            case Fate.UNKNOWN:
-                if folder.is_kept or rules_of(self._metadata.state) < Level.DELETED_TOPICS:
+            case FolderStatus.UNKNOWN:
+                if folder.is_kept or finalized_level(self._metadata.state) < Level.DELETED_TOPICS:
                     reason = "the cluster's metadata does not know its topic"
                     await in_thread(unused.set_aside, folder, reason)
                 elif folder.topic_id != NIL_UUID or await in_thread(unused.has_records, folder):
@@ -133,9 +135,9 @@ class FolderCleanup:
         if not self._kept and not self._unused.unknown:
             await self.is_due.wait()
             return
-        for _ in range(CHECKS_PER_SEARCH):
+        for _ in range(SPACE_CHECKS_PER_SCAN):
             for directory in {folder.directory for folder in self._kept}:
-                while await _is_short(directory) and await self._remove_oldest(directory):
+                while await _is_low_on_space(directory) and await self._remove_oldest(directory):
                     self._full.discard(directory)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(SPACE_CHECK_MS / 1000):
@@ -158,13 +160,13 @@ class FolderCleanup:
         self._kept = [folder for folder in self._kept if folder not in doomed]
         reason = "its topic is deleted and the disk is filling; this replica cannot be undeleted"
         for folder in doomed:
-            if self._fate(folder) is Fate.RESTORABLE:
+            if self._folder_status(folder) is FolderStatus.RESTORABLE:
                 await asyncio.to_thread(self._unused.remove, folder, reason)
         await asyncio.to_thread(self._unused.unlink_removed)
         return bool(doomed)
 
 
-async def _is_short(directory: LogDirectory) -> bool:
+async def _is_low_on_space(directory: LogDirectory) -> bool:
     free_space = directory.free_space
     try:
         free = await asyncio.to_thread(free_space.measure)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from broker.replication.logs.folder_cleanup import Fate, FolderCleanup, fate_of
+from broker.replication.logs.folder_cleanup import FolderCleanup, FolderStatus, folder_status_of
 from broker.replication.logs.leaving_logs import LeavingLogs
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from ottla.core.levels import Level
 
 if TYPE_CHECKING:
@@ -42,8 +42,10 @@ class LogRemoval:
         state = self._metadata.state
         if not (
             log is not None
-            and Level.REPAIRS <= rules_of(state) < Level.PROOFS  # a proof makes this needless
-            and fate_of(state, self._node_id, *key) is Fate.MOVED
+            and Level.REPAIRS
+            <= finalized_level(state)
+            < Level.PROOFS  # a proof makes this needless
+            and folder_status_of(state, self._node_id, *key) is FolderStatus.MOVED
             and self.leaving_logs.keep(log, is_copied=is_copied)
         ):
             self.drop_log(key)
@@ -62,11 +64,11 @@ class LogRemoval:
         metadata.version 27, any topic that is missing from the metadata counts as deleted.
         """
         state = self._metadata.state
-        fate = fate_of(state, self._node_id, *key)
-        if fate is Fate.MOVED:
+        fate = folder_status_of(state, self._node_id, *key)
+        if fate is FolderStatus.MOVED:
             self._logs.delete_log(*key, "its partition has moved to other brokers")
-        elif fate is Fate.DELETED or (
-            fate is Fate.UNKNOWN and rules_of(state) < Level.DELETED_TOPICS
+        elif fate is FolderStatus.DELETED or (
+            fate is FolderStatus.UNKNOWN and finalized_level(state) < Level.DELETED_TOPICS
         ):
             self._logs.delete_log(*key, "its topic is deleted")
         else:

@@ -21,7 +21,7 @@ from ottla.core.health.remedies import restart_step
 from ottla.core.identifiers import Uuid
 from storage.config import LogConfig
 from storage.errors import DiskFull, LogDamaged, NoFolder, OutOfDescriptors
-from storage.manifest.standing import Standing
+from storage.manifest.standing import LogTrust
 
 if TYPE_CHECKING:
     from storage.log.log import Log
@@ -37,17 +37,17 @@ BATCH_SCANNED_BYTES_MAX = 1 << 20
 """If recovering a log scans more bytes than this, the worker thread hands over the logs opened so
 far. They can then serve without waiting for further slow recoveries."""
 
-_DOUBTS: Final = {
-    Standing.SHORTENED: "files of the log were removed or replaced, so records may be missing",
-    Standing.START_UNPROVEN: "somebody may have removed the first segments of the log",
-    Standing.UNPROVEN: "nothing proves that the files in its folder belong to the log",
+_DISTRUST_REASONS: Final = {
+    LogTrust.SHORTENED: "files of the log were removed or replaced, so records may be missing",
+    LogTrust.START_UNPROVEN: "somebody may have removed the first segments of the log",
+    LogTrust.UNPROVEN: "nothing proves that the files in its folder belong to the log",
 }
 
 
 class ReplicaHost(Protocol):
     """The part of AssignedPartitions that ReplicaLogs uses."""
 
-    def wanted(self, key: PartitionKey) -> TopicMetadata | None:
+    def assigned_topic(self, key: PartitionKey) -> TopicMetadata | None:
         """Return the topic if the partition is still assigned to this broker, else None."""
         ...
 
@@ -67,11 +67,11 @@ class ReplicaHost(Protocol):
         ...
 
     def log_config(self, topic: TopicMetadata) -> LogConfig: ...
-    def take_up(self, topic: TopicMetadata, index: int, log: Log | None) -> None:
+    def add_replica(self, topic: TopicMetadata, index: int, log: Log | None) -> None:
         """Create the replica and apply its metadata. `log` is None if opening failed."""
         ...
 
-    def let_go(self, key: PartitionKey) -> None:
+    def drop_replica(self, key: PartitionKey) -> None:
         """Stop and forget the partition's current replica, if any, so that it can be replaced."""
         ...
 
@@ -127,7 +127,7 @@ class ReplicaLogs:
         self._node_id = node_id
         self._logs = logs
         self._host = host
-        self._idle = idle
+        self._on_idle = idle
         self._drop_log = drop_log
         self._internal: dict[PartitionKey, None] = {}
         """Queued logs of internal topics. They open first: groups and transactions need them."""
@@ -151,7 +151,7 @@ class ReplicaLogs:
     def queue(self, key: PartitionKey) -> None:
         if key in self.unseeded:
             return
-        topic = self._host.wanted(key)
+        topic = self._host.assigned_topic(key)
         queue = self._internal if topic is not None and topic.internal else self._queue
         queue[key] = None
         self._queued.set()
@@ -165,7 +165,7 @@ class ReplicaLogs:
             self.failed[key] = ReplicaState.FULL
             self._host.report_failed()
 
-    def seeded(self, key: PartitionKey, *, is_empty: bool = False) -> None:
+    def on_seeded(self, key: PartitionKey, *, is_empty: bool = False) -> None:
         """Queue a replica's log for opening, now that its restore from the archive has ended.
 
         `is_empty` means that the restore built no folder, for example because the archive has no
@@ -180,7 +180,7 @@ class ReplicaLogs:
         """Report a replica as damaged, so that the controller removes it from the ISR and the ELR.
         `state` determines what happens to its log afterwards."""
         self._note_damaged(key, state)
-        if (topic := self._host.wanted(key)) is not None:
+        if (topic := self._host.assigned_topic(key)) is not None:
             # If the metadata still lists the replica as offline, no further change will arrive.
             self.on_metadata(topic.name, topic.partitions[key[1]])
 
@@ -207,7 +207,7 @@ class ReplicaLogs:
             if self.on_unseeded is not None:
                 self.on_unseeded(key)
 
-    def _opener(self, topic: TopicMetadata, index: int) -> Callable[[], Log | Exception]:
+    def _make_opener(self, topic: TopicMetadata, index: int) -> Callable[[], Log | Exception]:
         """Return a function that opens the log, and is safe to run in any thread."""
         config = self._host.log_config(topic)
         # At partition epoch 0 the partition is new, so no broker has an older log.
@@ -241,7 +241,9 @@ class ReplicaLogs:
 
         return try_open
 
-    def _opened(self, topic: TopicMetadata, index: int, outcome: Log | Exception) -> Log | None:
+    def _record_open_result(
+        self, topic: TopicMetadata, index: int, outcome: Log | Exception
+    ) -> Log | None:
         """Record the result of opening a log. Return the log if it may be used."""
         key = (topic.topic_id, index)
         if isinstance(outcome, OutOfDescriptors):
@@ -249,9 +251,9 @@ class ReplicaLogs:
         else:
             self.without_descriptors.pop(key, None)
         if isinstance(outcome, Exception):
-            if self.failed.get(key) is not _state_after(outcome):  # once, not at each retry
+            if self.failed.get(key) is not _replica_state_for(outcome):  # once, not at each retry
                 logger.error("cannot open the log of %s-%d: %s", topic.name, index, outcome)
-            self.failed[key] = _state_after(outcome)
+            self.failed[key] = _replica_state_for(outcome)
             if isinstance(outcome, LogDamaged):
                 self._states[key] = LogState.UNREADABLE
             return None
@@ -262,9 +264,9 @@ class ReplicaLogs:
         if before is LogState.RENAMED:
             # A new log has nothing to prove, and is not replaced again.
             outcome.facts.note_compared()
-        if outcome.facts.standing is Standing.SOUND or (before is not None and before.is_readable):
+        if outcome.facts.standing is LogTrust.SOUND or (before is not None and before.is_readable):
             return outcome
-        logger.error("%s-%d: %s", topic.name, index, _DOUBTS[outcome.facts.standing])
+        logger.error("%s-%d: %s", topic.name, index, _DISTRUST_REASONS[outcome.facts.standing])
         if len(topic.partitions[index].replicas) == 1:
             return outcome
         self._note_damaged(key, LogState.SUSPECT)  # so that an intact replica leads
@@ -276,9 +278,9 @@ class ReplicaLogs:
             self._queued.clear()
             while queue := self._internal or self._queue:
                 await self._open_batch(queue)
-            self._idle()
+            self._on_idle()
 
-    def try_full_again(self) -> None:
+    def retry_full_logs(self) -> None:
         """Retry the logs that failed to open for lack of disk space or file descriptors."""
         for key, state in self.failed.items():
             if state is ReplicaState.FULL:
@@ -308,7 +310,7 @@ class ReplicaLogs:
     def problems(self, state: ClusterState) -> Iterator[Problem]:
         """Yield a problem for the operator if damaged replicas have no leader to copy from."""
         keys = (key for key in self._states if self._states[key] is LogState.LEADERLESS)
-        topics = ((self._host.wanted(key), key[1]) for key in keys)
+        topics = ((self._host.assigned_topic(key), key[1]) for key in keys)
         partitions = [(topic.name, topic.partitions[index]) for topic, index in topics if topic]
         if names := sorted(f"{topic}-{partition.index}" for topic, partition in partitions):
             text = "put back the files that were moved"
@@ -325,41 +327,41 @@ class ReplicaLogs:
         await self._logs.find_hanging()
         batch: dict[PartitionKey, TopicMetadata] = {}
         for key in [*islice(queue, BATCH_LOGS_MAX)]:
-            topic = self._host.wanted(key)
+            topic = self._host.assigned_topic(key)
             is_damaged = key in self._states and self._states[key].has_old_folder
             if is_damaged and batch:
                 break  # a batch can end early, so only its first log is sure to open after a rename
-            if topic is None or (is_damaged and not await self._put_aside(topic, key)):
+            if topic is None or (is_damaged and not await self._set_folder_aside(topic, key)):
                 del queue[key]
             else:
                 batch[key] = topic
-        openers = [self._opener(topic, key[1]) for key, topic in batch.items()]
+        openers = [self._make_opener(topic, key[1]) for key, topic in batch.items()]
         cancelled = threading.Event()
         try:
-            outcomes = await asyncio.to_thread(_open_some, openers, cancelled)
+            outcomes = await asyncio.to_thread(_open_logs, openers, cancelled)
         finally:
             cancelled.set()
         for (key, topic), outcome in zip(batch.items(), outcomes, strict=False):
             if isinstance(outcome, NoFolder):
                 self._note_unseeded(topic, key)
             else:
-                self._take_up(key, self._opened(topic, key[1], outcome))
+                self._install_log(key, self._record_open_result(topic, key[1], outcome))
             if not self._may_reopen(key):
                 del queue[key]
-        self._logs.note_placed()
+        self._logs.notify_placement()
 
     def _may_reopen(self, key: PartitionKey) -> bool:
         """Whether a log has opened as suspect while the metadata already lists it as offline."""
         if self._states.get(key) is not LogState.SUSPECT:
             return False
-        topic = self._host.wanted(key)
+        topic = self._host.assigned_topic(key)
         return topic is not None and self._node_id in topic.partitions[key[1]].offline_replicas
 
     def _note_unseeded(self, topic: TopicMetadata, key: PartitionKey) -> None:
         self.forget(key)  # if it stayed marked as damaged, the restored folder would be renamed
-        if self._host.wanted(key) is None:
+        if self._host.assigned_topic(key) is None:
             return
-        self._host.let_go(key)
+        self._host.drop_replica(key)
         self.unseeded[key] = None
         if self.on_unseeded is not None:
             self.on_unseeded(key)
@@ -370,19 +372,19 @@ class ReplicaLogs:
                 key[1],
             )
 
-    def _take_up(self, key: PartitionKey, log: Log | None) -> None:
-        topic = self._host.wanted(key)
+    def _install_log(self, key: PartitionKey, log: Log | None) -> None:
+        topic = self._host.assigned_topic(key)
         if topic is None:
             if log is not None:
                 self._drop_log(key)
             self.forget(key)
             return
-        self._host.let_go(key)
+        self._host.drop_replica(key)
         if log is not None:  # settings may have changed during the opening
             log.configure(self._host.log_config(topic))
-        self._host.take_up(topic, key[1], log)
+        self._host.add_replica(topic, key[1], log)
 
-    async def _put_aside(self, topic: TopicMetadata, key: PartitionKey) -> bool:
+    async def _set_folder_aside(self, topic: TopicMetadata, key: PartitionKey) -> bool:
         """Rename a damaged log's folder, if another broker leads or after an unclean election.
 
         Return whether the caller should go on to open a log for this replica.
@@ -392,7 +394,7 @@ class ReplicaLogs:
         if action is not Action.REPLACE:
             return action is Action.REOPEN
         ending = state.ending(is_unmatched=self._node_id in partition.unmatched_replicas)
-        put_aside = partial(self._logs.put_aside, accepts_loss=state is LogState.GIVEN_UP)
+        put_aside = partial(self._logs.set_log_aside, accepts_loss=state is LogState.GIVEN_UP)
         try:
             path = await asyncio.to_thread(put_aside, topic.name, key[1], topic.topic_id, ending)
         except OSError as error:
@@ -418,7 +420,7 @@ def _is_joining(node_id: int, partition: PartitionMetadata) -> bool:
     return node_id in partition.adding_replicas and node_id not in holders
 
 
-def _open_some(
+def _open_logs(
     openers: list[Callable[[], Log | Exception]], cancelled: threading.Event
 ) -> list[Log | Exception]:
     """Call `openers` in order, and return the log or the error of each one called. This blocks.
@@ -442,7 +444,7 @@ def _open_some(
     return outcomes
 
 
-def _state_after(error: Exception) -> ReplicaState:
+def _replica_state_for(error: Exception) -> ReplicaState:
     match error:
         case LogDamaged():
             return ReplicaState.DAMAGED

@@ -46,10 +46,10 @@ class ConsumerView:
     """
 
     __slots__ = (
+        "_cached_offsets",
         "_fetch_waiters",
         "_host",
         "_machine",
-        "_readable",
         "_recent",
         "_serving",
         "_unread_appends",
@@ -74,7 +74,7 @@ class ConsumerView:
         self.has_readers = False
         """Whether consumers wait for new records here. Only then are batches cached for them."""
         self._unread_appends = 0
-        self._readable: Offsets | None = None
+        self._cached_offsets: Offsets | None = None
         """The offsets that `read_recent` has cached. `wake_fetchers` discards them."""
         self._fetch_waiters: dict[FetchWaiter, None] = {}
 
@@ -193,14 +193,14 @@ class ConsumerView:
         if (
             self.log is None
             or not self.log.health.usable
-            or self.log.damage.uncertain_offset is not None
+            or self.log.damage.aborted_unknown_offset is not None
         ):
             return None
-        if self._readable is None:
-            self._readable = self._readable_offsets()
+        if self._cached_offsets is None:
+            self._cached_offsets = self._readable_offsets()
         elif checked.is_on:
-            checked.compare(self.log.folder, self._readable, self._readable_offsets())
-        offsets, offset = self._readable, position.fetch_offset
+            checked.compare(self.log.folder, self._cached_offsets, self._readable_offsets())
+        offsets, offset = self._cached_offsets, position.fetch_offset
         if offsets is None or position.current_leader_epoch not in (self._machine.leader_epoch, -1):
             return None
         if offset < offsets[2] or not (reader.may_follow or self._machine.role is Role.LEADER):
@@ -241,10 +241,10 @@ class ConsumerView:
 
     def wake_fetchers(self) -> None:
         """Wake the waiting fetches. Call this whenever a fetch might return a different result."""
-        self._readable = None
+        self._cached_offsets = None
         for waiter in [*self._fetch_waiters]:
             waiter.wake()
 
-    def forget_offsets(self) -> None:
+    def invalidate_offsets(self) -> None:
         """Discard the cached offsets, but wake no fetch yet."""
-        self._readable = None
+        self._cached_offsets = None

@@ -12,14 +12,14 @@ if TYPE_CHECKING:
     from storage.log.log import Log
 
 
-def as_stored(log: Log, batch: memoryview, base_offset: int) -> bytes:
+def with_stored_offset_and_epoch(log: Log, batch: memoryview, base_offset: int) -> bytes:
     """Return a retried batch with the base offset and the leader epoch of its stored copy."""
     copy, leader_epoch = bytearray(batch), log.epochs.epoch_at(base_offset) or 0
     patch_offset_and_epoch(copy, 0, base_offset=base_offset, leader_epoch=leader_epoch)
     return bytes(copy)
 
 
-def check_unreplayed(log: Log, batch: memoryview, *, has_followers: bool) -> None:
+def check_not_retry_of_damaged(log: Log, batch: memoryview, *, has_followers: bool) -> None:
     """Raise KAFKA_STORAGE_ERROR if `batch` may be a retry of a damaged batch that is missing from
     the log's producer state.
 
@@ -50,7 +50,7 @@ def check_unreplayed(log: Log, batch: memoryview, *, has_followers: bool) -> Non
         fits = header.last_offset_delta < offset_count
         # The HTTP API builds the batch anew for a retry, so its timestamps show no age.
         max_timestamp = None if header.producer_id >= DERIVED_ID_MIN else header.max_timestamp
-        must_wait = fits and has_followers and log.damage.delay_producer(max_timestamp)
+        must_wait = fits and has_followers and log.damage.should_delay_producer(max_timestamp)
     if must_wait:
         message = "the producer's earlier batches may be among those that are being repaired"
         raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, message)

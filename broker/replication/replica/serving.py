@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from broker.replication.state.partition_machine import PartitionMachine, Role
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.directories.directory import StopState
-from storage.manifest.standing import Standing
+from storage.manifest.standing import LogTrust
 
 if TYPE_CHECKING:
     from broker.replication.state.probation import Probation
@@ -29,7 +29,7 @@ class ServingState:
     __slots__ = (
         "_clock",
         "_machine",
-        "disputing",
+        "disputing_follower",
         "has_unchecked_tail",
         "log",
         "offline_code",
@@ -45,11 +45,11 @@ class ServingState:
         self.probation: Probation | None = None
         """Set if this replica was elected after a crash. It keeps the replica from serving until
         its log is checked for lost records (state/probation.py)."""
-        self.has_unchecked_tail = log is not None and _has_unlisted_tail(log)
+        self.has_unchecked_tail = log is not None and _has_tail_outside_manifest(log)
         """True after a crash, until a leader has accepted the log (stream/last_batch.py)."""
         self.opened_end_offset = 0 if log is None else log.log_end_offset
         """The log end offset when the log was opened. The unchecked tail lies below it."""
-        self.disputing: tuple[int, int] | None = None
+        self.disputing_follower: tuple[int, int] | None = None
         """(leader epoch, broker id) of a follower that waits because its last batch differs."""
         self.offline_code = ErrorCode.KAFKA_STORAGE_ERROR
         """The error code with which requests fail while the partition is offline."""
@@ -115,11 +115,11 @@ class ServingState:
         """Whether the log may have a foreign tail, or records whose deletion it has forgotten."""
         log = self.log
         return self.has_unchecked_tail or (
-            log is not None and log.facts.standing is not Standing.SOUND
+            log is not None and log.facts.standing is not LogTrust.SOUND
         )
 
 
-def _has_unlisted_tail(log: Log) -> bool:
+def _has_tail_outside_manifest(log: Log) -> bool:
     """Whether the log ends in records that no manifest covers.
 
     Only a clean stop records the content of the last segment, even if all of it is synced.

@@ -54,13 +54,13 @@ class OffsetWaiters:
                 released.append(waiter)
         return tuple(released)
 
-    def take_above(self, offset: int) -> tuple[int, ...]:
+    def pop_above(self, offset: int) -> tuple[int, ...]:
         """Remove and return the waiters above `offset`, oldest first."""
         waiters = self._waiting.intersection(waiter for end, waiter in self._heap if end > offset)
         self._waiting -= waiters
         return tuple(sorted(waiters))
 
-    def take_all(self) -> tuple[int, ...]:
+    def pop_all(self) -> tuple[int, ...]:
         waiters = tuple(sorted(self._waiting))
         self._waiting.clear()
         self._heap.clear()
@@ -115,5 +115,5 @@ class LowWatermark:
             return ()
         return self._waiters.release(self.offset(followers, brokers))
 
-    def take_all(self) -> tuple[int, ...]:
-        return self._waiters.take_all()
+    def pop_all(self) -> tuple[int, ...]:
+        return self._waiters.pop_all()

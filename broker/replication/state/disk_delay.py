@@ -17,21 +17,21 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 SAMPLE_MS: Final = 250
-STEP_MS_MIN: Final = 50
+DELAY_STEP_MS_MIN: Final = 50
 SLOW_MS: Final = 200
 """A disk counts as slow only if its writes take at least this long."""
-FACTOR: Final = 4
+SLOWER_FACTOR: Final = 4
 """A disk is "far slower" if its delay is at least this many times another's."""
-LEAVE_AFTER_MS: Final = 5_000
+LEAVE_ISR_AFTER_MS: Final = 5_000
 """A replica leaves the ISR after its disk has been far slower than the others for this long."""
-HEALTHY_MIN: Final = 2
+HEALTHY_MEMBERS_MIN: Final = 2
 """A replica is removed from the ISR for its slow disk only if at least this many members with fast
 disks remain, and at least `min.insync.replicas`."""
 
 WINDOW_SAMPLES: Final = 6
 """A disk's delay is the maximum of this many recent samples (1.5 s). An idle disk gets a test write
 only once per second, so the window must be longer than 1 s."""
-LASTING_SAMPLES: Final = 16
+SUSTAINED_SLOW_SAMPLES: Final = 16
 RECOVERY_MS_MIN: Final = 10_000
 RECOVERY_MS_MAX: Final = 320_000
 """A disk that was slow for 4 s must stay fast for a recovery time before its replicas may rejoin
@@ -70,8 +70,10 @@ def is_far_slower(delay_ms: int, others: Iterable[DiskDelay], required_in_sync: 
     if delay_ms < SLOW_MS:
         return False
     # The real delay can be almost twice the rounded one.
-    healthy = sum(FACTOR * max(2 * other.now_ms, STEP_MS_MIN) <= delay_ms for other in others)
-    return healthy >= max(HEALTHY_MIN, required_in_sync)
+    healthy = sum(
+        SLOWER_FACTOR * max(2 * other.now_ms, DELAY_STEP_MS_MIN) <= delay_ms for other in others
+    )
+    return healthy >= max(HEALTHY_MEMBERS_MIN, required_in_sync)
 
 
 class DelayHistory:
@@ -81,13 +83,21 @@ class DelayHistory:
     counts as one slow sample, not as a long period of slowness.
     """
 
-    __slots__ = ("_fast", "_held_ms", "_recovery_ms", "_running", "_slow", "_window", "delay")
+    __slots__ = (
+        "_fast_samples",
+        "_peak_delay_ms",
+        "_recovery_ms",
+        "_running_samples",
+        "_slow_samples",
+        "_window",
+        "delay",
+    )
 
     def __init__(self) -> None:
         self.delay = NO_DELAY
         self._window: deque[int] = deque(maxlen=WINDOW_SAMPLES)
-        self._slow = self._fast = self._running = 0
-        self._held_ms = 0
+        self._slow_samples = self._fast_samples = self._running_samples = 0
+        self._peak_delay_ms = 0
         self._recovery_ms = 0
 
     @property
@@ -98,30 +108,32 @@ class DelayHistory:
         the delay has stayed below SLOW_MS for 10 s. Each further slowdown doubles that recovery
         time, up to RECOVERY_MS_MAX.
         """
-        return bool(self._held_ms)
+        return bool(self._peak_delay_ms)
 
     @property
     def is_stuck(self) -> bool:
-        return self._running >= STUCK_SAMPLES
+        return self._running_samples >= STUCK_SAMPLES
 
     def on_sample(self, longest_ms: int, running_ms: int) -> None:
         """Add a sample. `longest_ms` is the duration of the slowest disk operation since the last
         sample. `running_ms` is how long the current operation has run."""
         self._window.append(max(longest_ms, running_ms))
-        self._running = self._running + 1 if running_ms > self._running * SAMPLE_MS / 2 else 0
-        steps = min(max(self._window), _DELAY_MS_MAX) // STEP_MS_MIN
-        now_ms = STEP_MS_MIN << (steps.bit_length() - 1) if steps else 0
+        self._running_samples = (
+            self._running_samples + 1 if running_ms > self._running_samples * SAMPLE_MS / 2 else 0
+        )
+        steps = min(max(self._window), _DELAY_MS_MAX) // DELAY_STEP_MS_MIN
+        now_ms = DELAY_STEP_MS_MIN << (steps.bit_length() - 1) if steps else 0
         if now_ms >= SLOW_MS:
-            self._slow, self._fast = self._slow + 1, 0
-            if self._slow >= LASTING_SAMPLES:
-                if not self._held_ms:
+            self._slow_samples, self._fast_samples = self._slow_samples + 1, 0
+            if self._slow_samples >= SUSTAINED_SLOW_SAMPLES:
+                if not self._peak_delay_ms:
                     doubled = max(2 * self._recovery_ms, RECOVERY_MS_MIN)
                     self._recovery_ms = min(doubled, RECOVERY_MS_MAX)
-                self._held_ms = max(self._held_ms, now_ms)
+                self._peak_delay_ms = max(self._peak_delay_ms, now_ms)
         else:
-            self._slow, self._fast = 0, self._fast + 1
-            if self._fast * SAMPLE_MS >= self._recovery_ms:
-                self._held_ms = 0
-            if self._fast * SAMPLE_MS >= 2 * RECOVERY_MS_MAX:
+            self._slow_samples, self._fast_samples = 0, self._fast_samples + 1
+            if self._fast_samples * SAMPLE_MS >= self._recovery_ms:
+                self._peak_delay_ms = 0
+            if self._fast_samples * SAMPLE_MS >= 2 * RECOVERY_MS_MAX:
                 self._recovery_ms = 0
-        self.delay = DiskDelay(now_ms, max(now_ms, self._held_ms))
+        self.delay = DiskDelay(now_ms, max(now_ms, self._peak_delay_ms))

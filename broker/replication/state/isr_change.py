@@ -83,21 +83,23 @@ def decide_isr_change(
     removed = frozenset(
         replica
         for replica, follower in followers.items()
-        if replica in members and not follower.in_time(now_ms, facts.replica_lag_ms_max)
+        if replica in members and not follower.is_keeping_up(now_ms, facts.replica_lag_ms_max)
     )
     if removed:
         remaining = tuple(member for member in members if member not in removed)
         if len(remaining) < facts.required_in_sync <= len(members):
-            remaining = _successor(facts, followers, brokers) or remaining
+            remaining = _choose_successor(facts, followers, brokers) or remaining
             removed = frozenset(members).difference(remaining)
-        return PendingShrink(members, removed, _change(facts, remaining, followers, brokers))
-    if facts.electable and (remaining := _eligible_successor(facts, followers, brokers)):
         return PendingShrink(
-            members, frozenset(members), _change(facts, remaining, followers, brokers)
+            members, removed, _build_isr_change(facts, remaining, followers, brokers)
+        )
+    if facts.electable and (remaining := _choose_elr_successor(facts, followers, brokers)):
+        return PendingShrink(
+            members, frozenset(members), _build_isr_change(facts, remaining, followers, brokers)
         )
     if facts.slow is not None:
         remaining = tuple(member for member in members if member != facts.slow)
-        change = _change(facts, remaining, followers, brokers)
+        change = _build_isr_change(facts, remaining, followers, brokers)
         return PendingShrink(members, frozenset([facts.slow]), replace(change, slow=facts.slow))
     for replica, follower in followers.items():
         if (
@@ -105,7 +107,7 @@ def decide_isr_change(
             and _may_join(facts, replica, follower, brokers.get(replica), now_ms)
             and not is_too_slow(facts, followers, replica, follower.disk.recent_ms)
         ):
-            change = _change(facts, (*members, replica), followers, brokers)
+            change = _build_isr_change(facts, (*members, replica), followers, brokers)
             return PendingExpand(members, replica, change)
     return None
 
@@ -128,7 +130,7 @@ def is_too_slow(
     return is_far_slower(delay_ms, others, facts.required_in_sync)
 
 
-def _successor(
+def _choose_successor(
     facts: IsrFacts, followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
 ) -> tuple[int, ...]:
     """Choose the replica that takes over from a leader that seems cut off from its followers.
@@ -153,7 +155,7 @@ def _successor(
     return tuple(replica for replica in silent if replica in facts.members)[:1]
 
 
-def _eligible_successor(
+def _choose_elr_successor(
     facts: IsrFacts, followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
 ) -> tuple[int, ...]:
     """Choose an eligible leader replica that takes over from a leader with too few followers.
@@ -211,12 +213,12 @@ def _may_join(
         and end >= facts.epoch_start_offset
         and replica in facts.replicas
         and (is_needed or not is_unwanted)
-        and follower.in_time(now_ms, facts.replica_lag_ms_max)
+        and follower.is_keeping_up(now_ms, facts.replica_lag_ms_max)
         and follower.eligible(broker)
     )
 
 
-def _change(
+def _build_isr_change(
     facts: IsrFacts,
     members: tuple[int, ...],
     followers: Mapping[int, FollowerProgress],

@@ -23,7 +23,7 @@ from enum import Enum
 from itertools import count
 
 from broker.replication.state.commit_waiters import LowWatermark, OffsetWaiters
-from broker.replication.state.disk_delay import LEAVE_AFTER_MS, NO_DELAY, SLOW_MS, DiskDelay
+from broker.replication.state.disk_delay import LEAVE_ISR_AFTER_MS, NO_DELAY, SLOW_MS, DiskDelay
 from broker.replication.state.isr import (
     BecameFollower,
     BecameLeader,
@@ -48,8 +48,8 @@ from ottla.core.health.definitions import required_in_sync
 REFUSAL_PAUSE_MS = 500
 """After the controller refuses an ISR change, the leader proposes no other for this long, so that
 newer broker metadata can arrive."""
-_UNKNOWN = FollowerProgress()
-_NOBODY: frozenset[int] = frozenset()
+_UNKNOWN_PROGRESS = FollowerProgress()
+_NO_BROKERS: frozenset[int] = frozenset()
 
 
 class Role(Enum):
@@ -71,13 +71,13 @@ class PartitionMachine:
     """
 
     __slots__ = (
+        "_awaited_followers",
         "_brokers",
-        "_counted",
         "_elr",
         "_full_replicas",
         "_is_unreachable_reported",
+        "_no_proposal_until_ms",
         "_own_disk",
-        "_quiet_until_ms",
         "_resignation_pause",
         "_silent_brokers",
         "_slow_since_ms",
@@ -135,26 +135,26 @@ class PartitionMachine:
         self.epoch_start_offset = 0
         self.followers: dict[int, FollowerProgress] = {}
         self._brokers = brokers
-        self._unreachable: frozenset[int] = _NOBODY
+        self._unreachable: frozenset[int] = _NO_BROKERS
         self._is_unreachable_reported = False
-        self._silent_brokers: frozenset[int] = _NOBODY
+        self._silent_brokers: frozenset[int] = _NO_BROKERS
         self._elr: tuple[int, ...] = ()
         self._resignation_pause = NO_PAUSE
         ids = count(1)
         self._waiters = OffsetWaiters(ids)
         self._write_waiters = OffsetWaiters(ids)
         self.low_watermark = LowWatermark(ids)
-        self._quiet_until_ms: int | None = None
+        self._no_proposal_until_ms: int | None = None
         self._own_disk = NO_DELAY
         self._slow_since_ms: dict[int, int] | None = None
-        self._resolve()
+        self._refresh_cached_isr_state()
 
     # ---- values that each append needs, cached when the ISR, the followers or the settings change
 
-    def _resolve(self) -> None:
-        self.maximal_isr, self.enough_replicas, self._counted = self._compute()
+    def _refresh_cached_isr_state(self) -> None:
+        self.maximal_isr, self.enough_replicas, self._awaited_followers = self._compute_isr_state()
 
-    def _compute(self) -> tuple[frozenset[int], bool, tuple[FollowerProgress, ...]]:
+    def _compute_isr_state(self) -> tuple[frozenset[int], bool, tuple[FollowerProgress, ...]]:
         """Return the maximal ISR, whether the committed ISR is large enough, and the followers for
         which the high watermark waits.
 
@@ -164,13 +164,14 @@ class PartitionMachine:
         maximal = self.isr_state.maximal
         required = required_in_sync(self, self.min_insync_replicas)
         counted = (
-            self.followers.get(replica, _UNKNOWN) for replica in sorted(maximal - {self.node_id})
+            self.followers.get(replica, _UNKNOWN_PROGRESS)
+            for replica in sorted(maximal - {self.node_id})
         )
         return maximal, len(self.isr_state.members) >= required, tuple(counted)
 
-    def compare_resolved(self) -> None:
-        kept = self.maximal_isr, self.enough_replicas, self._counted
-        checked.compare("the ISR", kept, self._compute())
+    def check_cached_isr_state(self) -> None:
+        kept = self.maximal_isr, self.enough_replicas, self._awaited_followers
+        checked.compare("the ISR", kept, self._compute_isr_state())
 
     # ---- state
 
@@ -224,7 +225,7 @@ class PartitionMachine:
             for replica, follower in self.followers.items()
         )
 
-    def is_out_as_full(self, replica: int) -> bool:
+    def is_excluded_for_full_disk(self, replica: int) -> bool:
         """Whether the replica is outside the ISR, and cannot join because its disk is full."""
         return replica in self._full_replicas and replica not in self.maximal_isr
 
@@ -268,8 +269,8 @@ class PartitionMachine:
             self.log_end_offset = log_end_offset
             self.counted_end = log_end_offset if counted_end is None else counted_end
             self._forget_followers()
-            self._quiet_until_ms = self._slow_since_ms = None
-            self._silent_brokers = _NOBODY
+            self._no_proposal_until_ms = self._slow_since_ms = None
+            self._silent_brokers = _NO_BROKERS
             if view.leader_id == self.node_id and not self.is_suspended:
                 self.role = Role.LEADER
                 self.epoch_start_offset = log_end_offset if queued_end is None else queued_end
@@ -325,7 +326,7 @@ class PartitionMachine:
 
     def on_min_insync_replicas(self, value: int, now_ms: int) -> Sequence[Effect]:
         self.min_insync_replicas = value
-        self._resolve()
+        self._refresh_cached_isr_state()
         return self.on_brokers(self._brokers, now_ms)
 
     def on_offline(self, code: ErrorCode = ErrorCode.KAFKA_STORAGE_ERROR) -> Sequence[Effect]:
@@ -352,14 +353,14 @@ class PartitionMachine:
         if log_end_offset != self.log_end_offset:
             self.log_end_offset = log_end_offset
             for follower in self.followers.values():
-                follower.leader_appended(log_end_offset, now_ms)
+                follower.on_leader_appended(log_end_offset, now_ms)
             if released := self._write_waiters.release(log_end_offset):
                 effects.append(WaitersReleased(released))
         self.counted_end = counted_end
-        self._maybe_advance(effects, now_ms)
+        self._maybe_advance_high_watermark(effects, now_ms)
         return effects
 
-    def on_begun_at(self, offset: int, now_ms: int) -> Sequence[Effect]:
+    def on_log_started_at(self, offset: int, now_ms: int) -> Sequence[Effect]:
         """Start the leader's empty log at `offset`, to mirror another cluster's partition.
 
         The high watermark moves to `offset` at once, since there are no records to replicate. All
@@ -368,7 +369,7 @@ class PartitionMachine:
         self.log_end_offset = self.counted_end = offset
         self.high_watermark = self.epoch_start_offset = offset
         for follower in self.followers.values():
-            follower.leader_appended(offset, now_ms)
+            follower.on_leader_appended(offset, now_ms)
             follower.forget_position()
         return (HighWatermarkMoved(offset),)
 
@@ -383,7 +384,7 @@ class PartitionMachine:
         self.epoch_start_offset = min(self.epoch_start_offset, end)
         for follower in self.followers.values():
             follower.forget_position()
-        waiters = (*self._waiters.take_above(end), *self._write_waiters.take_above(end))
+        waiters = (*self._waiters.pop_above(end), *self._write_waiters.pop_above(end))
         return [WaitersFailed(waiters, ErrorCode.KAFKA_STORAGE_ERROR)] if waiters else ()
 
     def on_placeholder_sent(self, base_offset: int, end_offset: int) -> Sequence[Effect]:
@@ -396,7 +397,7 @@ class PartitionMachine:
         """
         if end_offset <= self.high_watermark:
             return ()
-        waiters = self._waiters.take_above(base_offset)
+        waiters = self._waiters.pop_above(base_offset)
         return [WaitersFailed(waiters, ErrorCode.KAFKA_STORAGE_ERROR)] if waiters else ()
 
     def on_leader_state(self, high_watermark: int, log_end_offset: int) -> Sequence[Effect]:
@@ -471,7 +472,7 @@ class PartitionMachine:
         effects: list[Effect] = []
         if replica not in self.maximal_isr and isinstance(self.isr_state, CommittedIsr):
             self._maybe_change_isr(effects, now_ms)
-        self._maybe_advance(effects, now_ms)
+        self._maybe_advance_high_watermark(effects, now_ms)
         return effects
 
     def on_follower_log_start(self, replica: int, log_start_offset: int) -> Sequence[Effect]:
@@ -493,7 +494,7 @@ class PartitionMachine:
         self._release_deletions(effects)
         return effects
 
-    def on_arrived(self, replica: int) -> None:
+    def on_caught_up(self, replica: int) -> None:
         """Record that a follower has nearly caught up, and is leaving the catch-up stream.
 
         That stream is a separate connection for lagging followers outside the ISR. A throttled
@@ -552,7 +553,7 @@ class PartitionMachine:
         effects: list[Effect] = []
         if self.role is Role.LEADER:
             self._maybe_change_isr(effects, now_ms)
-            self._maybe_advance(effects, now_ms)
+            self._maybe_advance_high_watermark(effects, now_ms)
         return effects
 
     # ---- the controller's responses
@@ -576,9 +577,9 @@ class PartitionMachine:
         if self.pending_change is not change:
             return ()
         self._set_isr(CommittedIsr(self.isr_state.members))
-        self._quiet_until_ms = now_ms + REFUSAL_PAUSE_MS
+        self._no_proposal_until_ms = now_ms + REFUSAL_PAUSE_MS
         effects: list[Effect] = []
-        self._maybe_advance(effects, now_ms)
+        self._maybe_advance_high_watermark(effects, now_ms)
         return effects
 
     # ---- waiters
@@ -630,11 +631,11 @@ class PartitionMachine:
 
     def _set_isr(self, state: IsrState) -> None:
         self.isr_state = state
-        self._resolve()
+        self._refresh_cached_isr_state()
 
     def _forget_followers(self) -> None:
         self.followers.clear()
-        self._resolve()
+        self._refresh_cached_isr_state()
 
     def _sync_followers(self, now_ms: int) -> None:
         wanted = {*self.replicas, *self.isr_state.members} - {self.node_id}
@@ -647,41 +648,41 @@ class PartitionMachine:
             self.followers[replica] = FollowerProgress(
                 last_caught_up_ms=now_ms if in_sync else None
             )
-        self._resolve()
+        self._refresh_cached_isr_state()
 
     def _after_isr_change(self, effects: list[Effect], now_ms: int) -> None:
         if not self.enough_replicas:
             self._fail_waiters(effects, ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND)
         # Advance the high watermark first. Otherwise a follower just removed for lag would still be
         # at the high watermark, and would rejoin at once.
-        self._maybe_advance(effects, now_ms)
+        self._maybe_advance_high_watermark(effects, now_ms)
         self._maybe_change_isr(effects, now_ms)
-        self._maybe_advance(effects, now_ms)
+        self._maybe_advance_high_watermark(effects, now_ms)
 
     def _fail_waiters(self, effects: list[Effect], code: ErrorCode) -> None:
-        if waiters := self._waiters.take_all():
+        if waiters := self._waiters.pop_all():
             effects.append(WaitersFailed(waiters, code))
 
     def _fail_all(self, effects: list[Effect], code: ErrorCode) -> None:
         self._fail_waiters(effects, code)
-        if waiters := (*self._write_waiters.take_all(), *self.low_watermark.take_all()):
+        if waiters := (*self._write_waiters.pop_all(), *self.low_watermark.pop_all()):
             effects.append(WaitersFailed(waiters, code))
 
     def _release_deletions(self, effects: list[Effect]) -> None:
         if released := self.low_watermark.release(self.followers, self._brokers):
             effects.append(WaitersReleased(released))
 
-    def _maybe_advance(self, effects: list[Effect], now_ms: int) -> None:
+    def _maybe_advance_high_watermark(self, effects: list[Effect], now_ms: int) -> None:
         """Advance the high watermark to the lowest log end offset in the maximal ISR."""
         lowest = self.counted_end
-        for follower in self._counted:
+        for follower in self._awaited_followers:
             if follower.log_end_offset is None or follower.log_end_offset <= self.high_watermark:
                 return
             lowest = min(lowest, follower.log_end_offset)
         if checked.is_on:
-            self.compare_resolved()
-        if len(self.followers) > len(self._counted):
-            lowest = min(lowest, self._end_of_joining(now_ms))
+            self.check_cached_isr_state()
+        if len(self.followers) > len(self._awaited_followers):
+            lowest = min(lowest, self._lowest_end_of_joining(now_ms))
         if lowest <= self.high_watermark or not (self.role is Role.LEADER and self.enough_replicas):
             return
         self.high_watermark = lowest
@@ -689,7 +690,7 @@ class PartitionMachine:
         if released := self._waiters.release(lowest):
             effects.append(WaitersReleased(released))
 
-    def _end_of_joining(self, now_ms: int) -> int:
+    def _lowest_end_of_joining(self, now_ms: int) -> int:
         """The lowest log end offset of the leader and the followers about to join the ISR.
 
         These are the followers outside the ISR that have caught up within replica.lag.time.max.ms,
@@ -702,9 +703,9 @@ class PartitionMachine:
             if replica in self.maximal_isr or follower.log_end_offset is None:
                 continue
             delay_ms = follower.disk.recent_ms
-            if delay_ms and is_too_slow(self._facts(), self.followers, replica, delay_ms):
+            if delay_ms and is_too_slow(self._isr_facts(), self.followers, replica, delay_ms):
                 continue
-            if follower.in_time(now_ms, self.replica_lag_ms_max) and follower.eligible(
+            if follower.is_keeping_up(now_ms, self.replica_lag_ms_max) and follower.eligible(
                 self._brokers.get(replica)
             ):
                 lowest = min(lowest, follower.log_end_offset)
@@ -713,18 +714,18 @@ class PartitionMachine:
     def _maybe_change_isr(self, effects: list[Effect], now_ms: int) -> None:
         if self.is_suspended or not isinstance(self.isr_state, CommittedIsr):
             return
-        if self._quiet_until_ms is not None and now_ms < self._quiet_until_ms:
+        if self._no_proposal_until_ms is not None and now_ms < self._no_proposal_until_ms:
             return
-        self._quiet_until_ms = None
+        self._no_proposal_until_ms = None
         is_slow, members = self._slow_since_ms or self.has_slow_disk, self.isr_state.members
         if not is_slow and all(
-            replica in members and follower.in_time(now_ms, self.replica_lag_ms_max)
+            replica in members and follower.is_keeping_up(now_ms, self.replica_lag_ms_max)
             for replica, follower in self.followers.items()
         ):
             return  # the usual case: all followers are in sync
-        facts = self._facts()
+        facts = self._isr_facts()
         if is_slow:
-            facts = replace(facts, slow=self._find_slow(facts, now_ms))
+            facts = replace(facts, slow=self._find_slow_member(facts, now_ms))
         if self._elr and self._silent_brokers and self._resignation_pause.is_over(now_ms):
             electable = tuple(r for r in self._elr if r not in self._full_replicas)
             facts = replace(facts, silent_brokers=self._silent_brokers, electable=electable)
@@ -733,7 +734,7 @@ class PartitionMachine:
             self._set_isr(pending)
             effects.append(ProposeIsr(pending.change))
 
-    def _find_slow(self, facts: IsrFacts, now_ms: int) -> int | None:
+    def _find_slow_member(self, facts: IsrFacts, now_ms: int) -> int | None:
         """Return an ISR member whose disk has stayed far slower than the others' for 5 s."""
         before, since_ms = self._slow_since_ms or {}, {}
         for member in facts.members:
@@ -742,10 +743,10 @@ class PartitionMachine:
                 since_ms[member] = before.get(member, now_ms)
         self._slow_since_ms = since_ms or None
         return next(
-            (member for member, ms in since_ms.items() if now_ms - ms >= LEAVE_AFTER_MS), None
+            (member for member, ms in since_ms.items() if now_ms - ms >= LEAVE_ISR_AFTER_MS), None
         )
 
-    def _facts(self) -> IsrFacts:
+    def _isr_facts(self) -> IsrFacts:
         return IsrFacts(
             self.node_id,
             self.leader_epoch,

@@ -10,7 +10,7 @@ from typing import Final
 WAIT_MS: Final = 10_000
 
 
-class Outcome(Enum):
+class ProbationOutcome(Enum):
     OPEN = "open"
     DISPUTED = "disputed"
     """A follower that is not an eligible leader replica (ELR) has a longer log than the leader. The
@@ -58,15 +58,15 @@ class Probation:
     leader_epoch: int
     witnesses: tuple[int, ...]
     began_ms: int
-    changed: Callable[[Outcome, int], None]
-    outcome: Outcome = Outcome.OPEN
+    changed: Callable[[ProbationOutcome, int], None]
+    outcome: ProbationOutcome = ProbationOutcome.OPEN
     dissenters: set[int] = field(default_factory=set)
 
     def may_serve(self, now_ms: int) -> bool:
         """Whether readers and followers may use the leader's log."""
-        if self.outcome is Outcome.OPEN:
+        if self.outcome is ProbationOutcome.OPEN:
             return now_ms - self.began_ms >= WAIT_MS
-        return self.outcome is Outcome.PASSED
+        return self.outcome is ProbationOutcome.PASSED
 
     def on_follower(
         self, follower_id: int, now_ms: int, *, is_longer: bool, dissents: bool
@@ -74,17 +74,17 @@ class Probation:
         """Update the outcome when a follower subscribes. `is_longer` means that the follower's log
         is longer than the leader's was at its election."""
         before = self.outcome
-        if before in (Outcome.PASSED, Outcome.FAILED):
+        if before in (ProbationOutcome.PASSED, ProbationOutcome.FAILED):
             return
         if dissents:
             self.dissenters.add(follower_id)
         if len(self.dissenters) > 1:
-            self.outcome = Outcome.FAILED
+            self.outcome = ProbationOutcome.FAILED
         elif follower_id in self.witnesses and (is_longer or not dissents):
-            self.outcome = Outcome.FAILED if is_longer else Outcome.PASSED
+            self.outcome = ProbationOutcome.FAILED if is_longer else ProbationOutcome.PASSED
         elif is_longer:
-            self.outcome = Outcome.DISPUTED
+            self.outcome = ProbationOutcome.DISPUTED
         elif self.may_serve(now_ms):
-            self.outcome = Outcome.PASSED
+            self.outcome = ProbationOutcome.PASSED
         if self.outcome is not before:
             self.changed(self.outcome, follower_id)

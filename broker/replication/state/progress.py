@@ -53,7 +53,7 @@ class FollowerProgress:
     arrived: bool = False
     """Whether the follower has caught up and left the catch-up stream, the separate connection for
     lagging followers outside the ISR. If so, the lag at which a throttled follower is moved back
-    there is `NEAR_BYTES` instead of the smaller `THROTTLED_NEAR_BYTES` (leader/subscription.py)."""
+    there is `CAUGHT_UP_BYTES` instead of the smaller `THROTTLED_CAUGHT_UP_BYTES` (leader/subscription.py)."""
     asked: tuple[int, int] = (-1, -1)
     """(broker epoch, request number) of the follower's newest SUBSCRIBE."""
     disk: DiskDelay = NO_DELAY
@@ -87,13 +87,13 @@ class FollowerProgress:
                 self.last_caught_up_ms = self.mark[1]
             self.mark = (leader_end, now_ms)
 
-    def leader_appended(self, leader_end: int, now_ms: int) -> None:
+    def on_leader_appended(self, leader_end: int, now_ms: int) -> None:
         """Note an append on the leader. A follower that was caught up starts to lag at `now_ms`."""
         if self.mark is None and self.log_end_offset is not None:
             self.last_caught_up_ms = now_ms
             self.mark = (leader_end, now_ms)
 
-    def in_time(self, now_ms: int, replica_lag_ms_max: int) -> bool:
+    def is_keeping_up(self, now_ms: int, replica_lag_ms_max: int) -> bool:
         """Whether the follower responds, can append, and lags by `replica_lag_ms_max` at most."""
         if self.cannot_append or self.silent:
             return False

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from broker.generated import replication_pb2
 from broker.replication.state.disk_delay import NO_DELAY, DiskDelay
 from broker.replication.stream.layout import Buffer as Buffer
-from broker.replication.stream.layout import Layout
+from broker.replication.stream.layout import FrameLayout
 from ottla.core.errors import DecodeError
 from ottla.core.identifiers import Uuid
 
@@ -41,24 +41,24 @@ DAMAGED = int(replication_pb2.DAMAGED)
 LONG_DATA = int(replication_pb2.LONG_DATA)
 
 HEADER = struct.Struct(">BII")
-SUBSCRIBE_BODY = Layout("16siiqqiq", optional="II", trailing=("?qiI",))
+SUBSCRIBE_BODY = FrameLayout("16siiqqiq", optional="II", trailing=("?qiI",))
 """The fields of Subscribe. The groups are DiskDelay, and LastBatch after a flag that it is set."""
-OFFSET_BODY = Layout("q")
-DELAY_BODY = Layout("II")
-CODE_BODY = Layout("h")
-SUBSCRIBED_BODY = Layout("Iqq", optional="qq??", trailing=("q",))
+OFFSET_BODY = FrameLayout("q")
+DELAY_BODY = FrameLayout("II")
+CODE_BODY = FrameLayout("h")
+SUBSCRIBED_BODY = FrameLayout("Iqq", optional="qq??", trailing=("q",))
 """The subscription's number, the fields of STATE, LeaderCompactionState (compaction.py), and the
 size of the leader's log if the follower is not in the ISR."""
-COMPACTED_BODY = Layout("qq")
-READERS_BODY = Layout("?")
-LIMITS_BODY = Layout("qqqq")
-DIVERGING_BODY = Layout("iq")
-STATE_BODY = Layout("qq")
-DAMAGED_BODY = Layout("qqi")
+COMPACTED_BODY = FrameLayout("qq")
+READERS_BODY = FrameLayout("?")
+LIMITS_BODY = FrameLayout("qqqq")
+DIVERGING_BODY = FrameLayout("iq")
+STATE_BODY = FrameLayout("qq")
+DAMAGED_BODY = FrameLayout("qqi")
 DATA_PREFIX = struct.Struct(">qqq")
 """The start of a DATA frame's body: the offset at which the follower must append, then the leader's
 high watermark and `deleted_below`. Whole record batches follow."""
-DATA_FIELDS = Layout("", trailing=("?I",))
+DATA_FIELDS = FrameLayout("", trailing=("?I",))
 """The trailing fields of DATA: whether the leader has checked the batches, and then the CRC-32C of
 all their bytes. A frame that has any is sent as LONG_DATA, where they precede the batches."""
 
@@ -139,7 +139,7 @@ def decode_subscribe(body: Buffer) -> Subscribe:
     )
 
 
-def data_header(
+def encode_data_header(
     subscription: int,
     position: int,
     high_watermark: int,
@@ -166,11 +166,11 @@ def split_long_data(body: memoryview) -> tuple[tuple[Any, ...], int]:
     return DATA_FIELDS.unpack(body[start:end]), end
 
 
-def acknowledgement(subscription: int, log_end: int) -> bytes:
+def encode_acknowledgement(subscription: int, log_end: int) -> bytes:
     return _ACKNOWLEDGEMENT.pack(ACKNOWLEDGE, subscription, OFFSET_BODY.size, log_end)
 
 
-def acknowledged_offset(body: Buffer) -> int:
+def decode_acknowledged_offset(body: Buffer) -> int:
     """Decode the body of ACKNOWLEDGE, and ignore trailing fields."""
     if len(body) < OFFSET_BODY.size:
         raise DecodeError(f"a frame body of {len(body)} bytes where {OFFSET_BODY.size} are due")

@@ -8,7 +8,7 @@ Only an *original* batch is the same on all replicas. Compaction shortens, rewri
 batches on each replica at its own time, and fillers and given-up ranges have no records. Such a
 batch proves nothing, and neither does a damaged or deleted one.
 
-Both functions read the log, so the event loop must call them through `from_cache`.
+Both functions read the log, so the event loop must call them through `run_from_page_cache`.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def last_batch_of(log: Log) -> LastBatch | None:
     """Describe the last batch of a follower's log. Returns None unless it is an intact original."""
     # Nothing follows this batch. Without a limit, the read need not look up where it ends.
     header = _header_at(log, log.log_end_offset - 1, max_bytes=sys.maxsize)
-    return _described(header) if header is not None and _is_original(header) else None
+    return _to_last_batch(header) if header is not None and _is_original(header) else None
 
 
 def has_other_batch(log: Log, subscribe: Subscribe) -> bool:
@@ -42,9 +42,9 @@ def has_other_batch(log: Log, subscribe: Subscribe) -> bool:
     if follower_batch is None or header is None or not header.record_count:
         return False
     if _is_original(header):
-        return _described(header) != follower_batch
+        return _to_last_batch(header) != follower_batch
     # Compaction changes the CRC of a batch, but neither its offsets nor its leader epoch.
-    return _described(header)._replace(crc=follower_batch.crc) != follower_batch
+    return _to_last_batch(header)._replace(crc=follower_batch.crc) != follower_batch
 
 
 def _header_at(log: Log, offset: int, *, max_bytes: int) -> BatchHeader | None:
@@ -62,5 +62,5 @@ def _is_original(header: BatchHeader) -> bool:
     return has_all_records and header.delete_horizon_ms is None
 
 
-def _described(header: BatchHeader) -> LastBatch:
+def _to_last_batch(header: BatchHeader) -> LastBatch:
     return LastBatch(header.base_offset, header.leader_epoch, header.crc)

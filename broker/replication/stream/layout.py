@@ -12,7 +12,7 @@ from ottla.core.levels import Level
 Buffer: TypeAlias = bytes | bytearray | memoryview
 
 
-class Layout:
+class FrameLayout:
     """Fixed-size fields, given as `struct` codes for big-endian numbers.
 
         required | optional | trailing[0] | trailing[1] | ...
@@ -25,7 +25,7 @@ class Layout:
     are therefore sent only from Level.TRAILING_FIELDS on. A released group never changes.
     """
 
-    __slots__ = ("_ends", "_old_ends", "_struct", "_zeros", "format", "size")
+    __slots__ = ("_ends", "_ends_without_trailing", "_struct", "_zeros", "format", "size")
 
     def __init__(self, required: str, optional: str = "", trailing: tuple[str, ...] = ()) -> None:
         groups = (required, optional, *trailing)
@@ -33,13 +33,13 @@ class Layout:
         self._struct = struct.Struct(f">{self.format}")
         self.size = self._struct.size
         self._ends = tuple(accumulate(struct.calcsize(f">{group}") for group in groups))
-        self._old_ends = self._ends[:2]
+        self._ends_without_trailing = self._ends[:2]
         self._zeros = self._struct.unpack(bytes(self.size))
 
     def pack(self, *values: object, level: int = 0) -> bytes:
         """Encode a body for a cluster at metadata.version `level`. Omitted values are zero."""
         body = self._struct.pack(*values, *self._zeros[len(values) :])
-        ends = self._ends if level >= Level.TRAILING_FIELDS else self._old_ends
+        ends = self._ends if level >= Level.TRAILING_FIELDS else self._ends_without_trailing
         if ends[0] == self.size:
             return body
         used = len(body[: ends[-1]].rstrip(b"\0"))

@@ -53,7 +53,7 @@ Dial: TypeAlias = Callable[[str, int], AbstractAsyncContextManager[ReplicaStream
 """Opens a stream to (host, port) as a context manager, or raises StreamClosed."""
 
 
-def call_dial(tls: Callable[[], ssl.SSLContext | None], settings: ReplicationSettings) -> Dial:
+def make_dial(tls: Callable[[], ssl.SSLContext | None], settings: ReplicationSettings) -> Dial:
     """Return a function that opens each stream on a connection of its own.
 
     `tls()` supplies each connection's TLS context, or None for plaintext.

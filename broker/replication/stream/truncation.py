@@ -48,7 +48,7 @@ class ResetTo:
     log_start_offset: int
 
 
-Verdict: TypeAlias = Matched | Diverging | ResetTo
+LogComparison: TypeAlias = Matched | Diverging | ResetTo
 
 
 def end_offset_for(
@@ -74,9 +74,9 @@ def last_record_epoch(entries: Sequence[EpochEntry], log_start: int, log_end: in
     return None
 
 
-def decide_verdict(
+def compare_logs(
     subscribe: Subscribe, entries: Sequence[EpochEntry], log_start_offset: int, log_end_offset: int
-) -> Verdict:
+) -> LogComparison:
     """Decide on the leader whether a follower continues, truncates or starts empty. `subscribe`
     describes the follower's log, and the other arguments describe the leader's."""
     if subscribe.last_epoch is None:

@@ -49,7 +49,7 @@ from storage.process.setting_fields import (
     CONTROLLER_ROLE,
     SASL_LISTENER,
     TLS_LISTENER,
-    given_names,
+    explicit_setting_names,
     listener_values,
     section,
 )
@@ -85,7 +85,7 @@ class NodeSettings:
     audit: AuditSettings = section(BROKER_ROLE)
     web: WebSettings = section(BROKER_ROLE, "http.listener")
     of_listeners: Mapping[str, Mapping[str, Any]] = listener_values()
-    given: frozenset[str] = given_names()
+    given: frozenset[str] = explicit_setting_names()
     remarks: tuple[str, ...] = ()
     """Warnings about values that the node was given but does not use. `validate` returns them."""
 

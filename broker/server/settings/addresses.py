@@ -26,7 +26,11 @@ def check_addresses(settings: NodeSettings) -> list[str]:
                 f"controller.quorum.voters: nodes {first_id} and {second_id} are both at "
                 f"{address}; name the raft.listener of each"
             )
-    return [*_undialable(settings), *_own_voter(settings), *_bootstrap(settings)]
+    return [
+        *_wildcard_warnings(settings),
+        *_own_voter_warnings(settings),
+        *_bootstrap_warnings(settings),
+    ]
 
 
 def bound_addresses(settings: NodeSettings) -> Iterator[tuple[str, Address]]:
@@ -42,7 +46,7 @@ def bound_addresses(settings: NodeSettings) -> Iterator[tuple[str, Address]]:
         yield "http.listener", http
 
 
-def names_on_loopback(settings: NodeSettings) -> list[str]:
+def loopback_name_warnings(settings: NodeSettings) -> list[str]:
     """Look up the listeners' host names, and warn of those that resolve only to loopback.
 
     Debian and Ubuntu map the name of a machine to 127.0.1.1.
@@ -84,7 +88,7 @@ def hosts_overlap(host: str, other: str) -> bool:
     return first == second or first.is_unspecified or second.is_unspecified
 
 
-def _undialable(settings: NodeSettings) -> Iterator[str]:
+def _wildcard_warnings(settings: NodeSettings) -> Iterator[str]:
     """Warn of wildcard addresses of controllers, to which no other machine can connect.
 
     This is not an error: Linux treats a wildcard as this machine, so a single node works with it.
@@ -102,7 +106,7 @@ def _undialable(settings: NodeSettings) -> Iterator[str]:
                 )
 
 
-def _own_voter(settings: NodeSettings) -> Iterator[str]:
+def _own_voter_warnings(settings: NodeSettings) -> Iterator[str]:
     """Warn if this node's entry in controller.quorum.voters differs from its raft.listener.
 
     The port may be forwarded, but that is rarely intended.
@@ -121,7 +125,7 @@ def _own_voter(settings: NodeSettings) -> Iterator[str]:
         )
 
 
-def _bootstrap(settings: NodeSettings) -> Iterator[str]:
+def _bootstrap_warnings(settings: NodeSettings) -> Iterator[str]:
     """Warn if controller.quorum.bootstrap.servers seems to name no internal listener.
 
     The mistake is likely: Kafka's controllers have only one listener, and a client can bootstrap

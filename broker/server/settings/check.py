@@ -11,12 +11,12 @@ from functools import partial
 from broker.api.network.proxy_protocol import TRUSTED_PROXIES
 from broker.api.network.settings import ClientListener
 from broker.api.network.socket_buffers import size_warnings
-from broker.api.security.sasl.issuers import check_tokens
+from broker.api.security.sasl.issuers import check_oauth_settings
 from broker.ports.addresses import ListenerAddress, has_placeholder, is_loopback, is_wildcard
 from broker.rpc.tls import check_node_tls
 from broker.server.settings import NodeSettings
 from broker.server.settings.addresses import check_addresses
-from broker.server.settings.effect import without_effect
+from broker.server.settings.effect import no_effect_warnings
 from broker.server.settings.exposure import exposure_of
 from broker.server.settings.folders import check_archive, check_folders
 from ottla.core.configs.topic_configs import topic_configs_fault
@@ -52,7 +52,7 @@ def _checks(
     settings: NodeSettings, *, reads_files: bool, tries_grpc: bool
 ) -> Iterator[Callable[[], list[str] | None]]:
     """Yield the checks. Each check raises ConfigError or returns its warnings."""
-    for check in (_check_cluster_id, _check_topics, _require_values, _validate_identity):
+    for check in (_check_cluster_id, _check_topic_defaults, _require_values, _validate_identity):
         yield partial(check, settings)
     if settings.identity.is_broker:
         yield partial(_require_controllers, settings)
@@ -72,15 +72,15 @@ def _checks(
     yield partial(_validate_http, settings, reads_files)
     yield partial(_check_advertised_internal, settings)
     yield partial(check_addresses, settings)
-    yield partial(_check_effect, settings)
+    yield partial(_ineffective_setting_warnings, settings)
     if reads_files:
         yield partial(check_folders, settings.identity)
         yield partial(check_archive, settings)
 
 
-def _check_effect(settings: NodeSettings) -> list[str]:
+def _ineffective_setting_warnings(settings: NodeSettings) -> list[str]:
     with contextlib.suppress(ConfigError):  # an earlier check reports it
-        return without_effect(settings)
+        return no_effect_warnings(settings)
     return []
 
 
@@ -94,7 +94,7 @@ def _check_cluster_id(settings: NodeSettings) -> None:
         ) from None
 
 
-def _check_topics(settings: NodeSettings) -> None:
+def _check_topic_defaults(settings: NodeSettings) -> None:
     fault = topic_configs_fault(settings.control.topic_defaults)
     if fault is not None:
         raise ConfigError(f"defaults of topics: {fault}")
@@ -211,7 +211,9 @@ def _require_values(settings: NodeSettings) -> None:
             raise ConfigError(f"{name} is empty; give it a value, or leave it out for the default")
 
 
-def _by_name(setting: str, listeners: list[ListenerAddress]) -> dict[str, ListenerAddress]:
+def _listeners_by_name(
+    setting: str, listeners: list[ListenerAddress]
+) -> dict[str, ListenerAddress]:
     by_name: dict[str, ListenerAddress] = {}
     for listener in listeners:
         if listener.name in by_name:
@@ -237,8 +239,8 @@ def _validate_proxies(settings: NodeSettings) -> list[str]:
 
 
 def _validate_client_listeners(settings: NodeSettings) -> list[str]:
-    bound = _by_name("listeners", settings.addresses.client_listeners())
-    advertised = _by_name("advertised.listeners", settings.addresses.advertised())
+    bound = _listeners_by_name("listeners", settings.addresses.client_listeners())
+    advertised = _listeners_by_name("advertised.listeners", settings.addresses.advertised())
     if "CONTROLLER" in bound.keys() - advertised.keys():
         raise ConfigError(
             "listeners names CONTROLLER, which is no listener of clients here: remove it from "
@@ -298,7 +300,7 @@ def _validate_client_listener(
         )
     if bound.uses_sasl and "OAUTHBEARER" in listener.sasl.mechanisms:
         proxies = settings.network.proxies.networks(settings.of_listeners.get(bound.name, {}))
-        warnings += check_tokens(
+        warnings += check_oauth_settings(
             listener.sasl.oauth,
             bound.name,
             is_open=is_open or bool(proxies),
@@ -320,7 +322,7 @@ def _validate_client_listener(
                 "ssl.ca.location to admit known ones, or use SASL_SSL"
             )
     elif is_open:
-        _require_plaintext(settings, f"listeners: {bound.name} on {bound.address}")
+        _check_plaintext_allowed(settings, f"listeners: {bound.name} on {bound.address}")
         if bound.uses_sasl:
             warnings.append(
                 f"{where} does not encrypt: anyone on the way can read records, and passwords if "
@@ -361,7 +363,7 @@ def _validate_internal_listeners(
         bound["raft.listener"] = settings.addresses.raft()
     for name, address in bound.items():
         if not is_loopback(address.host):
-            _require_plaintext(settings, f"{name} on {address}")
+            _check_plaintext_allowed(settings, f"{name} on {address}")
             warnings.append(
                 f"{name} on {address} accepts plaintext: anyone who reaches it can pose as a node "
                 "and change or destroy the cluster's data"
@@ -387,7 +389,7 @@ def _require_files(prefix: str, **paths: str | None) -> None:
             continue
 
 
-def _require_plaintext(settings: NodeSettings, what: str) -> None:
+def _check_plaintext_allowed(settings: NodeSettings, what: str) -> None:
     if not settings.addresses.allow_plaintext:
         raise ConfigError(
             f"{what} is beyond loopback and without TLS; configure certificates, bind 127.0.0.1, "

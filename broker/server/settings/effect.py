@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from broker.api.network.settings import ClientListener
 from broker.server.settings import NodeSettings
-from broker.settings.declared import declared, values
+from broker.settings.declared import declared_settings, values
 from storage.process.setting_fields import (
     LISTENER_PREFIX,
     OAUTH_LISTENER,
@@ -21,37 +21,37 @@ from storage.process.setting_fields import (
     SettingSpec,
 )
 
-_FOLDERS: Final = frozenset({"log.dirs", "metadata.log.dir"})
+_FOLDER_SETTINGS: Final = frozenset({"log.dirs", "metadata.log.dir"})
 """The container image sets both of these folders, because it serves every role.
 
 The folder of another role is therefore reported only if just one of the two is set.
 """
-_OF_NEW_TOPICS: Final = ("num.partitions", "default.replication.factor")
+_NEW_TOPIC_SETTINGS: Final = ("num.partitions", "default.replication.factor")
 
 
-def without_effect(settings: NodeSettings) -> list[str]:
+def no_effect_warnings(settings: NodeSettings) -> list[str]:
     """Return one warning for each reason why settings have no effect.
 
     Raises ConfigError if the listeners are invalid.
     """
     identity = settings.identity
-    specs = declared(NodeSettings)
+    specs = declared_settings(NodeSettings)
     by_name = values(settings)
     listeners = settings.client_listeners() if identity.is_broker else []
-    present = {**by_name, **_kinds_of(listeners)}
+    present = {**by_name, **_listener_kinds(listeners)}
     causes: dict[str, list[str]] = defaultdict(list)
     for name in sorted(settings.given):
         spec = specs[name]
         if spec.role and spec.role not in identity.process_roles:
-            is_expected = identity.shares_settings or (name in _FOLDERS <= settings.given)
+            is_expected = identity.shares_settings or (name in _FOLDER_SETTINGS <= settings.given)
             if not is_expected and by_name[name] not in (None, "", ()):
                 causes[f"only nodes with the role {spec.role} read this; set it there"].append(name)
-        elif _is_void(spec, by_name[name], present):
-            causes[_lacks(spec, present)].append(name)
-    for name, cause in _void_for_listeners(settings, listeners, by_name):
+        elif _lacks_prerequisite(spec, by_name[name], present):
+            causes[_describe_missing_prerequisite(spec, present)].append(name)
+    for name, cause in _ineffective_listener_settings(settings, listeners, by_name):
         causes[cause].append(name)
     warnings = [f"{', '.join(names)}: no effect, since {cause}" for cause, names in causes.items()]
-    partial = [name for name in _OF_NEW_TOPICS if name in settings.given]
+    partial = [name for name in _NEW_TOPIC_SETTINGS if name in settings.given]
     if partial and not (identity.is_controller or identity.shares_settings):
         warnings.append(
             f"{', '.join(partial)}: on a broker, this applies only to topics that the broker "
@@ -60,7 +60,7 @@ def without_effect(settings: NodeSettings) -> list[str]:
     return warnings
 
 
-def _kinds_of(listeners: Sequence[ClientListener]) -> dict[str, bool]:
+def _listener_kinds(listeners: Sequence[ClientListener]) -> dict[str, bool]:
     with_sasl = [listener for listener in listeners if listener.bound.uses_sasl]
     return {
         TLS_LISTENER: any(listener.bound.uses_tls for listener in listeners),
@@ -69,7 +69,7 @@ def _kinds_of(listeners: Sequence[ClientListener]) -> dict[str, bool]:
     }
 
 
-def _is_void(spec: SettingSpec, value: Any, present: Mapping[str, Any]) -> bool:
+def _lacks_prerequisite(spec: SettingSpec, value: Any, present: Mapping[str, Any]) -> bool:
     """Whether the setting has no effect because something that it needs is missing.
 
     A default or empty value does not count, because templates of settings files are full of them.
@@ -77,7 +77,7 @@ def _is_void(spec: SettingSpec, value: Any, present: Mapping[str, Any]) -> bool:
     return bool(spec.needs) and not present[spec.needs or ""] and value not in (spec.default, "")
 
 
-def _lacks(spec: SettingSpec, present: Mapping[str, Any]) -> str:
+def _describe_missing_prerequisite(spec: SettingSpec, present: Mapping[str, Any]) -> str:
     if spec.needs in (TLS_LISTENER, SASL_LISTENER, OAUTH_LISTENER):
         return f"this needs {spec.needs}"
     if present[spec.needs or ""] is False:
@@ -85,14 +85,14 @@ def _lacks(spec: SettingSpec, present: Mapping[str, Any]) -> str:
     return f"{spec.needs} is not set"
 
 
-def _void_for_listeners(
+def _ineffective_listener_settings(
     settings: NodeSettings, listeners: Sequence[ClientListener], by_name: Mapping[str, Any]
 ) -> Iterator[tuple[str, str]]:
     """Yield (name, cause) for each per-listener value that its listener cannot use."""
-    specs = declared(NodeSettings)
+    specs = declared_settings(NodeSettings)
     for listener in listeners:
-        present = {**by_name, **_kinds_of([listener])}
+        present = {**by_name, **_listener_kinds([listener])}
         for name, value in settings.of_listeners.get(listener.bound.name, {}).items():
-            if _is_void(specs[name], value, present):
+            if _lacks_prerequisite(specs[name], value, present):
                 own_name = f"{LISTENER_PREFIX}{listener.bound.name.lower()}.{name}"
-                yield own_name, _lacks(specs[name], present)
+                yield own_name, _describe_missing_prerequisite(specs[name], present)

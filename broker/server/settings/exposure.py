@@ -54,7 +54,7 @@ def exposure_of(settings: NodeSettings) -> Exposure:
         return Exposure(closed="only brokers serve the console and the HTTP API")
     if not web.console and not web.api:
         return Exposure(closed="http.console.enable and http.api.enable are false")
-    listener = _chosen(settings.client_listeners(), web.client_listener)
+    listener = _choose_client_listener(settings.client_listeners(), web.client_listener)
     name, has_tls = listener.bound.name, listener.bound.uses_tls
     web.base()
     _check_advertised(web.advertised_url)
@@ -149,7 +149,7 @@ def _check_sign_on(settings: NodeSettings) -> Iterator[str]:
         raise ConfigError("single sign-on needs both http.oidc.issuer and http.oidc.client.id")
     if not sign_on.issuer:
         return
-    if not is_protected(sign_on.issuer) or any(character in sign_on.issuer for character in "?#@"):
+    if not is_secure_url(sign_on.issuer) or any(character in sign_on.issuer for character in "?#@"):
         raise ConfigError(
             "http.oidc.issuer has to be an https:// address without a user or a query; http:// is "
             "accepted only on loopback"
@@ -189,7 +189,7 @@ def _check_sign_on(settings: NodeSettings) -> Iterator[str]:
         )
 
 
-def is_protected(url: str) -> bool:
+def is_secure_url(url: str) -> bool:
     """Whether nobody on the network can read or change what is sent to `url`."""
     try:
         parts = urlsplit(url)
@@ -201,7 +201,7 @@ def is_protected(url: str) -> bool:
     )
 
 
-def _chosen(listeners: list[ClientListener], name: str | None) -> ClientListener:
+def _choose_client_listener(listeners: list[ClientListener], name: str | None) -> ClientListener:
     if not name:
         return max(
             listeners,

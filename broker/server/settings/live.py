@@ -31,7 +31,7 @@ class LiveSettings:
         self.base = base
         self.now = base
         self._cache = cache
-        self._set: Mapping[str, str] = {}
+        self._run_time_values: Mapping[str, str] = {}
         self._resources = {(BROKER, ALL_BROKERS), (BROKER, str(base.node_id))}
         self._listeners: list[Listener] = []
         cache.subscribe(self._on_delta)
@@ -42,7 +42,7 @@ class LiveSettings:
 
     def reload(self, base: NodeSettings) -> None:
         """Apply a changed settings file. Values that were set at run time keep their precedence."""
-        self.base, self.now = base, with_texts(base, self._set)
+        self.base, self.now = base, with_texts(base, self._run_time_values)
         for listener in self._listeners:
             listener(self.now)
 
@@ -55,7 +55,7 @@ class LiveSettings:
             for name, value in dynamic.items()
             if name in DYNAMIC_BROKER_CONFIGS and name not in TOPIC_DEFAULTS
         }
-        if values == self._set:
+        if values == self._run_time_values:
             return
         try:
             self.now = with_texts(self.base, values)
@@ -63,10 +63,10 @@ class LiveSettings:
             # The controller has accepted the value, so it may be running another release.
             logger.error("a setting changed at run time is not used: %s", error)
             return
-        for name in sorted(values.keys() | self._set.keys()):
-            if values.get(name) != self._set.get(name):
+        for name in sorted(values.keys() | self._run_time_values.keys()):
+            if values.get(name) != self._run_time_values.get(name):
                 shown = values.get(name, "as this node's file says")
                 logger.info("%s is now %s", name, shown)
-        self._set = values
+        self._run_time_values = values
         for listener in self._listeners:
             listener(self.now)

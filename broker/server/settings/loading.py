@@ -10,21 +10,26 @@ from dataclasses import replace
 from typing import Final
 
 from broker.server.settings import NodeSettings
-from broker.settings.declared import declared, text_of, values
-from broker.settings.kafka import is_kafka_file, unknown_names
-from broker.settings.loading import Loaded, MisnamedVariables, load, remarks
+from broker.settings.declared import declared_settings, text_of, values
+from broker.settings.kafka import is_kafka_file, kafka_only_setting_hints
+from broker.settings.loading import (
+    LoadedSettings,
+    MisnamedVariables,
+    ignored_variable_warnings,
+    load,
+)
 from ottla.core.errors import ConfigError
 from ottla.core.text.characters import invisible_warning
 from ottla.core.text.text_files import read_text_file
 
-_OF_PATHS: Final = re.compile(r".*\.(dirs?|files?|location)|ottla\.archive\.url")
+_PATH_SETTINGS: Final = re.compile(r".*\.(dirs?|files?|location)|ottla\.archive\.url")
 
 
-def load_node_settings(path: str, environment: dict[str, str]) -> Loaded[NodeSettings]:
+def load_node_settings(path: str, environment: dict[str, str]) -> LoadedSettings[NodeSettings]:
     """Read a node's file and environment; an empty path reads the environment alone."""
     fallback = "latin-1" if path.endswith(".properties") else None  # as Java reads them
     text = read_text_file(path, fallback) if path else ""
-    names = declared(NodeSettings)
+    names = declared_settings(NodeSettings)
     try:
         loaded = load(
             NodeSettings,
@@ -39,21 +44,21 @@ def load_node_settings(path: str, environment: dict[str, str]) -> Loaded[NodeSet
             raise ConfigError(report(text, path, socket.gethostname())) from None
         misnamed = error.corrections if isinstance(error, MisnamedVariables) else {}
         others = {name: value for name, value in environment.items() if name not in misnamed}
-        hints = [*unknown_names(text, names), *remarks(others, names)]
+        hints = [*kafka_only_setting_hints(text, names), *ignored_variable_warnings(others, names)]
         raise ConfigError("; ".join([str(error), *hints])) from None
     texts = _given_texts(loaded)
-    for name in filter(_OF_PATHS.fullmatch, texts):
+    for name in filter(_PATH_SETTINGS.fullmatch, texts):
         _check_encodable(name, texts[name])
     invisible = (invisible_warning(name, text) for name, text in texts.items())
-    warnings = (*remarks(environment, names), *filter(None, invisible))
+    warnings = (*ignored_variable_warnings(environment, names), *filter(None, invisible))
     return (
         replace(loaded, settings=replace(loaded.settings, remarks=warnings)) if warnings else loaded
     )
 
 
-def _given_texts(loaded: Loaded[NodeSettings]) -> dict[str, str]:
+def _given_texts(loaded: LoadedSettings[NodeSettings]) -> dict[str, str]:
     """Return the values from the file and the environment by name, without secrets."""
-    by_name, specs = values(loaded.settings), declared(NodeSettings)
+    by_name, specs = values(loaded.settings), declared_settings(NodeSettings)
     given = [(name, specs[name], by_name[name]) for name in loaded.sources if name in specs]
     given += [
         (listener_setting.name, listener_setting.spec, value)

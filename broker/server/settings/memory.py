@@ -7,8 +7,8 @@ from typing import Final, NamedTuple
 
 from broker.server.settings import NodeSettings
 from broker.settings.declared import values
-from broker.settings.loading import Loaded, with_values
-from storage.process.memory import MIB, UNLIMITED, MemoryBudget, Use
+from broker.settings.loading import LoadedSettings, with_values
+from storage.process.memory import MIB, UNLIMITED, BufferKind, MemoryBudget
 
 LIMIT_SETTING: Final = "ottla.memory.limit.bytes"
 BROKER_BYTES_MIN: Final = 256 * MIB
@@ -17,23 +17,23 @@ BROKER_BYTES_MIN: Final = 256 * MIB
 class _Buffer(NamedTuple):
     """The buffer that a setting bounds."""
 
-    use: Use
+    use: BufferKind
     unit_bytes: int = 1
     """Bytes for each unit of the setting's value."""
 
 
-_FITTED: Final = {
-    "queued.max.request.bytes": _Buffer(Use.REQUESTS),
-    "socket.request.max.bytes": _Buffer(Use.REQUESTS),
-    "log.cleaner.dedupe.buffer.size": _Buffer(Use.KEY_MAP),
-    "ottla.archive.cache.bytes": _Buffer(Use.ARCHIVE_CACHE),
-    "ottla.producer.state.max.entries": _Buffer(Use.PRODUCER_STATE, unit_bytes=600),
+_BUFFER_SETTINGS: Final = {
+    "queued.max.request.bytes": _Buffer(BufferKind.REQUESTS),
+    "socket.request.max.bytes": _Buffer(BufferKind.REQUESTS),
+    "log.cleaner.dedupe.buffer.size": _Buffer(BufferKind.KEY_MAP),
+    "ottla.archive.cache.bytes": _Buffer(BufferKind.ARCHIVE_CACHE),
+    "ottla.producer.state.max.entries": _Buffer(BufferKind.PRODUCER_STATE, unit_bytes=600),
 }
 
 
 def fit_to_memory(
-    loaded: Loaded[NodeSettings], container_bytes: int | None, nodes: int
-) -> Loaded[NodeSettings]:
+    loaded: LoadedSettings[NodeSettings], container_bytes: int | None, nodes: int
+) -> LoadedSettings[NodeSettings]:
     """Lower the defaults for one of `nodes` in a container. Warn of values that cannot fit."""
     memory = replace(loaded.settings.memory, nodes=nodes)
     settings = replace(loaded.settings, memory=memory)
@@ -42,13 +42,14 @@ def fit_to_memory(
         return replace(loaded, settings=settings)
     budget, given = MemoryBudget(limit_bytes), values(settings)
     fitting = {
-        name: budget.count_for(buffer.use, buffer.unit_bytes) for name, buffer in _FITTED.items()
+        name: budget.count_for(buffer.use, buffer.unit_bytes)
+        for name, buffer in _BUFFER_SETTINGS.items()
     }
     above = [name for name in fitting if given[name] > fitting[name]]
     lowered = {name: fitting[name] for name in above if name not in loaded.sources}
     kept = [name for name in above if name in loaded.sources]
     warnings = []
-    needed = sum(given[name] * _FITTED[name].unit_bytes for name in kept)
+    needed = sum(given[name] * _BUFFER_SETTINGS[name].unit_bytes for name in kept)
     if needed > limit_bytes // 2:
         advice = ", ".join(f"{name} to {fitting[name]}" for name in kept)
         warnings.append(
@@ -67,10 +68,10 @@ def fit_to_memory(
         )
     settings = with_values(settings, lowered)
     replication = settings.replication
-    credit_bytes = budget.bytes_for(Use.REPLICATION_CREDIT, replication.credit_bytes)
+    credit_bytes = budget.bytes_for(BufferKind.REPLICATION_CREDIT, replication.credit_bytes)
     replication = replace(
         replication,
-        tail_bytes=budget.bytes_for(Use.REPLICATION_TAILS, replication.tail_bytes),
+        tail_bytes=budget.bytes_for(BufferKind.REPLICATION_TAILS, replication.tail_bytes),
         # One partition must leave credit for the others.
         credit_bytes=max(credit_bytes, 2 * replication.partition_credit_bytes),
     )

@@ -49,7 +49,7 @@ class AcknowledgementBatch(Protocol):
 _TYPES: Final = tuple(AcknowledgeType)
 
 
-def acknowledgements_of(
+def parse_acknowledgements(
     batches: Iterable[AcknowledgementBatch], *, has_renewals: bool
 ) -> list[Acknowledgement]:
     """Return ascending ranges without overlaps. Raises INVALID_REQUEST."""
@@ -58,23 +58,23 @@ def acknowledgements_of(
     for batch in batches:
         offset, types = batch.first_offset, batch.acknowledge_types
         if not end_offset <= offset <= batch.last_offset:
-            raise _invalid("acknowledged offsets must ascend, and batches must not overlap")
+            raise _invalid_request("acknowledged offsets must ascend, and batches must not overlap")
         end_offset = batch.last_offset + 1
         if len(types) not in (1, end_offset - offset):
-            raise _invalid("a batch needs one acknowledge type, or one for each offset")
+            raise _invalid_request("a batch needs one acknowledge type, or one for each offset")
         type_count += len(types)
         if type_count > TYPES_MAX:
-            raise _invalid(f"a partition may have at most {TYPES_MAX} acknowledge types")
+            raise _invalid_request(f"a partition may have at most {TYPES_MAX} acknowledge types")
         for number, equal in paced(groupby(types)):
             if not 0 <= number < len(_TYPES):
-                raise _invalid(f"acknowledge type {number} does not exist")
+                raise _invalid_request(f"acknowledge type {number} does not exist")
             if number == AcknowledgeType.RENEW and not has_renewals:
-                raise _invalid("a renewal needs version 2 of the request, with IsRenewAck")
+                raise _invalid_request("a renewal needs version 2 of the request, with IsRenewAck")
             next_offset = end_offset if len(types) == 1 else offset + len(list(equal))
             found.append(Acknowledgement(offset, next_offset - 1, _TYPES[number]))
             offset = next_offset
     return found
 
 
-def _invalid(message: str) -> ProtocolError:
+def _invalid_request(message: str) -> ProtocolError:
     return ProtocolError(ErrorCode.INVALID_REQUEST, message)

@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 from functools import partial
 
-from broker.shares.delivery.acknowledgements import acknowledgements_of
+from broker.shares.delivery.acknowledgements import parse_acknowledgements
 from broker.shares.delivery.loaded import LoadedPartitions
-from broker.shares.delivery.machine import not_locked
-from broker.shares.delivery.poll import Poll
+from broker.shares.delivery.machine import not_locked_error
+from broker.shares.delivery.poll import PendingFetch
 from broker.shares.delivery.sessions import (
     CLOSING_EPOCH,
     OPENING_EPOCH,
-    Result,
-    Results,
+    PartitionResult,
+    PartitionResults,
     ShareRequest,
     ShareSession,
     ShareSessions,
@@ -34,7 +34,7 @@ class ShareLeader:
         self.partitions = partitions
         self.sessions = ShareSessions(sessions_max)
 
-    def serve(self, request: ShareRequest) -> asyncio.Future[Results]:
+    def serve(self, request: ShareRequest) -> asyncio.Future[PartitionResults]:
         """Serve a request. Cancel the returned future if nobody awaits the response.
 
         Raises the errors of the session.
@@ -62,7 +62,7 @@ class ShareLeader:
         )
         if session.interrupt is not None:
             session.interrupt()
-        exchange = _Exchange(self.partitions, session, request)
+        exchange = _PendingRequest(self.partitions, session, request)
         exchange.start()
         # `start` may have paused, and the connection may have ended the session meanwhile.
         is_closing = request.session_epoch == CLOSING_EPOCH
@@ -83,64 +83,66 @@ class ShareLeader:
             partition.release_all(session.member)
 
 
-class _Exchange:
+class _PendingRequest:
     """One request, until its results are complete."""
 
     def __init__(
         self, loaded: LoadedPartitions, session: ShareSession, request: ShareRequest
     ) -> None:
-        self.future: asyncio.Future[Results] = asyncio.get_running_loop().create_future()
+        self.future: asyncio.Future[PartitionResults] = asyncio.get_running_loop().create_future()
         self._loaded = loaded
         self._request = request
-        self._results: Results = {}
-        self._unstored = 1  # `start` counts as one, so that nothing continues before it ends
-        self._poll: Poll | None = None
+        self._results: PartitionResults = {}
+        self._pending_writes = 1  # `start` counts as one, so that nothing continues before it ends
+        self._poll: PendingFetch | None = None
         budget = request.budget
         if budget is not None and not budget.is_spent and request.session_epoch != CLOSING_EPOCH:
-            self._poll = Poll(loaded, session, request, budget, self._results, self._on_fetched)
+            self._poll = PendingFetch(
+                loaded, session, request, budget, self._results, self._on_fetched
+            )
             session.interrupt = self._poll.finish
             self.future.add_done_callback(self._stop_fetching)
 
     def start(self) -> None:
         for key, batches in paced(self._request.partitions.items()):
             if batches or self._request.budget is None:
-                self._unstored += 1
-                result = self._results[key] = Result()
+                self._pending_writes += 1
+                result = self._results[key] = PartitionResult()
                 try:
                     self._acknowledge(key, result)
                 except ProtocolError as error:
                     self._on_stored(result, error)
-        self._count_down()
+        self._finish_one_write()
 
-    def _acknowledge(self, key: ShareKey, result: Result) -> None:
+    def _acknowledge(self, key: ShareKey, result: PartitionResult) -> None:
         request = self._request
         if request.check_topic is not None:
             request.check_topic(key.topic_id)
         if request.check_leader is not None:
             request.check_leader(key)
-        ranges = acknowledgements_of(request.partitions[key], has_renewals=request.has_renewals)
+        ranges = parse_acknowledgements(request.partitions[key], has_renewals=request.has_renewals)
         partition = self._loaded.find(key)
         if not ranges:
-            self._count_down()
+            self._finish_one_write()
         elif partition is None:
-            raise not_locked(ranges[0].first_offset)
+            raise not_locked_error(ranges[0].first_offset)
         else:
             partition.acknowledge(request.member, ranges, partial(self._on_stored, result))
 
-    def _on_stored(self, result: Result, error: ProtocolError | None) -> None:
+    def _on_stored(self, result: PartitionResult, error: ProtocolError | None) -> None:
         result.acknowledge_error = error
-        self._count_down()
+        self._finish_one_write()
 
-    def _count_down(self) -> None:
-        self._unstored -= 1
-        self._continue()
+    def _finish_one_write(self) -> None:
+        self._pending_writes -= 1
+        self._fetch_or_respond()
 
     def _on_fetched(self) -> None:
         self._poll = None
-        self._continue()
+        self._fetch_or_respond()
 
-    def _continue(self) -> None:
-        if self._unstored or self.future.done():
+    def _fetch_or_respond(self) -> None:
+        if self._pending_writes or self.future.done():
             return
         if self._poll is None:
             self.future.set_result(self._results)

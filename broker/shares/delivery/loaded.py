@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
-from broker.shares.delivery.machine import Counts
+from broker.shares.delivery.machine import RecordCounts
 from broker.shares.delivery.partition import SharePartition
-from broker.shares.delivery.rules import Rules, group_rules
+from broker.shares.delivery.rules import ShareGroupRules, group_rules
 from broker.shares.delivery.settings import ShareSettings
 from broker.shares.state.interfaces import DeadLetters, ShareKey, ShareStates
 from controller.metadata.state import GROUP
@@ -39,7 +39,7 @@ class LoadedPartitions:
         self.dead_letters = dead_letters
         self.clock = clock
         self.by_group: dict[str, dict[ShareKey, SharePartition]] = {}
-        self.counts: dict[tuple[str, str], Counts] = {}
+        self.counts: dict[tuple[str, str], RecordCounts] = {}
         """The counts of records, by group id and topic name."""
         self._replicas = replicas
         self._metadata = metadata
@@ -47,7 +47,7 @@ class LoadedPartitions:
         self._size = 0
         self._sizes: Counter[tuple[str, str]] = Counter()
         self._unused_counts: dict[tuple[str, str], None] = {}  # the oldest first
-        self._rules: dict[str, Rules] = {}  # only of groups in `by_group`
+        self._rules: dict[str, ShareGroupRules] = {}  # only of groups in `by_group`
         self.version = 0
         """A counter of the metadata changes after which sessions must read all their partitions."""
         metadata.subscribe(self._on_metadata)
@@ -63,7 +63,7 @@ class LoadedPartitions:
         Raises ProtocolError unless this broker leads the partition.
         """
         found = self.by_group.get(key.group_id, {}).get(key)
-        if found is not None and found.stays_open():
+        if found is not None and found.check_still_open():
             return found
         self._replicas.partition_by_id(key.topic_id, key.index).serving.check_leader(-1)
         return None
@@ -84,12 +84,12 @@ class LoadedPartitions:
             partition = SharePartition(key, replica, self)
             self.by_group.setdefault(key.group_id, {})[key] = partition
             self._size += 1
-            self._sizes[_names(partition)] += 1
-            self._unused_counts.pop(_names(partition), None)
+            self._sizes[_group_and_topic(partition)] += 1
+            self._unused_counts.pop(_group_and_topic(partition), None)
         return partition
 
     def forget(self, partition: SharePartition) -> None:
-        group_id, names = partition.key.group_id, _names(partition)
+        group_id, names = partition.key.group_id, _group_and_topic(partition)
         del self.by_group[group_id][partition.key]
         if not self.by_group[group_id]:
             del self.by_group[group_id]
@@ -104,10 +104,10 @@ class LoadedPartitions:
             oldest = next(iter(self._unused_counts))
             del self._unused_counts[oldest], self.counts[oldest]
 
-    def counts_of(self, partition: SharePartition) -> Counts:
-        return self.counts.setdefault(_names(partition), Counts())
+    def counts_of(self, partition: SharePartition) -> RecordCounts:
+        return self.counts.setdefault(_group_and_topic(partition), RecordCounts())
 
-    def rules(self, group_id: str) -> Rules:
+    def rules(self, group_id: str) -> ShareGroupRules:
         rules = self._rules.get(group_id)
         if rules is None:
             rules = group_rules(
@@ -126,5 +126,5 @@ class LoadedPartitions:
             partition.close(ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, "the broker stops"))
 
 
-def _names(partition: SharePartition) -> tuple[str, str]:
+def _group_and_topic(partition: SharePartition) -> tuple[str, str]:
     return partition.key.group_id, partition.replica.topic

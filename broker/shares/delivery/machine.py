@@ -23,8 +23,8 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, assert_never
 
 from broker.shares.delivery.acknowledgements import Acknowledgement, AcknowledgeType
-from broker.shares.delivery.rules import Rules
-from broker.shares.delivery.runs import FINISHED, Run, Runs, Span, choose_spans
+from broker.shares.delivery.rules import ShareGroupRules
+from broker.shares.delivery.runs import FINISHED_STATES, Run, Runs, Span, choose_spans
 from broker.shares.state.interfaces import DeadLetterCause, DeliveryState, StateBatch
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -35,7 +35,7 @@ _ARCHIVED: Final = DeliveryState.ARCHIVED
 
 
 @dataclass(slots=True)
-class Counts:
+class RecordCounts:
     """Counters of records by outcome, for metrics. The partitions of a topic share one object."""
 
     acquired: int = 0
@@ -49,7 +49,7 @@ class Counts:
     dead_letters: int = 0
 
 
-class Offer(NamedTuple):
+class DeliveryPlan(NamedTuple):
     """Where the next delivery begins, and how many records it needs from the log."""
 
     offset: int
@@ -61,7 +61,7 @@ class Offer(NamedTuple):
     """Whether these records have failed so often that they are delivered apart from others."""
 
 
-class Acquired(NamedTuple):
+class AcquiredRange(NamedTuple):
     """Offsets that a member has locked. Both are inclusive."""
 
     first_offset: int
@@ -69,7 +69,7 @@ class Acquired(NamedTuple):
     delivery_count: int
 
 
-class Write(NamedTuple):
+class StateWrite(NamedTuple):
     """One write to the share coordinator, with all changes that are not known to be stored."""
 
     number: int
@@ -95,7 +95,11 @@ class ShareMachine:
     __slots__ = ("_may_redeliver", "_next_write", "counts", "has_changes", "in_flight", "runs")
 
     def __init__(
-        self, start_offset: int, stored: Iterable[StateBatch], rules: Rules, counts: Counts
+        self,
+        start_offset: int,
+        stored: Iterable[StateBatch],
+        rules: ShareGroupRules,
+        counts: RecordCounts,
     ) -> None:
         """Begin with `stored`, which must be sorted, disjoint and not below `start_offset`."""
         self.runs = Runs(start_offset)
@@ -113,11 +117,11 @@ class ShareMachine:
             if state is _ARCHIVING:  # the cause is not stored
                 is_spent = delivery_count >= rules.delivery_count_limit
                 run.cause = DeadLetterCause.DELIVERY_LIMIT if is_spent else DeadLetterCause.REJECTED
-        self._settle(self._first_unfinished())
+        self._advance_start(self._first_unfinished())
 
     # ---- delivering
 
-    def offer(self, records_max: int, rules: Rules) -> Offer | None:
+    def offer(self, records_max: int, rules: ShareGroupRules) -> DeliveryPlan | None:
         """Return what to read for `acquire`, or None if too many records are in flight."""
         if self._may_redeliver:
             following = iter(self.runs)
@@ -126,13 +130,17 @@ class ShareMachine:
             elif rules.is_suspect(first.delivery_count):
                 suspects = min(records_max, first.suspect_run_size or first.size)
                 records_max = rules.suspects_max(first.delivery_count, suspects)
-                return Offer(first.first_offset, first.first_offset, records_max, is_suspect=True)
+                return DeliveryPlan(
+                    first.first_offset, first.first_offset, records_max, is_suspect=True
+                )
             else:
-                return self._redelivery(first, following, records_max)
+                return self._plan_redelivery(first, following, records_max)
         offset, capacity = self.runs.end_offset, self._capacity(rules)
-        return Offer(offset, offset, min(records_max, capacity)) if capacity > 0 else None
+        return DeliveryPlan(offset, offset, min(records_max, capacity)) if capacity > 0 else None
 
-    def _redelivery(self, first: Run, following: Iterable[Run], records_max: int) -> Offer:
+    def _plan_redelivery(
+        self, first: Run, following: Iterable[Run], records_max: int
+    ) -> DeliveryPlan:
         """Fill a delivery that begins with `first` from later available runs, and new records.
 
         The response also carries the locked and finished records in between, which the member
@@ -147,19 +155,19 @@ class ShareMachine:
             else:
                 passed += run.size
         if last.size < left and passed <= records_max:
-            return Offer(first.first_offset, self.runs.end_offset, left - last.size)
-        return Offer(first.first_offset, last.first_offset, left)
+            return DeliveryPlan(first.first_offset, self.runs.end_offset, left - last.size)
+        return DeliveryPlan(first.first_offset, last.first_offset, left)
 
     def acquire(
         self,
         owner: Hashable,
-        offer: Offer,
+        offer: DeliveryPlan,
         batches: Iterable[Span],
-        rules: Rules,
+        rules: ShareGroupRules,
         now_ms: int,
         *,
         is_strict: bool,
-    ) -> list[Acquired]:
+    ) -> list[AcquiredRange]:
         """Lock available records, and archive the offsets that have no record for consumers.
 
         `batches` are consecutive batches of the log, from the first that ends at or above the
@@ -169,7 +177,7 @@ class ShareMachine:
         if offer.is_suspect:
             (run,) = runs.overlapping(offer.offset, offer.offset)
             run.suspect_run_size = run.suspect_run_size or run.size
-        acquired: list[Acquired] = []
+        acquired: list[AcquiredRange] = []
         for first_offset, last_offset, is_deliverable in choose_spans(
             batches,
             offer.offset,
@@ -179,9 +187,9 @@ class ShareMachine:
             new_records_max=self._capacity(rules),
             is_strict=is_strict or offer.is_suspect,
         ):
-            for run in filter(_is_available, runs.carve(first_offset, last_offset)):
+            for run in filter(_is_available, runs.split_range(first_offset, last_offset)):
                 if not is_deliverable:
-                    self._change(run, _ARCHIVED)
+                    self._change_state(run, _ARCHIVED)
                 elif run.first_offset > offer.offset and rules.is_suspect(run.delivery_count):
                     return acquired
                 else:
@@ -194,23 +202,27 @@ class ShareMachine:
                     self.in_flight += run.size
                     acquired.append(self._lock(run, owner, now_ms + rules.lock_duration_ms))
                 else:
-                    self._change(run, _ARCHIVED)
+                    self._change_state(run, _ARCHIVED)
         return acquired
 
-    def _capacity(self, rules: Rules) -> int:
+    def _capacity(self, rules: ShareGroupRules) -> int:
         limit = rules.in_flight_records_max
         return limit - self.in_flight if len(self.runs) < limit else 0
 
-    def _lock(self, run: Run, owner: Hashable, expires_ms: int) -> Acquired:
+    def _lock(self, run: Run, owner: Hashable, expires_ms: int) -> AcquiredRange:
         run.state, run.owner, run.expires_ms = _ACQUIRED, owner, expires_ms
         run.delivery_count += 1
         self.counts.acquired += run.size
-        return Acquired(run.first_offset, run.last_offset, run.delivery_count)
+        return AcquiredRange(run.first_offset, run.last_offset, run.delivery_count)
 
     # ---- ending locks
 
     def acknowledge(
-        self, owner: Hashable, ranges: Sequence[Acknowledgement], rules: Rules, now_ms: int
+        self,
+        owner: Hashable,
+        ranges: Sequence[Acknowledgement],
+        rules: ShareGroupRules,
+        now_ms: int,
     ) -> None:
         """Apply all of the ascending `ranges`, or none. Offsets below the start are ignored.
 
@@ -221,27 +233,29 @@ class ShareMachine:
             self._check_locked(owner, acknowledgement, rules)
         counts = self.counts
         for first_offset, last_offset, outcome in ranges:
-            for run in self.runs.carve(first_offset, last_offset):
+            for run in self.runs.split_range(first_offset, last_offset):
                 match outcome:
                     case AcknowledgeType.ACCEPT:
                         counts.accepted += run.size
-                        self._change(run, DeliveryState.ACKNOWLEDGED)
+                        self._change_state(run, DeliveryState.ACKNOWLEDGED)
                     case AcknowledgeType.RELEASE:
                         counts.released += run.size
                         self._release(run, rules)
                     case AcknowledgeType.REJECT:
                         counts.rejected += run.size
-                        self._give_up(run, DeadLetterCause.REJECTED, rules)
+                        self._archive(run, DeadLetterCause.REJECTED, rules)
                     case AcknowledgeType.RENEW:
                         counts.renewed += run.size
                         run.expires_ms = now_ms + rules.lock_duration_ms
                     case AcknowledgeType.GAP:
                         if run.state is _ACQUIRED:
-                            self._change(run, _ARCHIVED)
+                            self._change_state(run, _ARCHIVED)
                     case _:
                         assert_never(outcome)
 
-    def _check_locked(self, owner: Hashable, acknowledged: Acknowledgement, rules: Rules) -> None:
+    def _check_locked(
+        self, owner: Hashable, acknowledged: Acknowledgement, rules: ShareGroupRules
+    ) -> None:
         first_offset, last_offset, outcome = acknowledged
         if outcome is AcknowledgeType.RENEW and not rules.may_renew:
             raise ProtocolError(
@@ -249,39 +263,41 @@ class ShareMachine:
                 "the group forbids renewals: share.renew.acknowledge.enable is false",
             )
         if last_offset >= self.runs.end_offset:
-            raise not_locked(last_offset)
+            raise not_locked_error(last_offset)
         for run in self.runs.overlapping(first_offset, last_offset):
             is_known_gap = outcome is AcknowledgeType.GAP and run.state is _ARCHIVED
             if run.owner != owner and not is_known_gap:
-                raise not_locked(max(first_offset, run.first_offset))
+                raise not_locked_error(max(first_offset, run.first_offset))
 
-    def release_all(self, owner: Hashable, rules: Rules) -> None:
+    def release_all(self, owner: Hashable, rules: ShareGroupRules) -> None:
         """Release all records of `owner`, whose share session has ended."""
         for run in self.runs:
             if run.owner == owner:
                 self.counts.released += run.size
                 self._release(run, rules)
 
-    def expire_locks(self, rules: Rules, now_ms: int) -> None:
+    def expire_locks(self, rules: ShareGroupRules, now_ms: int) -> None:
         for run in self.runs:
             if run.state is _ACQUIRED and run.expires_ms <= now_ms:
                 self.counts.lock_timeouts += run.size
                 self._release(run, rules)
 
-    def _release(self, run: Run, rules: Rules) -> None:
+    def _release(self, run: Run, rules: ShareGroupRules) -> None:
         if run.delivery_count < rules.delivery_count_limit:
-            self._change(run, _AVAILABLE)
+            self._change_state(run, _AVAILABLE)
         else:
             self.counts.past_limit += run.size
-            self._give_up(run, DeadLetterCause.DELIVERY_LIMIT, rules)
+            self._archive(run, DeadLetterCause.DELIVERY_LIMIT, rules)
 
-    def _give_up(self, run: Run, cause: DeadLetterCause, rules: Rules) -> None:
+    def _archive(self, run: Run, cause: DeadLetterCause, rules: ShareGroupRules) -> None:
         if rules.has_dead_letters:
-            self._change(run, _ARCHIVING, cause)
+            self._change_state(run, _ARCHIVING, cause)
         else:
-            self._change(run, _ARCHIVED)
+            self._change_state(run, _ARCHIVED)
 
-    def _change(self, run: Run, state: DeliveryState, cause: DeadLetterCause | None = None) -> None:
+    def _change_state(
+        self, run: Run, state: DeliveryState, cause: DeadLetterCause | None = None
+    ) -> None:
         run.state, run.owner, run.expires_ms, run.cause = state, None, 0, cause
         run.awaited_write = self._next_write
         self.has_changes = True
@@ -292,7 +308,7 @@ class ShareMachine:
         """Forget the records that the log has deleted, whatever their state."""
         if log_start_offset > self.runs.start_offset:
             self.has_changes = True
-            self._settle(log_start_offset)
+            self._advance_start(log_start_offset)
 
     def dead_letters(self) -> list[DeadLetter]:
         """Return the dead letters to write. Each is returned until `on_dead_letter` reports it."""
@@ -303,11 +319,11 @@ class ShareMachine:
         ]
 
     def on_dead_letter(self, written: DeadLetter) -> None:
-        for run in self.runs.carve(written.first_offset, written.last_offset):
+        for run in self.runs.split_range(written.first_offset, written.last_offset):
             self.counts.dead_letters += run.size
-            self._change(run, _ARCHIVED)
+            self._change_state(run, _ARCHIVED)
 
-    def begin_write(self) -> Write:
+    def begin_write(self) -> StateWrite:
         """Return what to store. If the write fails, begin another one."""
         start_offset = self._first_unfinished()
         batches = [
@@ -317,28 +333,29 @@ class ShareMachine:
         ]
         self.has_changes = False
         self._next_write += 1
-        return Write(self._next_write - 1, start_offset, batches)
+        return StateWrite(self._next_write - 1, start_offset, batches)
 
-    def on_written(self, write: Write) -> None:
+    def on_written(self, write: StateWrite) -> None:
         for run in self.runs:
             if run.awaited_write is not None and run.awaited_write <= write.number:
                 run.awaited_write = None
-        self._settle(write.start_offset)
+        self._advance_start(write.start_offset)
 
     def _first_unfinished(self) -> int:
         for run in self.runs:
-            if run.state not in FINISHED:
+            if run.state not in FINISHED_STATES:
                 return run.first_offset
         return self.runs.end_offset
 
-    def _settle(self, start_offset: int) -> None:
+    def _advance_start(self, start_offset: int) -> None:
         self.runs.drop_below(start_offset)
-        self.runs.join_equal()
+        self.runs.merge_equal_runs()
         self._may_redeliver = True
         self.in_flight = sum(
             run.size
             for run in self.runs
-            if run.state not in FINISHED or (run.awaited_write is not None and run.delivery_count)
+            if run.state not in FINISHED_STATES
+            or (run.awaited_write is not None and run.delivery_count)
         )
 
     # ---- views
@@ -353,7 +370,7 @@ class ShareMachine:
         """Return the numbers of delivered records that are not finished, by delivery count."""
         found: Counter[int] = Counter()
         for run in self.runs:
-            if run.delivery_count and run.state not in FINISHED:
+            if run.delivery_count and run.state not in FINISHED_STATES:
                 found[run.delivery_count] += run.size
         return found
 
@@ -362,7 +379,7 @@ def _is_available(run: Run) -> bool:
     return run.state is _AVAILABLE and run.awaited_write is None
 
 
-def not_locked(offset: int) -> ProtocolError:
+def not_locked_error(offset: int) -> ProtocolError:
     return ProtocolError(
         ErrorCode.INVALID_RECORD_STATE,
         f"the member has no lock on offset {offset}: the record is already acknowledged, its lock "

@@ -12,29 +12,29 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
 
 from broker.shares.delivery.acknowledgements import Acknowledgement, AcknowledgeType
 from broker.shares.delivery.machine import (
-    Acquired,
-    Counts,
+    AcquiredRange,
     DeadLetter,
-    Offer,
+    DeliveryPlan,
+    RecordCounts,
     ShareMachine,
-    not_locked,
+    not_locked_error,
 )
 from broker.shares.delivery.reading import (
-    Budget,
+    ResponseBudget,
     read_batches,
     readable_bytes,
     readable_end,
     reset_offset,
 )
-from broker.shares.delivery.rules import Rules
-from broker.shares.delivery.stored_state import Stored, StoredState
+from broker.shares.delivery.rules import ShareGroupRules
+from broker.shares.delivery.stored_state import OnStored, StoredState
 from broker.shares.state.interfaces import DeadLetters, ShareKey, ShareState, ShareStates
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.lookups import NotDownloaded, when_cached
+from storage.lookups import NotDownloaded, run_lookup
 from storage.process import memory
 from storage.segments.slices import MemorySlice
-from storage.vfs import NotCached, from_cache
+from storage.vfs import NotCached, run_from_page_cache
 
 if TYPE_CHECKING:
     from broker.replication.partition import Partition
@@ -55,7 +55,7 @@ class Delivery(NamedTuple):
     """Whole batches, and those of their offsets that the member has locked."""
 
     records: LogSlice
-    acquired: list[Acquired]
+    acquired: list[AcquiredRange]
 
 
 class Subscriber(Protocol):
@@ -80,15 +80,15 @@ class Waiter(Protocol):
         ...
 
 
-class Host(Protocol):
+class PartitionHost(Protocol):
     """The services of the broker that a share partition uses."""
 
     states: ShareStates
     dead_letters: DeadLetters
     clock: Clock
 
-    def rules(self, group_id: str) -> Rules: ...
-    def counts_of(self, partition: SharePartition) -> Counts: ...
+    def rules(self, group_id: str) -> ShareGroupRules: ...
+    def counts_of(self, partition: SharePartition) -> RecordCounts: ...
     def forget(self, partition: SharePartition) -> None: ...
 
 
@@ -101,7 +101,7 @@ class SharePartition:
     It begins to load its state when it is created.
     """
 
-    def __init__(self, key: ShareKey, replica: Partition, host: Host) -> None:
+    def __init__(self, key: ShareKey, replica: Partition, host: PartitionHost) -> None:
         self.key = key
         self.replica = replica
         self.leader_epoch = replica.leader_epoch
@@ -124,9 +124,9 @@ class SharePartition:
         self._idle_timer = self._loop.call_later(IDLE_MS / 1000, self._unload_if_idle)
         self._was_used = False
         self._is_scheduled = False
-        self._is_warm = False
+        self._is_cache_loaded = False
         replica.consumer_view.add_waiter(self)
-        self._start(self._keep_state())
+        self._start_task(self._run_state_sync())
 
     @property
     def machine(self) -> ShareMachine | None:
@@ -134,7 +134,7 @@ class SharePartition:
         return self.stored.machine
 
     @property
-    def rules(self) -> Rules:
+    def rules(self) -> ShareGroupRules:
         return self._host.rules(self.key.group_id)
 
     @property
@@ -144,10 +144,10 @@ class SharePartition:
 
     # ---- delivering
 
-    def acquire(self, owner: Hashable, budget: Budget) -> Delivery | None:
+    def acquire(self, owner: Hashable, budget: ResponseBudget) -> Delivery | None:
         """Lock records for `owner`, and deduct them from `budget`. Raises the errors of the log."""
         machine, rules = self.machine, self.rules
-        offer = self._offer(budget.records, rules)
+        offer = self._plan_delivery(budget.records, rules)
         if machine is None or offer is None or (offer.is_suspect and not budget.is_untouched):
             return None
         batches = self._read(read_batches, offer, budget, rules)
@@ -162,8 +162,8 @@ class SharePartition:
             self.is_reading = True
             self._loop.call_soon(self._end_reading)
             return None
-        self._expire_at(now_ms + rules.lock_duration_ms)
-        records = batches.holding(acquired[0].first_offset, acquired[-1].last_offset)
+        self._schedule_lock_expiry(now_ms + rules.lock_duration_ms)
+        records = batches.slice_containing(acquired[0].first_offset, acquired[-1].last_offset)
         count = sum(last - first + 1 for first, last, _ in acquired)
         budget.records = 0 if offer.is_suspect else budget.records - count
         budget.batches -= len(batches.spans)
@@ -179,19 +179,19 @@ class SharePartition:
     def available_bytes(self, bytes_max: int) -> int:
         """Return the size of the log from the next delivery on, but at most `bytes_max`."""
         rules = self.rules
-        offer = self._offer(1, rules)
+        offer = self._plan_delivery(1, rules)
         if offer is None:
             return 0
-        return self._read(readable_bytes, offer, Budget(1, bytes_max), rules) or 0
+        return self._read(readable_bytes, offer, ResponseBudget(1, bytes_max), rules) or 0
 
     def is_drained(self) -> bool:
         """Whether no fetch can receive records or an error before `subscribers` are woken."""
         try:
-            return not self.is_reading and self._offer(1, self.rules) is None
+            return not self.is_reading and self._plan_delivery(1, self.rules) is None
         except ProtocolError:
             return False
 
-    def _offer(self, records_max: int, rules: Rules) -> Offer | None:
+    def _plan_delivery(self, records_max: int, rules: ShareGroupRules) -> DeliveryPlan | None:
         self._was_used = True
         machine = self.machine
         if machine is None or self.is_reading or not self.stored.confirmed_round:
@@ -203,19 +203,21 @@ class SharePartition:
 
     def _read(
         self,
-        read: Callable[[Partition, Offer, Budget, Rules], T],
-        offer: Offer,
-        budget: Budget,
-        rules: Rules,
+        read: Callable[[Partition, DeliveryPlan, ResponseBudget, ShareGroupRules], T],
+        offer: DeliveryPlan,
+        budget: ResponseBudget,
+        rules: ShareGroupRules,
     ) -> T | None:
         look_up = partial(read, self.replica, offer, budget, rules)
         # The read after a load may wait, so that it ends even if the page cache keeps nothing.
-        is_warm, self._is_warm = self._is_warm, False
+        is_warm, self._is_cache_loaded = self._is_cache_loaded, False
         try:
-            return look_up() if is_warm else from_cache(look_up)
+            return look_up() if is_warm else run_from_page_cache(look_up)
         except NotCached:
             self.is_reading = True
-            self._start(self._warm(partial(read, self.replica, offer, replace(budget), rules)))
+            self._start_task(
+                self._load_into_cache(partial(read, self.replica, offer, replace(budget), rules))
+            )
             return None
         except NotDownloaded:
             # The replica wakes this share partition. An error would only make the client ask again
@@ -225,37 +227,37 @@ class SharePartition:
             self.replica.note_failure(error)
             raise
 
-    async def _warm(self, look_up: Callable[[], object]) -> None:
+    async def _load_into_cache(self, look_up: Callable[[], object]) -> None:
         try:
-            await when_cached(look_up)
+            await run_lookup(look_up)
         except ProtocolError as error:
             self.replica.note_failure(error)  # the next read reports an error that lasts
-        self._is_warm = True
+        self._is_cache_loaded = True
         self._end_reading()
-        self._is_warm = False
+        self._is_cache_loaded = False
 
     def _end_reading(self) -> None:
         self.is_reading = False
-        self._serve()
+        self._serve_waiters()
 
     def wake(self) -> None:
         """Wake sessions and waiting fetches after a change of high watermark or leadership."""
         self._wake_subscribers()
-        if not self._is_scheduled and (self.waiters or not self._leads):
+        if not self._is_scheduled and (self.waiters or not self._is_leader):
             self._is_scheduled = True
-            self._loop.call_soon(self._serve)
+            self._loop.call_soon(self._serve_waiters)
 
     def _wake_subscribers(self) -> None:
         while self.subscribers:
             self.subscribers.popitem()[0].wake(self)
 
-    def _serve(self) -> None:
+    def _serve_waiters(self) -> None:
         self._is_scheduled = False
         if self.subscribers and not self.is_drained():
             self._wake_subscribers()
         waiting = sorted(self.waiters, key=attrgetter("rank"))
-        for waiter in waiting if self.stays_open() else ():
-            if not self.stays_open() or self._offer(1, self.rules) is None:
+        for waiter in waiting if self.check_still_open() else ():
+            if not self.check_still_open() or self._plan_delivery(1, self.rules) is None:
                 return
             if len(waiting) - len(self.waiters) >= RESPONSES_PER_TURN:
                 self.wake()
@@ -265,7 +267,7 @@ class SharePartition:
     # ---- ending locks
 
     def acknowledge(
-        self, owner: Hashable, ranges: Sequence[Acknowledgement], on_stored: Stored
+        self, owner: Hashable, ranges: Sequence[Acknowledgement], on_stored: OnStored
     ) -> None:
         """Apply acknowledgements, and call `on_stored` once they are stored.
 
@@ -274,11 +276,11 @@ class SharePartition:
         """
         machine, rules, now_ms = self.machine, self.rules, self._host.clock.now_ms()
         if machine is None:
-            raise not_locked(ranges[0].first_offset)
+            raise not_locked_error(ranges[0].first_offset)
         machine.acknowledge(owner, ranges, rules, now_ms)
         renewals = sum(acknowledgement.type is AcknowledgeType.RENEW for acknowledgement in ranges)
         if renewals:
-            self._expire_at(now_ms + rules.lock_duration_ms)
+            self._schedule_lock_expiry(now_ms + rules.lock_duration_ms)
         if renewals == len(ranges):
             on_stored(None)
         else:
@@ -289,7 +291,7 @@ class SharePartition:
             self.machine.release_all(owner, self.rules)
             self._store_changes(self.machine)
 
-    def _expire_at(self, expires_ms: int) -> None:
+    def _schedule_lock_expiry(self, expires_ms: int) -> None:
         if self._lock_timer is not None:
             if self._lock_timer_ms <= expires_ms:
                 return
@@ -307,7 +309,7 @@ class SharePartition:
             self.machine.expire_locks(self.rules, self._host.clock.now_ms())
             self._store_changes(self.machine)
             if (expires_ms := self.machine.next_expiry_ms()) is not None:
-                self._expire_at(expires_ms)
+                self._schedule_lock_expiry(expires_ms)
 
     # ---- the stored state, and dead letters
 
@@ -315,13 +317,13 @@ class SharePartition:
         if machine.has_changes:
             self.stored.request_round()
 
-    async def _keep_state(self) -> None:
+    async def _run_state_sync(self) -> None:
         self.close(await self.stored.run(self))
 
-    async def machine_of(self, state: ShareState) -> ShareMachine:
+    async def create_machine(self, state: ShareState) -> ShareMachine:
         start_offset = state.start_offset
         if start_offset is None:
-            start_offset = await when_cached(
+            start_offset = await run_lookup(
                 partial(reset_offset, self.replica, self.rules, self._host.clock.timestamp_ms())
             )
         return ShareMachine(start_offset, state.batches, self.rules, self._host.counts_of(self))
@@ -329,8 +331,10 @@ class SharePartition:
     def on_confirmed(self) -> None:
         machine = self.machine
         if self._archiving is None and machine and (letters := machine.dead_letters()):
-            self._archiving = self._start(self._archive(machine, letters[:DEAD_LETTER_WRITES_MAX]))
-        self._serve()
+            self._archiving = self._start_task(
+                self._archive(machine, letters[:DEAD_LETTER_WRITES_MAX])
+            )
+        self._serve_waiters()
         for waiter in [*self.waiters]:
             waiter.on_confirmed(self)
 
@@ -351,12 +355,12 @@ class SharePartition:
     # ---- closing
 
     @property
-    def _leads(self) -> bool:
+    def _is_leader(self) -> bool:
         return self.replica.is_leader and self.replica.leader_epoch == self.leader_epoch
 
-    def stays_open(self) -> bool:
+    def check_still_open(self) -> bool:
         """Close the share partition if its leader epoch has ended. Return whether it is open."""
-        if not self._leads:
+        if not self._is_leader:
             self.close(ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER))
         return self.error is None
 
@@ -387,7 +391,7 @@ class SharePartition:
         for waiter in [*self.waiters]:
             waiter.on_change(self)
 
-    def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+    def _start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = self._loop.create_task(work)
         self._tasks[task] = None
         task.add_done_callback(self._on_task_done)

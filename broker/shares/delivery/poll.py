@@ -9,24 +9,24 @@ from typing import Final
 
 from broker.shares.delivery.loaded import LoadedPartitions
 from broker.shares.delivery.partition import SharePartition
-from broker.shares.delivery.reading import Budget
+from broker.shares.delivery.reading import ResponseBudget
 from broker.shares.delivery.sessions import (
-    Result,
-    Results,
+    PartitionResult,
+    PartitionResults,
     SessionPartition,
     ShareRequest,
     ShareSession,
 )
 from ottla.core.errors import ErrorCode, ProtocolError
 
-SILENCE_MS: Final = 1_000
+FETCH_GAP_MS: Final = 1_000
 """A member that did not fetch for this long may have left and joined its group."""
 CONFIRMED_MS_MAX: Final = 30_000
 """How long the state counts as confirmed for a member that fetches without a pause."""
-GATHERING_MS_MAX: Final = 500
+CONFIRMATION_WAIT_MS_MAX: Final = 500
 """How long a fetch after a silence waits until all its partitions are confirmed, within its
 `max_wait_ms`. Otherwise the response would have only the partition that is confirmed first."""
-OVERTIME_MS_MAX: Final = 4_000
+EXTRA_WAIT_MS_MAX: Final = 4_000
 """How long after `max_wait_ms` a fetch without records waits for partitions that are not ready."""
 OPENED_PER_TURN: Final = 100
 """How many partitions that are new to the session are opened in one turn of the loop."""
@@ -36,7 +36,7 @@ POLLED_PER_TURN: Final = 100
 _ranks: Final = count()
 
 
-class Poll:
+class PendingFetch:
     """One fetch that may wait for records. It touches only the changed partitions of its session.
 
     Records are acquired only in the step that completes the response, so a lock never runs while
@@ -54,8 +54,8 @@ class Poll:
         loaded: LoadedPartitions,
         session: ShareSession,
         request: ShareRequest,
-        budget: Budget,
-        results: Results,
+        budget: ResponseBudget,
+        results: PartitionResults,
         on_done: Callable[[], None],
     ) -> None:
         self._loaded = loaded
@@ -66,21 +66,21 @@ class Poll:
         self._on_done = on_done
         self._began_ms = loaded.clock.now_ms()
         self.rank = 0
-        self._open: dict[SharePartition, SessionPartition] = {}
-        self._awaited: set[SharePartition] = set()  # see GATHERING_MS_MAX
+        self._open_partitions: dict[SharePartition, SessionPartition] = {}
+        self._unconfirmed: set[SharePartition] = set()  # see GATHERING_MS_MAX
         self._sizes: dict[SharePartition, int] = {}
         self._min_bytes = min(request.min_bytes, budget.size)
-        self._gathering_ms_max = self._overtime_ms = 0
+        self._confirmation_wait_ms = self._extra_wait_ms = 0
         self._timer: asyncio.Handle | None = None
-        self._has_news = self._has_records = False
+        self._has_results = self._has_records = False
         self._is_done = False
 
     def start(self) -> None:
         session, reader = self._session, (self._loaded.version, self._request.identity)
-        was_silent = self._began_ms - session.fetched_ms >= SILENCE_MS
-        age_ms_max = SILENCE_MS if was_silent else CONFIRMED_MS_MAX
+        was_silent = self._began_ms - session.fetched_ms >= FETCH_GAP_MS
+        age_ms_max = FETCH_GAP_MS if was_silent else CONFIRMED_MS_MAX
         if was_silent:
-            self._gathering_ms_max = min(GATHERING_MS_MAX, self._request.max_wait_ms)
+            self._confirmation_wait_ms = min(CONFIRMATION_WAIT_MS_MAX, self._request.max_wait_ms)
         is_due = session.confirmed_ms <= self._began_ms - age_ms_max
         if is_due:
             # Confirm some early. Otherwise each partition would cause a pass over all of them.
@@ -93,46 +93,48 @@ class Poll:
         )
 
     def _watch(self, partition: SharePartition, entry: SessionPartition) -> None:
-        self._open[partition] = entry
+        self._open_partitions[partition] = entry
         partition.waiters[self] = None
 
     def _open_in_parts(self, entries: Iterator[SessionPartition], confirmed_ms_min: int) -> None:
-        if not self._open_some(entries, confirmed_ms_min):
+        if not self._open_next_partitions(entries, confirmed_ms_min):
             self._timer = asyncio.get_running_loop().call_soon(
                 self._open_in_parts, entries, confirmed_ms_min
             )
             return
-        if self._gathering_ms_max > 0 and not self._has_news:
+        if self._confirmation_wait_ms > 0 and not self._has_results:
             unconfirmed = (
-                partition for partition in self._open if not self._is_confirmed(partition)
+                partition
+                for partition in self._open_partitions
+                if not self._is_confirmed(partition)
             )
-            self._awaited = {partition for partition in unconfirmed if partition.error is None}
-        if not self._awaited:
-            self._poll_in_parts([*self._open], self._wait)
+            self._unconfirmed = {partition for partition in unconfirmed if partition.error is None}
+        if not self._unconfirmed:
+            self._poll_in_parts([*self._open_partitions], self._wait)
             return
-        for partition in self._awaited:
+        for partition in self._unconfirmed:
             partition.waiters[self] = None
         self._timer = asyncio.get_running_loop().call_later(
-            self._gathering_ms_max / 1000, self._end_gathering
+            self._confirmation_wait_ms / 1000, self._end_confirmation_wait
         )
 
     def on_confirmed(self, partition: SharePartition) -> None:
-        if partition in self._awaited and self._is_confirmed(partition):
-            self._awaited.remove(partition)
-            if not self._awaited:
-                self._end_gathering()
+        if partition in self._unconfirmed and self._is_confirmed(partition):
+            self._unconfirmed.remove(partition)
+            if not self._unconfirmed:
+                self._end_confirmation_wait()
 
-    def _end_gathering(self) -> None:
-        self._awaited.clear()
+    def _end_confirmation_wait(self) -> None:
+        self._unconfirmed.clear()
         if self._timer is not None:
             self._timer.cancel()
-        self._poll_in_parts([*self._open], self._wait)
+        self._poll_in_parts([*self._open_partitions], self._wait)
 
     def _wait(self) -> None:
-        if self._has_news or not self._session.partitions:
+        if self._has_results or not self._session.partitions:
             self.finish()
             return
-        for partition in self._open:
+        for partition in self._open_partitions:
             partition.waiters[self] = None
         left_ms = self._began_ms + self._request.max_wait_ms - self._loaded.clock.now_ms()
         if left_ms > 0:
@@ -141,23 +143,23 @@ class Poll:
             self._on_time_out()
 
     def on_change(self, partition: SharePartition) -> None:
-        if self._awaited:
+        if self._unconfirmed:
             if partition.error is not None:
-                self._end_gathering()
+                self._end_confirmation_wait()
             return
         self._poll_partition(partition)
         self._acquire_if_enough()
-        if self._has_news:
+        if self._has_results:
             self.finish()
 
     def finish(self) -> None:
         if self._is_done:
             return
         self._is_done = True
-        self._awaited.clear()
+        self._unconfirmed.clear()
         if self._timer is not None:
             self._timer.cancel()
-        for partition, entry in self._open.items():
+        for partition, entry in self._open_partitions.items():
             partition.waiters.pop(self, None)
             if entry.must_report and self._is_confirmed(partition):
                 entry.must_report = self._result(entry).fetch_error is not None
@@ -165,16 +167,18 @@ class Poll:
         self._session.interrupt = self._session.add_to_fetch = None
         self._on_done()
 
-    def _open_some(self, entries: Iterator[SessionPartition], confirmed_ms_min: int) -> bool:
+    def _open_next_partitions(
+        self, entries: Iterator[SessionPartition], confirmed_ms_min: int
+    ) -> bool:
         """Find the share partitions of the session. Return False if some are left."""
         left = OPENED_PER_TURN
         for entry in entries:
             entry.unsubscribe()
             partition = entry.partition
-            if partition is None or not partition.stays_open():
+            if partition is None or not partition.check_still_open():
                 left -= 1
                 try:
-                    self._check(entry)
+                    self._check_access(entry)
                     partition = entry.partition = self._loaded.load(entry.key)
                 except ProtocolError as error:
                     partition = entry.partition = None
@@ -187,19 +191,21 @@ class Poll:
                 # partitions that its own acknowledgements confirm.
                 entry.awaited_round = entry.awaited_round or next_round
             if partition is not None:
-                self._open[partition] = entry
+                self._open_partitions[partition] = entry
             if not left:
                 return False
         return True
 
-    def _check(self, entry: SessionPartition) -> None:
+    def _check_access(self, entry: SessionPartition) -> None:
         if self._request.check_topic is not None:
             self._request.check_topic(entry.key.topic_id)
         if self._request.check_leader is not None:
             self._request.check_leader(entry.key)
 
     def _is_confirmed(self, partition: SharePartition) -> bool:
-        return partition.stored.confirmed_round >= (self._open[partition].awaited_round or 1)
+        return partition.stored.confirmed_round >= (
+            self._open_partitions[partition].awaited_round or 1
+        )
 
     def _poll_in_parts(self, remaining: list[SharePartition], then: Callable[[], None]) -> None:
         """Poll until a part has records, and then call `then`."""
@@ -212,7 +218,7 @@ class Poll:
             then()
             return
         for partition in part:
-            if partition in self._open:
+            if partition in self._open_partitions:
                 partition.waiters[self] = None
         self._timer = asyncio.get_running_loop().call_soon(self._poll_in_parts, remaining, then)
 
@@ -224,17 +230,19 @@ class Poll:
 
     def _poll_partition(self, partition: SharePartition) -> None:
         """Acquire records, or only measure them while the fetch waits for `min_bytes`."""
-        entry = self._open.get(partition)
+        entry = self._open_partitions.get(partition)
         if entry is None:
             return  # The partition has become idle.
-        is_open = partition.stays_open()  # closing calls `on_change`, which may finish the poll
+        is_open = (
+            partition.check_still_open()
+        )  # closing calls `on_change`, which may finish the poll
         if self._is_done:
             return
         if not is_open:
             self._fail(entry, partition.error)
             return
         try:
-            self._check(entry)
+            self._check_access(entry)
             if not self._is_confirmed(partition):
                 return
             entry.awaited_round = None
@@ -250,7 +258,7 @@ class Poll:
             return
         if delivery is not None:
             self._result(entry).delivery = delivery
-            self._has_news = self._has_records = True
+            self._has_results = self._has_records = True
             entry.rank = next(self._session.ranks)  # the next fetch reads the others first
 
     def _make_idle(self, partition: SharePartition, entry: SessionPartition) -> None:
@@ -258,30 +266,34 @@ class Poll:
         if entry.must_report and self._result(entry).fetch_error is not None:
             return
         entry.must_report = False
-        del self._open[partition]
+        del self._open_partitions[partition]
         partition.waiters.pop(self, None)
         entry.make_idle(partition)
 
     def _acquire_if_enough(self) -> None:
-        if self._min_bytes > 1 and (self._has_news or sum(self._sizes.values()) >= self._min_bytes):
+        if self._min_bytes > 1 and (
+            self._has_results or sum(self._sizes.values()) >= self._min_bytes
+        ):
             self._min_bytes = 1
-            self._poll_each([*self._open])
+            self._poll_each([*self._open_partitions])
 
     def _on_time_out(self) -> None:
         self._min_bytes = 1
-        self._poll_in_parts([*self._open], self._end_or_wait_longer)
+        self._poll_in_parts([*self._open_partitions], self._end_or_wait_longer)
 
     def _end_or_wait_longer(self) -> None:
         unconfirmed = [
-            entry for partition, entry in self._open.items() if not self._is_confirmed(partition)
+            entry
+            for partition, entry in self._open_partitions.items()
+            if not self._is_confirmed(partition)
         ]
-        if self._has_news or not (
-            unconfirmed or any(partition.is_reading for partition in self._open)
+        if self._has_results or not (
+            unconfirmed or any(partition.is_reading for partition in self._open_partitions)
         ):
             self.finish()
-        elif self._overtime_ms < OVERTIME_MS_MAX:
-            delay_ms = min(self._overtime_ms + 2, 250)
-            self._overtime_ms += delay_ms
+        elif self._extra_wait_ms < EXTRA_WAIT_MS_MAX:
+            delay_ms = min(self._extra_wait_ms + 2, 250)
+            self._extra_wait_ms += delay_ms
             self._timer = asyncio.get_running_loop().call_later(delay_ms / 1000, self._on_time_out)
         else:
             # Clients retry after this code. Java's consumer fails on COORDINATOR_NOT_AVAILABLE.
@@ -294,7 +306,7 @@ class Poll:
 
     def _fail(self, entry: SessionPartition, error: ProtocolError | None) -> None:
         self._result(entry).fetch_error = error
-        entry.must_report = self._has_news = True
+        entry.must_report = self._has_results = True
 
-    def _result(self, entry: SessionPartition) -> Result:
-        return self._results.setdefault(entry.key, Result())
+    def _result(self, entry: SessionPartition) -> PartitionResult:
+        return self._results.setdefault(entry.key, PartitionResult())

@@ -1,6 +1,6 @@
 """Reads batch headers from the log for a share partition, and checks old batches for damage.
 
-These functions change nothing, so `storage.vfs.from_cache` may end them at any read.
+These functions change nothing, so `storage.vfs.run_from_page_cache` may end them at any read.
 """
 
 from __future__ import annotations
@@ -12,17 +12,17 @@ from dataclasses import dataclass
 from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
-from broker.shares.delivery.machine import Acquired, Offer
+from broker.shares.delivery.machine import AcquiredRange, DeliveryPlan
 from ottla.core.configs.group_configs import reset_duration_ms
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import CONTROL_BIT, TRANSACTIONAL_BIT
 from storage.errors import DamagedBatch
 from storage.segments.checking import CheckedSlice, SliceCheck, needs_check
-from storage.segments.scan import NEAR_WINDOW
+from storage.segments.scan import SMALL_READ_BYTES
 
 if TYPE_CHECKING:
     from broker.replication.partition import Partition
-    from broker.shares.delivery.rules import Rules
+    from broker.shares.delivery.rules import ShareGroupRules
     from broker.shares.delivery.runs import Span
     from storage.segments.slices import LogSlice
 
@@ -33,11 +33,11 @@ CHECKED_BYTES_MAX: Final = 2 * 1024 * 1024
 that reaches this size is the last.
 """
 
-_LAST: Final = itemgetter(1)
+_LAST_OFFSET: Final = itemgetter(1)
 
 
 @dataclass(slots=True)
-class Budget:
+class ResponseBudget:
     """The records, bytes and batches that still fit into a ShareFetch response."""
 
     records: int
@@ -66,35 +66,41 @@ class Batches:
     positions: list[int]
     check: SliceCheck | None
 
-    def holding(self, first_offset: int, last_offset: int) -> LogSlice:
+    def slice_containing(self, first_offset: int, last_offset: int) -> LogSlice:
         """Return the whole batches that contain these offsets (inclusive)."""
-        first = bisect_left(self.spans, first_offset, key=_LAST)
-        last = bisect_left(self.spans, last_offset, key=_LAST)
+        first = bisect_left(self.spans, first_offset, key=_LAST_OFFSET)
+        last = bisect_left(self.spans, last_offset, key=_LAST_OFFSET)
         start, end = self.positions[first], self.positions[last + 1]
         part = self.source.part(start, end - start, self.spans[first][0], self.spans[last][1] + 1)
         return part if self.check is None else CheckedSlice(part, self.check.began_ms)
 
-    def split(self, acquired: Iterable[Acquired], range_records: int) -> Iterator[Acquired]:
+    def split(
+        self, acquired: Iterable[AcquiredRange], range_records: int
+    ) -> Iterator[AcquiredRange]:
         """End each range with the batch in which it reaches `range_records` offsets."""
         for first_offset, last_offset, delivery_count in acquired:
             begin = first_offset
             while 0 < range_records <= last_offset - begin:
-                end = self.spans[bisect_left(self.spans, begin + range_records - 1, key=_LAST)][1]
+                end = self.spans[
+                    bisect_left(self.spans, begin + range_records - 1, key=_LAST_OFFSET)
+                ][1]
                 if end >= last_offset:
                     break
-                yield Acquired(begin, end, delivery_count)
+                yield AcquiredRange(begin, end, delivery_count)
                 begin = end + 1
-            yield Acquired(begin, last_offset, delivery_count)
+            yield AcquiredRange(begin, last_offset, delivery_count)
 
 
-def readable_end(replica: Partition, rules: Rules) -> int:
+def readable_end(replica: Partition, rules: ShareGroupRules) -> int:
     """Return the offset below which the group may read (exclusive)."""
     return (
         replica.consumer_view.last_stable_offset if rules.committed_only else replica.high_watermark
     )
 
 
-def readable_bytes(replica: Partition, offer: Offer, budget: Budget, rules: Rules) -> int:
+def readable_bytes(
+    replica: Partition, offer: DeliveryPlan, budget: ResponseBudget, rules: ShareGroupRules
+) -> int:
     """Return the size of the log from the offer on, or `budget.size` if it is larger."""
     found = replica.read(
         offer.offset, budget.size, committed_only=rules.committed_only, at_least_one=True
@@ -104,7 +110,9 @@ def readable_bytes(replica: Partition, offer: Offer, budget: Budget, rules: Rule
     return found.size if found.end_offset >= readable_end(replica, rules) else budget.size
 
 
-def read_batches(replica: Partition, offer: Offer, budget: Budget, rules: Rules) -> Batches | None:
+def read_batches(
+    replica: Partition, offer: DeliveryPlan, budget: ResponseBudget, rules: ShareGroupRules
+) -> Batches | None:
     """Return the batches that cover an offer, or None. Raises the errors of `Partition.read`.
 
     Skipped batches are checked too: a wrong header would otherwise archive their records.
@@ -137,20 +145,22 @@ def read_batches(replica: Partition, offer: Offer, budget: Budget, rules: Rules)
             if is_old and positions[-1] - source.position >= budget.checked_bytes:
                 break
     except (OSError, DecodeError) as error:
-        _check(replica, source, positions[-1] - source.position + NEAR_WINDOW)  # reports damage
+        _verify_batches(
+            replica, source, positions[-1] - source.position + SMALL_READ_BYTES
+        )  # reports damage
         replica.fail_reading(source, error if isinstance(error, OSError) else DamagedBatch(error))
-    check = _check(replica, source, positions[-1] - source.position) if is_old else None
+    check = _verify_batches(replica, source, positions[-1] - source.position) if is_old else None
     if rules.committed_only and in_transactions:
         _mark_aborted(replica, spans, in_transactions)
     return Batches(source, spans, positions, check)
 
 
-def _check(replica: Partition, source: LogSlice, size: int) -> SliceCheck:
+def _verify_batches(replica: Partition, source: LogSlice, size: int) -> SliceCheck:
     check = SliceCheck(source, size)
     try:
         while not check.is_done:
-            if check.add_cached() is None:
-                check.add_read()
+            if check.check_cached_piece() is None:
+                check.read_and_check_piece()
     except OSError as error:
         replica.fail_reading(source, error)
     return check
@@ -163,12 +173,12 @@ def _mark_aborted(replica: Partition, spans: list[Span], candidates: list[tuple[
     for index, producer_id in candidates:
         base_offset, last_offset, _ = spans[index]
         ranges = by_producer[producer_id]
-        found = bisect_left(ranges, base_offset, key=_LAST)
+        found = bisect_left(ranges, base_offset, key=_LAST_OFFSET)
         if found < len(ranges) and ranges[found][0] <= last_offset:
             spans[index] = (base_offset, last_offset, False)
 
 
-def reset_offset(replica: Partition, rules: Rules, timestamp_ms: int) -> int:
+def reset_offset(replica: Partition, rules: ShareGroupRules, timestamp_ms: int) -> int:
     """Return where a group without a start offset begins, by share.auto.offset.reset.
 
     Raises OFFSET_NOT_AVAILABLE if the high watermark of a new leader may still be too low

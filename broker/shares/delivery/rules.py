@@ -10,7 +10,7 @@ from ottla.core.configs import group_configs as names
 
 
 @dataclass(frozen=True, slots=True)
-class Rules:
+class ShareGroupRules:
     """The settings of one share group.
 
     They can change at any time, so each decision receives the current rules.
@@ -46,13 +46,13 @@ class Rules:
 
 def group_rules(
     broker: ShareSettings, overrides: Mapping[str, str], *, has_dead_letters: bool
-) -> Rules:
+) -> ShareGroupRules:
     """Return a group's rules, with its `overrides` clamped to the broker's current bounds."""
 
     def clamped_value(name: str, default: int, lowest: int, highest: int) -> int:
         return min(max(int(overrides[name]), lowest), highest) if name in overrides else default
 
-    return Rules(
+    return ShareGroupRules(
         lock_duration_ms=clamped_value(
             names.SHARE_RECORD_LOCK_DURATION_MS,
             broker.lock_duration_ms,

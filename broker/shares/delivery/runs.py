@@ -10,10 +10,10 @@ from typing import Final, TypeAlias
 
 from broker.shares.state.interfaces import DeadLetterCause, DeliveryState
 
-FINISHED: Final = frozenset({DeliveryState.ACKNOWLEDGED, DeliveryState.ARCHIVED})
+FINISHED_STATES: Final = frozenset({DeliveryState.ACKNOWLEDGED, DeliveryState.ARCHIVED})
 
-_FIRST: Final = attrgetter("first_offset")
-_LAST: Final = attrgetter("last_offset")
+_FIRST_OFFSET: Final = attrgetter("first_offset")
+_LAST_OFFSET: Final = attrgetter("last_offset")
 OVERSHOOT_RECORDS_MAX: Final = 10_000
 """How far a delivery may exceed its limits to end with a whole batch. It is the largest batch that
 librdkafka produces by default."""
@@ -43,7 +43,7 @@ class Run:
     def size(self) -> int:
         return self.last_offset - self.first_offset + 1
 
-    def is_like(self, other: Run) -> bool:
+    def has_same_state(self, other: Run) -> bool:
         return (
             self.state is other.state
             and self.delivery_count == other.delivery_count
@@ -78,10 +78,10 @@ class Runs:
 
     def overlapping(self, first_offset: int, last_offset: int) -> list[Run]:
         runs = self._runs
-        begin = bisect_left(runs, first_offset, key=_LAST)
-        return runs[begin : bisect_right(runs, last_offset, begin, key=_FIRST)]
+        begin = bisect_left(runs, first_offset, key=_LAST_OFFSET)
+        return runs[begin : bisect_right(runs, last_offset, begin, key=_FIRST_OFFSET)]
 
-    def carve(self, first_offset: int, last_offset: int) -> list[Run]:
+    def split_range(self, first_offset: int, last_offset: int) -> list[Run]:
         """Split the runs at both ends of a range, and return those inside it."""
         begin = self._split(first_offset)
         return self._runs[begin : self._split(last_offset + 1)]
@@ -92,10 +92,10 @@ class Runs:
             self.start_offset = offset
             self.end_offset = max(self.end_offset, offset)
 
-    def join_equal(self) -> None:
+    def merge_equal_runs(self) -> None:
         joined = self._runs[:1]
         for run in self._runs[1:]:
-            if run.is_like(joined[-1]):
+            if run.has_same_state(joined[-1]):
                 joined[-1].last_offset = run.last_offset
             else:
                 joined.append(run)
@@ -104,7 +104,7 @@ class Runs:
     def _split(self, offset: int) -> int:
         """Make `offset` a boundary. Return the position of the first run at or above it."""
         runs = self._runs
-        position = bisect_left(runs, offset, key=_LAST)
+        position = bisect_left(runs, offset, key=_LAST_OFFSET)
         if position == len(runs) or runs[position].first_offset >= offset:
             return position
         run = runs[position]

@@ -11,11 +11,11 @@ from typing import Final, NamedTuple, TypeAlias
 from broker.ports import fair_share
 from broker.shares.delivery.acknowledgements import AcknowledgementBatch
 from broker.shares.delivery.partition import Delivery, SharePartition
-from broker.shares.delivery.reading import Budget
+from broker.shares.delivery.reading import ResponseBudget
 from broker.shares.state.interfaces import ShareKey
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from storage.process.memory import Use, budget
+from storage.process.memory import BufferKind, budget
 
 OPENING_EPOCH: Final = 0
 CLOSING_EPOCH: Final = -1
@@ -125,9 +125,9 @@ class ShareSessions:
         self._sessions_max = sessions_max
         self._sessions: dict[Member, ShareSession] = {}
         self._by_connection: dict[str, dict[Member, ShareSession]] = {}
-        self._holders: fair_share.Holders[Member] = fair_share.Holders()
-        self._partitions = fair_share.Budget(
-            budget.count_for(Use.SESSIONS, _PARTITION_BYTES, ALL_PARTITIONS_MAX)
+        self._holders: fair_share.ItemsByOwner[Member] = fair_share.ItemsByOwner()
+        self._partitions = fair_share.FairShareBudget(
+            budget.count_for(BufferKind.SESSIONS, _PARTITION_BYTES, ALL_PARTITIONS_MAX)
         )
 
     def __len__(self) -> int:
@@ -244,7 +244,7 @@ class ShareRequest:
     """Raises ProtocolError if the client may not read a topic."""
     check_leader: Callable[[ShareKey], None] | None = None
     """Raises ProtocolError if another replica may have succeeded the leader of a partition."""
-    budget: Budget | None = None
+    budget: ResponseBudget | None = None
     forgotten: Collection[ShareKey] = ()
     min_bytes: int = 1
     max_wait_ms: int = 0
@@ -256,7 +256,7 @@ class ShareRequest:
 
 
 @dataclass(slots=True)
-class Result:
+class PartitionResult:
     """What the response reports about one partition."""
 
     delivery: Delivery | None = None
@@ -264,4 +264,4 @@ class Result:
     acknowledge_error: ProtocolError | None = None
 
 
-Results: TypeAlias = dict[ShareKey, Result]
+PartitionResults: TypeAlias = dict[ShareKey, PartitionResult]

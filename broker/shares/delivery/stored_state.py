@@ -15,7 +15,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 logger = logging.getLogger(__name__)
 
 RETRY_MS: Final = 100
-_TEMPORARY: Final = frozenset(
+_TEMPORARY_CODES: Final = frozenset(
     {
         ErrorCode.COORDINATOR_NOT_AVAILABLE,
         ErrorCode.OFFSET_NOT_AVAILABLE,
@@ -23,14 +23,14 @@ _TEMPORARY: Final = frozenset(
     }
 )
 
-Stored: TypeAlias = Callable[[ProtocolError | None], None]
+OnStored: TypeAlias = Callable[[ProtocolError | None], None]
 """Receives None once a change is stored. After an error, the change may be stored or not."""
 
 
-class StateUser(Protocol):
+class StateListener(Protocol):
     """The methods of the share partition that `StoredState` calls."""
 
-    async def machine_of(self, state: ShareState) -> ShareMachine: ...
+    async def create_machine(self, state: ShareState) -> ShareMachine: ...
     def on_confirmed(self) -> None: ...
     def on_discarded(self) -> None: ...
 
@@ -54,22 +54,22 @@ class StoredState:
         self._clock = clock
         self._state_epoch = 0
         self._round = 0
-        self._is_wanted = asyncio.Event()
-        self._in_this_round: list[Stored] = []
-        self._in_next_round: list[Stored] = []
+        self._round_requested = asyncio.Event()
+        self._in_this_round: list[OnStored] = []
+        self._in_next_round: list[OnStored] = []
 
     @property
     def is_settled(self) -> bool:
         """Whether nothing is left to store."""
         return self.machine is None or (
-            self.confirmed_round == self._round and not self._is_wanted.is_set()
+            self.confirmed_round == self._round and not self._round_requested.is_set()
         )
 
-    def request_round(self, on_stored: Stored | None = None) -> int:
+    def request_round(self, on_stored: OnStored | None = None) -> int:
         """Request another round, and return its number. `on_stored` needs a loaded machine."""
         if on_stored is not None:
             self._in_next_round.append(on_stored)
-        self._is_wanted.set()
+        self._round_requested.set()
         return self._round + 1
 
     def fail_waiting(self, error: ProtocolError) -> None:
@@ -78,10 +78,10 @@ class StoredState:
         for on_stored in waiting:
             on_stored(error)
 
-    async def run(self, user: StateUser) -> ProtocolError:
+    async def run(self, user: StateListener) -> ProtocolError:
         """Work until cancelled, or return the error for clients that ends the share partition."""
         while True:
-            self._is_wanted.clear()
+            self._round_requested.clear()
             self._round += 1
             self._in_this_round, self._in_next_round = self._in_next_round, []
             try:
@@ -90,12 +90,12 @@ class StoredState:
                 if error.code is ErrorCode.FENCED_STATE_EPOCH:
                     self.machine, self.confirmed_round = None, 0
                     user.on_discarded()
-                    self.fail_waiting(_for_clients(error))
-                elif error.code in _TEMPORARY:
+                    self.fail_waiting(_to_client_error(error))
+                elif error.code in _TEMPORARY_CODES:
                     self.fail_waiting(error)
                     await asyncio.sleep(RETRY_MS / 1000)
                 else:
-                    return _for_clients(error)
+                    return _to_client_error(error)
                 continue
             self.confirmed_round, self.confirmed_ms = self._round, self._clock.now_ms()
             stored, self._in_this_round = self._in_this_round, []
@@ -104,13 +104,13 @@ class StoredState:
             finally:
                 for on_stored in stored:
                     on_stored(None)
-            await self._is_wanted.wait()
+            await self._round_requested.wait()
 
-    async def _load_or_write(self, user: StateUser) -> None:
+    async def _load_or_write(self, user: StateListener) -> None:
         if self.machine is None:
             state = await self._states.read(self._key, self._leader_epoch)
             self._state_epoch = state.state_epoch
-            self.machine = await user.machine_of(state)
+            self.machine = await user.create_machine(state)
             if state.start_offset is not None:
                 return
             # Store the chosen start. The next leader would choose a later one, and skip records.
@@ -121,7 +121,7 @@ class StoredState:
         self.machine.on_written(write)
 
 
-def _for_clients(error: ProtocolError) -> ProtocolError:
+def _to_client_error(error: ProtocolError) -> ProtocolError:
     """Translate an error of the share coordinator into a code that clients expect.
 
     Java's consumer fails on a code that it does not expect from a partition's leader.

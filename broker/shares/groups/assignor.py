@@ -16,7 +16,7 @@ from collections.abc import Mapping
 from itertools import islice
 from typing import TypeAlias
 
-from broker.coordinators.groups.modern.records import NOTHING, TopicPartitions
+from broker.coordinators.groups.modern.records import NO_PARTITIONS, TopicPartitions
 from broker.coordinators.runtime.partitions import by_topic
 from ottla.core.identifiers import Uuid
 from storage.process.slicing import paced
@@ -34,13 +34,13 @@ def assign(
     for member_ids, partitions in _pools(subscriptions, topics).items():
         in_pool = frozenset(partitions)
         by_load = sorted(member_ids, key=lambda member_id: len(assigned[member_id]))
-        former = {m: _in_order(previous.get(m, NOTHING) & in_pool) for m in by_load}
+        former = {m: _sorted_partitions(previous.get(m, NO_PARTITIONS) & in_pool) for m in by_load}
         for member_id, share in _assign_pool(partitions, former).items():
             assigned[member_id] += share
     return {member_id: frozenset(share) for member_id, share in assigned.items()}
 
 
-def _in_order(partitions: TopicPartitions) -> list[_Partition]:
+def _sorted_partitions(partitions: TopicPartitions) -> list[_Partition]:
     """Return the partitions in sorted order, with pauses for the event loop."""
     return [(topic_id, i) for topic_id, indexes in by_topic(paced(partitions)) for i in indexes]
 

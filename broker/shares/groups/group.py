@@ -7,14 +7,14 @@ from enum import Enum
 
 from broker.coordinators.groups.modern.group import ModernGroup
 from broker.coordinators.groups.modern.records import (
-    NOTHING,
+    NO_PARTITIONS,
     MemberRecord,
     ModernRecord,
 )
 from broker.coordinators.groups.requests import CommitRequest
 from broker.shares.groups.records import (
     SHARE,
-    StoredCurrent,
+    CurrentAssignment,
     StoredMember,
     StoredTopics,
     TopicsRecord,
@@ -30,14 +30,14 @@ class ShareGroupState(Enum):
     STABLE = "Stable"
 
 
-class ShareGroup(ModernGroup[StoredMember, tuple[Uuid, int], StoredCurrent]):
+class ShareGroup(ModernGroup[StoredMember, tuple[Uuid, int], CurrentAssignment]):
     """One share group. It has no committed offsets, and never expires."""
 
     __slots__ = ("topics", "view_version", "waiting_since_ms", "work_due_ms")
 
     kind = SHARE
     protocol_type = SHARE
-    NEW_MEMBER = StoredCurrent(0, 0, NOTHING)
+    NEW_MEMBER = CurrentAssignment(0, 0, NO_PARTITIONS)
 
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
@@ -76,15 +76,15 @@ class ShareGroup(ModernGroup[StoredMember, tuple[Uuid, int], StoredCurrent]):
 
     # ---- committed offsets
 
-    def check_committer(
+    def check_offset_commit(
         self, request: CommitRequest, now_ms: int, *, is_transactional: bool
     ) -> None:
-        raise self._has_no_offsets()
+        raise self._no_offsets_error()
 
     def subscribed_topics(self) -> frozenset[str]:
-        raise self._has_no_offsets()
+        raise self._no_offsets_error()
 
-    def _has_no_offsets(self) -> ProtocolError:
+    def _no_offsets_error(self) -> ProtocolError:
         return ProtocolError(
             ErrorCode.GROUP_ID_NOT_FOUND, f"Group {self.group_id} is not a consumer group."
         )
@@ -96,14 +96,14 @@ class ShareGroup(ModernGroup[StoredMember, tuple[Uuid, int], StoredCurrent]):
         return False
 
     @property
-    def has_outside_state(self) -> bool:
+    def has_share_state(self) -> bool:
         return bool(self.topics)
 
     @property
     def is_gone(self) -> bool:
         return super().is_gone and not self.topics
 
-    def _other_tombstones(self) -> list[ModernRecord]:
+    def _kind_specific_tombstones(self) -> list[ModernRecord]:
         return [self.target_epoch_record(None), TopicsRecord(self.group_id, None)]
 
 

@@ -14,9 +14,13 @@ from typing import Final
 from zlib import crc32
 
 from broker.coordinators.groups.kind import TopicsView
-from broker.coordinators.groups.modern.group import JOIN_EPOCH, grouped, pause_before_change
+from broker.coordinators.groups.modern.group import (
+    JOIN_EPOCH,
+    pause_before_change,
+    pregroup_by_topic,
+)
 from broker.coordinators.groups.modern.records import (
-    NOTHING,
+    NO_PARTITIONS,
     StoredEpoch,
     TopicPartitions,
 )
@@ -25,9 +29,9 @@ from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.machine import Turn
 from broker.shares.groups.assignor import assign
 from broker.shares.groups.group import ShareGroup, subscribed_names
-from broker.shares.groups.records import StoredCurrent, StoredMember
+from broker.shares.groups.records import CurrentAssignment, StoredMember
 from broker.shares.groups.requests import ShareHeartbeat, ShareHeartbeatResult
-from broker.shares.groups.state_plans import CHECK_INTERVAL_MS, with_topics
+from broker.shares.groups.state_plans import CHECK_INTERVAL_MS, with_planned_topics
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 
@@ -50,7 +54,7 @@ def decide_heartbeat(
     member_id, now_ms = request.member_id, turn.moment.now_ms
     _check_member(group, request, settings)
     before = group.members.get(member_id)
-    member = _updated(before, request)
+    member = _updated_member(before, request)
     members: Mapping[str, StoredMember] = group.members
     is_changed = before is None or before.topics != member.topics
     if is_changed:
@@ -62,7 +66,7 @@ def decide_heartbeat(
     wait_ms = group.assignment_wait_ms(now_ms)
     is_due = group_epoch > target_epoch and not wait_ms
     if is_changed or view.version != group.view_version or is_due:
-        topics = _assignable(group, subscribed_names(members.values()), view, now_ms)
+        topics = _assignable_topics(group, subscribed_names(members.values()), view, now_ms)
         metadata_hash = crc32(repr(topics).encode()) + 1
         if is_changed or metadata_hash != group.stored.metadata_hash:
             group_epoch += 1
@@ -73,11 +77,13 @@ def decide_heartbeat(
     if group_epoch > target_epoch and not wait_ms:
         targets, target_epoch = _append_targets(group, members, topics, turn), group_epoch
         turn.append(group.target_epoch_record(group_epoch))
-        group.note_assignment(targets, settings.share_assignment_interval_ms)
+        group.delay_next_assignment(targets, settings.share_assignment_interval_ms)
 
     former = current = group.current(member_id)
     if former.member_epoch != target_epoch:
-        current = StoredCurrent(target_epoch, former.member_epoch, targets.get(member_id, NOTHING))
+        current = CurrentAssignment(
+            target_epoch, former.member_epoch, targets.get(member_id, NO_PARTITIONS)
+        )
         turn.append(group.current_record(member_id, current))
     group.sessions[member_id] = now_ms + settings.share_session_timeout_ms
     # A client that lost a response sends its topics again, or its previous epoch.
@@ -86,7 +92,7 @@ def decide_heartbeat(
         and request.member_epoch == former.member_epoch
         and current.assigned == former.assigned
     )
-    interval_ms = _interval_ms(group, now_ms, settings)
+    interval_ms = _heartbeat_interval_ms(group, now_ms, settings)
     if group_epoch > target_epoch:
         interval_ms = min(interval_ms, max(wait_ms, WAITING_INTERVAL_MS))
     return ShareHeartbeatResult(
@@ -120,7 +126,7 @@ def _check_member(group: ShareGroup, request: ShareHeartbeat, settings: GroupSet
         )
 
 
-def _updated(before: StoredMember | None, request: ShareHeartbeat) -> StoredMember:
+def _updated_member(before: StoredMember | None, request: ShareHeartbeat) -> StoredMember:
     before = before or StoredMember(None, "", "", ())
     return StoredMember(
         request.rack_id or before.rack_id,
@@ -147,10 +153,10 @@ def _check_subscription(
             ErrorCode.INVALID_REQUEST,
             f"the members have more than {SUBSCRIPTIONS_MAX} subscriptions; use several groups",
         )
-    with_topics(group.topics, subscribed_names(members.values()), view, settings)
+    with_planned_topics(group.topics, subscribed_names(members.values()), view, settings)
 
 
-def _assignable(
+def _assignable_topics(
     group: ShareGroup, names: frozenset[str], view: TopicsView, now_ms: int
 ) -> dict[str, tuple[Uuid, int]]:
     """Return (id, initialized partitions) by topic, and note whether the group waits for more."""
@@ -180,12 +186,12 @@ def _append_targets(
     targets = assign({m: member.topics for m, member in members.items()}, topics, group.targets)
     for member_id, target in targets.items():
         if target != group.targets.get(member_id):
-            targets[member_id] = grouped(target)
+            targets[member_id] = pregroup_by_topic(target)
             turn.append(group.target_record(member_id, targets[member_id]))
     return targets
 
 
-def _interval_ms(group: ShareGroup, now_ms: int, settings: GroupSettings) -> int:
+def _heartbeat_interval_ms(group: ShareGroup, now_ms: int, settings: GroupSettings) -> int:
     """Return the heartbeat interval, which is short while the group waits for states.
 
     It grows with the wait and with the group, so that an outage does not overload the coordinator.

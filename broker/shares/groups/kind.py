@@ -18,11 +18,11 @@ from broker.shares.groups.heartbeat import decide_heartbeat, remove_members
 from broker.shares.groups.records import SHARE
 from broker.shares.groups.requests import (
     DescribeShareGroup,
-    FinishWork,
+    FinishStateWork,
     ListTopics,
     PlanDeletion,
     PlanReset,
-    PlanWork,
+    PlanStateWork,
     ShareGroupDescription,
     ShareHeartbeat,
     ShareHeartbeatResult,
@@ -41,13 +41,13 @@ class ShareKind(GroupKind[ShareGroup]):
         return ShareGroup(group_id)
 
     def restore(self, group: ShareGroup, now_ms: int) -> None:
-        session_ms = self._surroundings.settings_of(group.group_id).share_session_timeout_ms
+        session_ms = self._context.settings_of(group.group_id).share_session_timeout_ms
         group.sessions = dict.fromkeys(group.members, now_ms + session_ms)
         group.expire_unknown_members(now_ms)
         group.work_due_ms = now_ms + state_plans.CHECK_INTERVAL_MS
 
     def expire(self, group: ShareGroup, turn: Turn[Record]) -> None:
-        group.start_interval(turn.moment.now_ms)
+        group.start_assignment_interval(turn.moment.now_ms)
         if due := group.expired_members(turn.moment.now_ms):
             turn.note(f"group {group.group_id}: the session of {', '.join(due)} has expired")
             remove_members(group, due, turn)
@@ -58,10 +58,10 @@ class ShareKind(GroupKind[ShareGroup]):
             ShareHeartbeat: self._heartbeat,
             DescribeShareGroup: self._describe,
             ListTopics: self._list_topics,
-            PlanWork: self._plan_work,
+            PlanStateWork: self._plan_work,
             PlanReset: self._plan_reset,
             PlanDeletion: self._plan_deletion,
-            FinishWork: self._finish_work,
+            FinishStateWork: self._finish_work,
         }
 
     def _group(self, group_id: str, *, may_be_new: bool = False) -> ShareGroup:
@@ -69,9 +69,9 @@ class ShareKind(GroupKind[ShareGroup]):
 
         Raises GROUP_ID_NOT_FOUND otherwise, also for an id that has only offsets.
         """
-        if group_id not in self._surroundings.groups:
-            if self._surroundings.has_offsets(group_id):
-                raise self._is_of_another_kind(group_id)
+        if group_id not in self._context.groups:
+            if self._context.has_offsets(group_id):
+                raise self._wrong_kind_error(group_id)
             if may_be_new:
                 return ShareGroup(group_id)
         return self.existing_group(group_id)
@@ -86,10 +86,10 @@ class ShareKind(GroupKind[ShareGroup]):
             remove_members(group, [request.member_id], turn)
             turn.respond(ticket, ShareHeartbeatResult(request.member_id, LEAVE_EPOCH, 0, None))
             return
-        settings = self._surroundings.settings_of(group.group_id)
-        view = self._surroundings.topics()
+        settings = self._context.settings_of(group.group_id)
+        view = self._context.topics()
         turn.respond(ticket, decide_heartbeat(group, request, view, turn, settings))
-        self._surroundings.groups[group.group_id] = group  # the group may be new
+        self._context.groups[group.group_id] = group  # the group may be new
 
     def _describe(self, request: DescribeShareGroup, ticket: Ticket, turn: Turn[Record]) -> None:
         group = self._group(request.group_id)
@@ -105,15 +105,15 @@ class ShareKind(GroupKind[ShareGroup]):
     # ---- the states of share partitions
 
     def _list_topics(self, request: ListTopics, ticket: Ticket, turn: Turn[Record]) -> None:
-        group = self._surroundings.groups.get(request.group_id)
+        group = self._context.groups.get(request.group_id)
         turn.respond(ticket, group.topics if isinstance(group, ShareGroup) else {})
 
-    def _plan_work(self, request: PlanWork, ticket: Ticket, turn: Turn[Record]) -> None:
-        group, view = self._group(request.group_id), self._surroundings.topics()
+    def _plan_work(self, request: PlanStateWork, ticket: Ticket, turn: Turn[Record]) -> None:
+        group, view = self._group(request.group_id), self._context.topics()
         turn.respond(ticket, state_plans.plan_work(group, view, turn, self._settings))
 
     def _plan_reset(self, request: PlanReset, ticket: Ticket, turn: Turn[Record]) -> None:
-        group, view = self._group(request.group_id, may_be_new=True), self._surroundings.topics()
+        group, view = self._group(request.group_id, may_be_new=True), self._context.topics()
         group.check_deletable()
         work = state_plans.plan_reset(group, request.topics, view, turn, self._settings)
         turn.respond(ticket, work)
@@ -124,6 +124,6 @@ class ShareKind(GroupKind[ShareGroup]):
         topic_ids = group.topics if request.topic_ids is None else request.topic_ids
         turn.respond(ticket, state_plans.plan_deletion(group, topic_ids, turn))
 
-    def _finish_work(self, request: FinishWork, ticket: Ticket, turn: Turn[Record]) -> None:
+    def _finish_work(self, request: FinishStateWork, ticket: Ticket, turn: Turn[Record]) -> None:
         state_plans.finish_work(self._group(request.group_id), request.work, turn)
         turn.respond(ticket, None)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
 from broker.coordinators.groups.modern.records import (
-    CurrentRecord,
+    CurrentAssignmentRecord,
     EpochRecord,
     MemberRecord,
     MemberState,
@@ -19,10 +19,10 @@ from broker.coordinators.groups.modern.records import (
     Schema,
     Schemas,
     StoredEpoch,
+    TargetAssignmentRecord,
     TargetEpochRecord,
-    TargetRecord,
     TopicPartitions,
-    flatten,
+    flatten_partitions,
 )
 from broker.coordinators.runtime.partitions import by_topic
 from ottla.core.identifiers import Uuid
@@ -78,7 +78,7 @@ class StoredMember:
 
 
 @dataclass(frozen=True, slots=True)
-class StoredCurrent:
+class CurrentAssignment:
     """The epoch and the partitions that a member was sent last."""
 
     member_epoch: int
@@ -169,16 +169,16 @@ FORMAT: Final = Schemas(
             lambda value: value.assignment_epoch,
         ),
         13: Schema(
-            TargetRecord,
+            TargetAssignmentRecord,
             ShareGroupTargetAssignmentMemberKey,
             ShareGroupTargetAssignmentMemberValue,
             lambda target: ShareGroupTargetAssignmentMemberValue(
                 [TargetTopic(*topic) for topic in by_topic(target)]
             ),
-            lambda value: flatten(value.topic_partitions),
+            lambda value: flatten_partitions(value.topic_partitions),
         ),
         14: Schema(
-            CurrentRecord,
+            CurrentAssignmentRecord,
             ShareGroupCurrentMemberAssignmentKey,
             ShareGroupCurrentMemberAssignmentValue,
             lambda current: ShareGroupCurrentMemberAssignmentValue(
@@ -187,8 +187,10 @@ FORMAT: Final = Schemas(
                 int(MemberState.STABLE),
                 [CurrentTopic(*topic) for topic in by_topic(current.assigned)],
             ),
-            lambda value: StoredCurrent(
-                value.member_epoch, value.previous_member_epoch, flatten(value.assigned_partitions)
+            lambda value: CurrentAssignment(
+                value.member_epoch,
+                value.previous_member_epoch,
+                flatten_partitions(value.assigned_partitions),
             ),
         ),
         15: Schema(

@@ -9,8 +9,8 @@ from typing import Final
 from broker.coordinators.groups.kind import KindRequest
 from broker.coordinators.groups.modern.group import JOIN_EPOCH, LEAVE_EPOCH
 from broker.coordinators.groups.modern.records import TopicPartitions
-from broker.coordinators.groups.stored import fit_a_record
-from broker.shares.groups.records import StoredCurrent, StoredMember, StoredTopics
+from broker.coordinators.groups.stored import all_fit_in_record
+from broker.shares.groups.records import CurrentAssignment, StoredMember, StoredTopics
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 
@@ -25,7 +25,7 @@ class ShareHeartbeatResult:
     assignment: TopicPartitions | None
     """The member's partitions, or None if the member knows them."""
     is_work_due: bool = False
-    """Whether the caller must send `PlanWork`."""
+    """Whether the caller must send `PlanStateWork`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class ShareHeartbeat(KindRequest[ShareHeartbeatResult]):
             fault = "a member must join with at least one topic"
         elif len(topics) > MEMBER_TOPICS_MAX:
             fault = f"a member may subscribe to at most {MEMBER_TOPICS_MAX} topics"
-        elif not fit_a_record([*names, self.client_id, *topics]):
+        elif not all_fit_in_record([*names, self.client_id, *topics]):
             fault = "a name is longer than 32767 bytes"
         else:
             return
@@ -65,7 +65,7 @@ class ShareGroupDescription:
     group_epoch: int
     assignment_epoch: int
     assignor: str
-    members: Mapping[str, tuple[StoredMember, StoredCurrent]]
+    members: Mapping[str, tuple[StoredMember, CurrentAssignment]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +101,7 @@ class StateWork:
 
 
 @dataclass(frozen=True, slots=True)
-class PlanWork(KindRequest[StateWork]):
+class PlanStateWork(KindRequest[StateWork]):
     """Plan the next step towards a state for every subscribed partition."""
 
     group_id: str
@@ -128,7 +128,7 @@ class PlanDeletion(KindRequest[StateWork]):
 
 
 @dataclass(frozen=True, slots=True)
-class FinishWork(KindRequest[None]):
+class FinishStateWork(KindRequest[None]):
     """Record that the share coordinator has committed all of `work`."""
 
     group_id: str

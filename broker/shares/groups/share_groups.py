@@ -12,11 +12,11 @@ from typing import Any, Final, Protocol, TypeVar
 from broker.coordinators.groups.kind import KindRequest, TopicsView
 from broker.coordinators.groups.modern.group import JOIN_EPOCH
 from broker.shares.groups.requests import (
-    FinishWork,
+    FinishStateWork,
     ListTopics,
     PlanDeletion,
     PlanReset,
-    PlanWork,
+    PlanStateWork,
     ShareHeartbeat,
     ShareHeartbeatResult,
     StateWork,
@@ -107,14 +107,14 @@ class ShareGroups:
         self._groups = groups
         self._states = states
         self.jobs = Jobs()
-        self._closed: set[str] = set()
+        self._closed_to_joins: set[str] = set()
         """The groups that a tool is changing. A new member would still consume the old state."""
 
     # ---- members
 
     def heartbeat(self, request: ShareHeartbeat) -> asyncio.Future[ShareHeartbeatResult]:
         """Decide a heartbeat at once. The response does not wait for the share coordinator."""
-        if request.member_epoch == JOIN_EPOCH and request.group_id in self._closed:
+        if request.member_epoch == JOIN_EPOCH and request.group_id in self._closed_to_joins:
             raise ProtocolError(
                 ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "the offsets of the group are being changed"
             )
@@ -124,11 +124,11 @@ class ShareGroups:
 
     def _on_heartbeat(self, group_id: str, future: asyncio.Future[ShareHeartbeatResult]) -> None:
         if not future.cancelled() and future.exception() is None and future.result().is_work_due:
-            self.jobs.start_if_idle(group_id, partial(self._prepare, group_id))
+            self.jobs.start_if_idle(group_id, partial(self._initialize_states, group_id))
 
-    async def _prepare(self, group_id: str) -> None:
+    async def _initialize_states(self, group_id: str) -> None:
         try:
-            await self._carry_out(group_id, await self._groups.ask(PlanWork(group_id)))
+            await self._execute_work(group_id, await self._groups.ask(PlanStateWork(group_id)))
         except ProtocolError as error:
             logger.warning(
                 "share group %s cannot initialize its partitions yet: %s", group_id, error
@@ -147,7 +147,9 @@ class ShareGroups:
             for index in paced(range(topic.initialized_count))
             if is_wanted(topic.name, index)
         )
-        states = await _call(self._states.read_summary, keys, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+        states = await _call_for_each_key(
+            self._states.read_summary, keys, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        )
         return {key: state for key, state in states.items() if state is not None}
 
     async def reset(self, group_id: str, start_offsets: Mapping[ShareKey, int | None]) -> None:
@@ -155,7 +157,7 @@ class ShareGroups:
 
         Raises the errors of `PlanReset`. After an error, some partitions may have been reset.
         """
-        await self._as_tool(group_id, partial(self._reset, group_id, start_offsets))
+        await self._run_admin_job(group_id, partial(self._reset, group_id, start_offsets))
 
     async def _reset(self, group_id: str, start_offsets: Mapping[ShareKey, int | None]) -> None:
         names = self._groups.topics_view().names
@@ -163,11 +165,11 @@ class ShareGroups:
         work = StateWork()
         while work.reset_epoch is None:  # twice if a deletion is unfinished
             work = await self._groups.ask(PlanReset(group_id, topics))
-            await self._carry_out(group_id, work)
+            await self._execute_work(group_id, work)
         # A delayed reset of a deleted group with the same id may have left a higher state epoch.
-        stored = await _call(self._states.read_summary, start_offsets)
+        stored = await _call_for_each_key(self._states.read_summary, start_offsets)
         state_epoch = max([work.reset_epoch, *(s.state_epoch + 1 for s in stored.values() if s)])
-        await _call(
+        await _call_for_each_key(
             lambda key: self._states.initialize(key, state_epoch, start_offsets[key]), start_offsets
         )
 
@@ -176,7 +178,9 @@ class ShareGroups:
 
         Raises the errors of `PlanDeletion`.
         """
-        return await self._as_tool(group_id, partial(self._delete_states, group_id, topic_ids))
+        return await self._run_admin_job(
+            group_id, partial(self._delete_states, group_id, topic_ids)
+        )
 
     async def delete(self, group_id: str, delete_records: Callable[[], Awaitable[object]]) -> None:
         """Delete all states of a group, and then its records."""
@@ -185,26 +189,28 @@ class ShareGroups:
             await self._delete_states(group_id, None)
             await delete_records()
 
-        await self._as_tool(group_id, job)
+        await self._run_admin_job(group_id, job)
 
     async def _delete_states(self, group_id: str, topic_ids: frozenset[Uuid] | None) -> set[Uuid]:
         work = await self._groups.ask(PlanDeletion(group_id, topic_ids))
-        await self._carry_out(group_id, work)
+        await self._execute_work(group_id, work)
         return set(work.deletions)
 
-    async def _as_tool(self, group_id: str, change: Callable[[], Awaitable[ResultT]]) -> ResultT:
+    async def _run_admin_job(
+        self, group_id: str, change: Callable[[], Awaitable[ResultT]]
+    ) -> ResultT:
         async def job() -> ResultT:
-            self._closed.add(group_id)
+            self._closed_to_joins.add(group_id)
             try:
                 return await change()
             finally:
-                self._closed.remove(group_id)
+                self._closed_to_joins.remove(group_id)
 
         return await self.jobs.run(group_id, job)
 
     # ---- the share coordinator
 
-    async def _carry_out(self, group_id: str, work: StateWork) -> None:
+    async def _execute_work(self, group_id: str, work: StateWork) -> None:
         def initialize(key: ShareKey) -> asyncio.Future[None]:
             _, start_offset = work.initializations[key.topic_id]
             return self._states.initialize(key, FIRST_STATE_EPOCH, start_offset)
@@ -213,12 +219,14 @@ class ShareGroups:
             return (ShareKey(group_id, t, i) for t, indexes in topics.items() for i in indexes)
 
         needed = {topic_id: indexes for topic_id, (indexes, _) in work.initializations.items()}
-        await _call(self._states.delete, keys(work.deletions), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-        await _call(initialize, keys(needed), ErrorCode.FENCED_STATE_EPOCH)
-        await self._groups.ask(FinishWork(group_id, work))
+        await _call_for_each_key(
+            self._states.delete, keys(work.deletions), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        )
+        await _call_for_each_key(initialize, keys(needed), ErrorCode.FENCED_STATE_EPOCH)
+        await self._groups.ask(FinishStateWork(group_id, work))
 
 
-async def _call(
+async def _call_for_each_key(
     method: Callable[[ShareKey], asyncio.Future[ResultT]],
     keys: Iterable[ShareKey],
     harmless: ErrorCode | None = None,

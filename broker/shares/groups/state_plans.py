@@ -43,8 +43,8 @@ def plan_work(
     if _deletions(group.topics):
         return plan_deletion(group, (), turn)
     names = group.topics_in_use()
-    topics = with_topics(group.topics, names, view, settings)
-    _append(group, group.group_epoch, topics, turn)
+    topics = with_planned_topics(group.topics, names, view, settings)
+    _append_plan(group, group.group_epoch, topics, turn)
     return StateWork(initializations=_initializations(topics, names, view))
 
 
@@ -58,9 +58,9 @@ def plan_reset(
     """Plan a state for all partitions of `names`, or else the unfinished deletions."""
     if _deletions(group.topics):
         return plan_deletion(group, (), turn)
-    topics = with_topics(group.topics, names, view, settings, is_reset=True)
+    topics = with_planned_topics(group.topics, names, view, settings, is_reset=True)
     reset_epoch = group.group_epoch + 1
-    _append(group, reset_epoch, topics, turn)
+    _append_plan(group, reset_epoch, topics, turn)
     return StateWork(initializations=_initializations(topics, names, view), reset_epoch=reset_epoch)
 
 
@@ -69,7 +69,7 @@ def plan_deletion(group: ShareGroup, topic_ids: Iterable[Uuid], turn: Turn[Recor
     topics = dict(group.topics)
     for topic_id in paced(topics.keys() & topic_ids):
         topics[topic_id] = replace(topics[topic_id], initialized_count=0, is_deleting=True)
-    _append(group, group.group_epoch, topics, turn)
+    _append_plan(group, group.group_epoch, topics, turn)
     return StateWork(deletions=_deletions(topics))
 
 
@@ -83,7 +83,7 @@ def finish_work(group: ShareGroup, work: StateWork, turn: Turn[Record]) -> None:
         turn.append(TopicsRecord(group.group_id, topics))
 
 
-def with_topics(
+def with_planned_topics(
     stored: StoredTopics,
     names: Iterable[str],
     view: TopicsView,
@@ -131,7 +131,9 @@ def _deletions(topics: StoredTopics) -> dict[Uuid, range]:
     return {i: range(topic.planned_count) for i, topic in topics.items() if topic.is_deleting}
 
 
-def _append(group: ShareGroup, group_epoch: int, topics: StoredTopics, turn: Turn[Record]) -> None:
+def _append_plan(
+    group: ShareGroup, group_epoch: int, topics: StoredTopics, turn: Turn[Record]
+) -> None:
     turn.append(group.epoch_record(replace(group.stored, group_epoch=group_epoch)))
     if topics != group.topics:
         turn.append(TopicsRecord(group.group_id, topics))

@@ -9,7 +9,13 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from broker.shares.state import wire
 from broker.shares.state.interfaces import state_partition
-from broker.shares.state.operations import OPERATIONS_MAX, Operation, Outcome, Submitter, settle
+from broker.shares.state.operations import (
+    OPERATIONS_MAX,
+    Operation,
+    Outcome,
+    Submitter,
+    complete_future,
+)
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -29,7 +35,7 @@ QUEUED_MAX: Final = 20_000
 REQUEST_BATCHES_MAX: Final = 500
 """The most state batches in one request, unless a single operation has more."""
 
-_RETRIED: Final = frozenset(
+_RETRIED_CODES: Final = frozenset(
     {
         ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
         ErrorCode.COORDINATOR_NOT_AVAILABLE,
@@ -39,7 +45,7 @@ _RETRIED: Final = frozenset(
 )
 
 
-class _Queued(NamedTuple):
+class _QueuedOperation(NamedTuple):
     operation: Operation
     future: asyncio.Future[Any]
     deadline_ms: int
@@ -63,7 +69,7 @@ class ShareStateClient(Submitter):
         self._local = local
         self._transport = transport
         self._clock = clock
-        self._queues: dict[int | None, deque[_Queued]] = {}
+        self._queues: dict[int | None, deque[_QueuedOperation]] = {}
         """The queue of each partition. The queue with the key None waits for the topic's creation.
         """
         self._tasks: dict[int | None, asyncio.Task[None]] = {}
@@ -74,7 +80,9 @@ class ShareStateClient(Submitter):
         index = None
         if topic is not None and None not in self._queues:
             index = state_partition(operation.key, len(topic.partitions))
-        self._enqueue(index, _Queued(operation, future, self._clock.now_ms() + RETRY_MS_MAX))
+        self._enqueue(
+            index, _QueuedOperation(operation, future, self._clock.now_ms() + RETRY_MS_MAX)
+        )
         return future
 
     def close(self) -> None:
@@ -84,7 +92,7 @@ class ShareStateClient(Submitter):
             for queued in self._queues[index]:
                 queued.future.cancel()
 
-    def _enqueue(self, index: int | None, queued: _Queued) -> None:
+    def _enqueue(self, index: int | None, queued: _QueuedOperation) -> None:
         queue = self._queues.get(index)
         if queue is None:
             queue = self._queues[index] = deque()
@@ -92,9 +100,11 @@ class ShareStateClient(Submitter):
         if len(queue) < QUEUED_MAX:
             queue.append(queued)
         else:
-            settle(queued.future, _unavailable(f"{QUEUED_MAX} operations wait for it"))
+            complete_future(
+                queued.future, _unavailable_error(f"{QUEUED_MAX} operations wait for it")
+            )
 
-    async def _drain(self, index: int | None, queue: deque[_Queued]) -> None:
+    async def _drain(self, index: int | None, queue: deque[_QueuedOperation]) -> None:
         backoff = Backoff(first_ms=5, max_ms=200)
         try:
             while queue:
@@ -109,33 +119,33 @@ class ShareStateClient(Submitter):
         except Exception:
             logger.exception("a request to the share coordinator failed")
             for queued in queue:
-                settle(queued.future, _unavailable("see the broker's log"))
+                complete_future(queued.future, _unavailable_error("see the broker's log"))
         finally:
             del self._queues[index], self._tasks[index]
 
-    def _expire(self, queue: deque[_Queued], error: ProtocolError | None) -> None:
+    def _expire(self, queue: deque[_QueuedOperation], error: ProtocolError | None) -> None:
         while queue and queue[0].deadline_ms <= self._clock.now_ms():
             why = "it is overloaded" if error is None else error.message or error.code.name
-            settle(queue.popleft().future, _unavailable(why))
+            complete_future(queue.popleft().future, _unavailable_error(why))
 
-    async def _create(self, queue: deque[_Queued]) -> ProtocolError | None:
+    async def _create(self, queue: deque[_QueuedOperation]) -> ProtocolError | None:
         """Create the topic and distribute the operations. Return the error if they must wait."""
         try:
             topic = await self._local.topic.ensure()
         except ProtocolError as error:
-            if error.code in _RETRIED:
+            if error.code in _RETRIED_CODES:
                 return error
             for queued in queue:
-                settle(queued.future, error)
+                complete_future(queued.future, error)
         else:
             for queued in queue:
                 self._enqueue(state_partition(queued.operation.key, len(topic.partitions)), queued)
         queue.clear()
         return None
 
-    async def _send(self, index: int, queue: deque[_Queued]) -> ProtocolError | None:
+    async def _send(self, index: int, queue: deque[_QueuedOperation]) -> ProtocolError | None:
         """Send the first operations. If some stay in the queue for a retry, return their error."""
-        sent = _take(queue)
+        sent = _pop_operations(queue)
         if not sent:
             return None
         outcomes: list[Outcome]
@@ -145,7 +155,7 @@ class ShareStateClient(Submitter):
             outcomes = [error] * len(sent)
         except BaseException:
             for queued in sent:
-                settle(queued.future, _unavailable("the request was abandoned"))
+                complete_future(queued.future, _unavailable_error("the request was abandoned"))
             raise
         retried, reason = [], None
         for queued, outcome in zip(sent, outcomes, strict=True):
@@ -153,14 +163,14 @@ class ShareStateClient(Submitter):
                 retried.append(queued)
                 reason = outcome
             else:
-                settle(queued.future, outcome)
+                complete_future(queued.future, outcome)
         queue.extendleft(reversed(retried))
         return reason
 
     def _is_retried(self, operation: Operation, error: ProtocolError) -> bool:
         if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             return self._local.exists(operation.key)  # the metadata of one of the brokers lags
-        return error.code in _RETRIED
+        return error.code in _RETRIED_CODES
 
     async def _call(self, index: int, operations: list[Operation]) -> list[Outcome]:
         topic = self._local.topic.metadata
@@ -185,9 +195,9 @@ class ShareStateClient(Submitter):
         return wire.decode_response(response, len(operations))
 
 
-def _take(queue: deque[_Queued]) -> list[_Queued]:
+def _pop_operations(queue: deque[_QueuedOperation]) -> list[_QueuedOperation]:
     """Remove the operations of one request from the queue. Cancelled ones are dropped."""
-    taken: list[_Queued] = []
+    taken: list[_QueuedOperation] = []
     batch_count = 0
     while queue and len(taken) < OPERATIONS_MAX:
         batch_count += len(queue[0].operation.batches)
@@ -199,7 +209,7 @@ def _take(queue: deque[_Queued]) -> list[_Queued]:
     return taken
 
 
-def _unavailable(why: str) -> ProtocolError:
+def _unavailable_error(why: str) -> ProtocolError:
     return ProtocolError(
         ErrorCode.COORDINATOR_NOT_AVAILABLE, f"the share coordinator is not available: {why}"
     )

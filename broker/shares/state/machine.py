@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, assert_never
 
-from broker.coordinators.runtime.machine import Moment, Ticket, Turn
+from broker.coordinators.runtime.machine import DecisionTime, Ticket, Turn
 from broker.shares.state import records
 from broker.shares.state.interfaces import ShareKey, ShareState, StateBatch
 from broker.shares.state.merging import merge
-from broker.shares.state.operations import Kind, Operation, Outcome
+from broker.shares.state.operations import Operation, OperationKind, Outcome
 from broker.shares.state.records import Record, Snapshot, Tombstone, Update
 from broker.shares.state.transitions import apply
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -18,7 +18,7 @@ from storage.process.slicing import no_pauses, paced
 REWRITE_COST_MAX: Final = 1_000
 """Limit for one decision of `rewrite`. A batch costs 1."""
 _KEY_COST: Final = 10
-_READS: Final = (Kind.READ, Kind.READ_SUMMARY)
+_READ_KINDS: Final = (OperationKind.READ, OperationKind.READ_SUMMARY)
 
 
 class ShareStateMachine:
@@ -54,11 +54,11 @@ class ShareStateMachine:
             except ProtocolError as error:
                 outcomes.append(error)
                 continue
-            outcomes.append(after if operation.kind in _READS else None)
-            if operation.kind is Kind.READ_SUMMARY:
+            outcomes.append(after if operation.kind in _READ_KINDS else None)
+            if operation.kind is OperationKind.READ_SUMMARY:
                 continue
             changed[key] = after
-            if operation.kind is Kind.WRITE:
+            if operation.kind is OperationKind.WRITE:
                 written.setdefault(key, []).extend(operation.batches)
             else:
                 replaced.add(key)
@@ -89,13 +89,13 @@ class ShareStateMachine:
                 turn.append(Tombstone(key))
 
     def _check_exists(self, operation: Operation) -> None:
-        if operation.kind is not Kind.DELETE and not self._exists(operation.key):
+        if operation.kind is not OperationKind.DELETE and not self._exists(operation.key):
             raise ProtocolError(
                 ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
                 "the share coordinator does not know the partition",
             )
 
-    def _snapshot(self, key: ShareKey, state: ShareState, moment: Moment) -> Snapshot:
+    def _snapshot(self, key: ShareKey, state: ShareState, moment: DecisionTime) -> Snapshot:
         snapshot_epoch = (self._snapshot_epochs.get(key, -1) + 1) % 2**31
         return Snapshot(key, snapshot_epoch, state, moment.timestamp_ms)
 
@@ -142,7 +142,7 @@ class ShareStateMachine:
         """Do nothing, because no record of this topic belongs to a transaction."""
         return False
 
-    def loaded(self, moment: Moment) -> None:
+    def loaded(self, moment: DecisionTime) -> None:
         """Do nothing, because there are no deadlines to start."""
 
     def abandon(self, ticket: Ticket, turn: Turn[Record]) -> None:

@@ -20,7 +20,7 @@ snapshot fits in 1 MB.
 _INT16_MAX: Final = 32_767
 
 
-class Kind(IntEnum):
+class OperationKind(IntEnum):
     """The kind of an operation. The numbers are the keys of Kafka's APIs."""
 
     INITIALIZE = 83
@@ -31,7 +31,7 @@ class Kind(IntEnum):
 
 
 class Operation(NamedTuple):
-    kind: Kind
+    kind: OperationKind
     key: ShareKey
     state_epoch: int = 0
     leader_epoch: int = 0
@@ -66,10 +66,12 @@ class Submitter(ABC):
     def initialize(
         self, key: ShareKey, state_epoch: int, start_offset: int | None
     ) -> asyncio.Future[None]:
-        return self.submit(Operation(Kind.INITIALIZE, key, state_epoch, start_offset=start_offset))
+        return self.submit(
+            Operation(OperationKind.INITIALIZE, key, state_epoch, start_offset=start_offset)
+        )
 
     def read(self, key: ShareKey, leader_epoch: int) -> asyncio.Future[ShareState]:
-        return self.submit(Operation(Kind.READ, key, leader_epoch=leader_epoch))
+        return self.submit(Operation(OperationKind.READ, key, leader_epoch=leader_epoch))
 
     def write(
         self,
@@ -80,17 +82,19 @@ class Submitter(ABC):
         batches: Sequence[StateBatch],
     ) -> asyncio.Future[None]:
         return self.submit(
-            Operation(Kind.WRITE, key, state_epoch, leader_epoch, start_offset, tuple(batches))
+            Operation(
+                OperationKind.WRITE, key, state_epoch, leader_epoch, start_offset, tuple(batches)
+            )
         )
 
     def read_summary(self, key: ShareKey) -> asyncio.Future[ShareState | None]:
-        return self.submit(Operation(Kind.READ_SUMMARY, key))
+        return self.submit(Operation(OperationKind.READ_SUMMARY, key))
 
     def delete(self, key: ShareKey) -> asyncio.Future[None]:
-        return self.submit(Operation(Kind.DELETE, key))
+        return self.submit(Operation(OperationKind.DELETE, key))
 
 
-def settle(future: asyncio.Future[Any], outcome: Outcome) -> None:
+def complete_future(future: asyncio.Future[Any], outcome: Outcome) -> None:
     """Complete the future of an operation, unless it is cancelled."""
     if future.done():
         return

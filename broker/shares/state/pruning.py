@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from broker.shares.state.machine import ShareStateMachine
     from broker.shares.state.records import Record
 
-SECONDS_MAX: Final = 60.0
+PRUNE_SECONDS_MAX: Final = 60.0
 
 
 async def prune(
@@ -44,7 +44,7 @@ async def prune(
         machine.rewrite(keys, turn)
         turn.respond(ticket, None)
 
-    async with asyncio.timeout(SECONDS_MAX):
+    async with asyncio.timeout(PRUNE_SECONDS_MAX):
         keys = await runtime.submit(
             index, lambda machine, ticket, turn: turn.respond(ticket, list(machine.states))
         )

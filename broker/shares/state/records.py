@@ -22,7 +22,7 @@ from ottla.protocol.messages.share_update_value import StateBatch as UpdateBatch
 
 _SNAPSHOT: Final = 0
 _UPDATE: Final = 1
-_VALUE: Final = 0
+_VALUE_VERSION: Final = 0
 
 
 class Snapshot(NamedTuple):
@@ -58,12 +58,12 @@ def encode(record: Record) -> tuple[bytes, bytes | None]:
         key = VERSION.pack(_UPDATE) + ShareUpdateKey(*record.key).encode(_UPDATE)
         update = ShareUpdateValue(
             snapshot_epoch=record.snapshot_epoch,
-            leader_epoch=_number(record.leader_epoch),
-            start_offset=_number(record.start_offset),
-            delivery_complete_count=_int32(record.delivery_complete_count),
+            leader_epoch=_none_to_minus_one(record.leader_epoch),
+            start_offset=_none_to_minus_one(record.start_offset),
+            delivery_complete_count=_clamp_to_int32(record.delivery_complete_count),
             state_batches=[UpdateBatch(*batch) for batch in record.batches],
         )
-        return key, VERSION.pack(_VALUE) + update.encode(_VALUE)
+        return key, VERSION.pack(_VALUE_VERSION) + update.encode(_VALUE_VERSION)
     key = VERSION.pack(_SNAPSHOT) + ShareSnapshotKey(*record.key).encode(_SNAPSHOT)
     if isinstance(record, Tombstone):
         return key, None
@@ -71,14 +71,14 @@ def encode(record: Record) -> tuple[bytes, bytes | None]:
     snapshot = ShareSnapshotValue(
         snapshot_epoch=record.snapshot_epoch,
         state_epoch=state.state_epoch,
-        leader_epoch=_number(state.leader_epoch),
-        start_offset=_number(state.start_offset),
-        delivery_complete_count=_int32(state.delivery_complete_count),
+        leader_epoch=_none_to_minus_one(state.leader_epoch),
+        start_offset=_none_to_minus_one(state.start_offset),
+        delivery_complete_count=_clamp_to_int32(state.delivery_complete_count),
         create_timestamp=record.timestamp_ms,
         write_timestamp=record.timestamp_ms,
         state_batches=[SnapshotBatch(*batch) for batch in state.batches],
     )
-    return key, VERSION.pack(_VALUE) + snapshot.encode(_VALUE)
+    return key, VERSION.pack(_VALUE_VERSION) + snapshot.encode(_VALUE_VERSION)
 
 
 def decode(key: bytes, value: bytes | None) -> Record | None:
@@ -99,22 +99,22 @@ def decode(key: bytes, value: bytes | None) -> Record | None:
         return Update(
             share_key,
             update.snapshot_epoch,
-            _optional(update.leader_epoch),
-            _optional(update.start_offset),
+            _negative_to_none(update.leader_epoch),
+            _negative_to_none(update.start_offset),
             update.delivery_complete_count,
-            _batches(update.state_batches),
+            _decode_batches(update.state_batches),
         )
     snapshot = ShareSnapshotValue.decode(value, read_version(value), VERSION.size)
     state = ShareState(
         snapshot.state_epoch,
-        _optional(snapshot.start_offset),
-        _batches(snapshot.state_batches),
-        _optional(snapshot.leader_epoch),
+        _negative_to_none(snapshot.start_offset),
+        _decode_batches(snapshot.state_batches),
+        _negative_to_none(snapshot.leader_epoch),
     )
     return Snapshot(share_key, snapshot.snapshot_epoch, state, snapshot.write_timestamp)
 
 
-def _batches(stored: Sequence[SnapshotBatch | UpdateBatch]) -> tuple[StateBatch, ...]:
+def _decode_batches(stored: Sequence[SnapshotBatch | UpdateBatch]) -> tuple[StateBatch, ...]:
     try:
         return tuple(
             StateBatch(
@@ -126,14 +126,14 @@ def _batches(stored: Sequence[SnapshotBatch | UpdateBatch]) -> tuple[StateBatch,
         raise DecodeError(str(error)) from error
 
 
-def _int32(count: int) -> int:
+def _clamp_to_int32(count: int) -> int:
     """Limit a count to int32. A gap that compaction left counts as finished, and may be larger."""
     return min(count, 2**31 - 1)
 
 
-def _number(value: int | None) -> int:
+def _none_to_minus_one(value: int | None) -> int:
     return -1 if value is None else value
 
 
-def _optional(number: int) -> int | None:
+def _negative_to_none(number: int) -> int | None:
     return None if number < 0 else number

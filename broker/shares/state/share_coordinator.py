@@ -15,12 +15,12 @@ from broker.shares.state import wire
 from broker.shares.state.interfaces import parse_key, state_partition
 from broker.shares.state.pruning import prune
 from broker.shares.state.settings import ShareStateSettings
-from controller.metadata.rules import RULES_FEATURE, is_internal_topic, rules_of
+from controller.metadata.rules import METADATA_VERSION_FEATURE, finalized_level, is_internal_topic
 from controller.metadata.state import SHARE_STATE_TOPIC, PartitionMetadata, TopicMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 
 logger = logging.getLogger(__name__)
-LOOK_MS: Final = 1_000
+PRUNE_CHECK_INTERVAL_MS: Final = 1_000
 """How often the lengths of the logs are checked."""
 
 
@@ -73,7 +73,7 @@ class StateTopic(InternalTopic):
         if not is_internal_topic(state, self.name):
             raise ProtocolError(
                 ErrorCode.UNSUPPORTED_VERSION,
-                f"share groups need {RULES_FEATURE} 26, and the cluster has {rules_of(state)}: "
+                f"share groups need {METADATA_VERSION_FEATURE} 26, and the cluster has {finalized_level(state)}: "
                 "run 'ottla upgrade finalize' first",
             )
         topic = state.topic_named(self.name)
@@ -185,7 +185,7 @@ class ShareCoordinator:
             await self._has_led.wait()
             due_ms = self._clock.now_ms() + interval_ms
             while True:
-                await asyncio.sleep(min(LOOK_MS, interval_ms) / 1000)
+                await asyncio.sleep(min(PRUNE_CHECK_INTERVAL_MS, interval_ms) / 1000)
                 if is_due := self._clock.now_ms() >= due_ms:
                     due_ms = self._clock.now_ms() + interval_ms
                 for index in self.runtime.indexes:

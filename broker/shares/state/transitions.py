@@ -7,7 +7,7 @@ from typing import assert_never
 
 from broker.shares.state.interfaces import ShareState
 from broker.shares.state.merging import merge
-from broker.shares.state.operations import BATCHES_MAX, Kind, Operation
+from broker.shares.state.operations import BATCHES_MAX, Operation, OperationKind
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
@@ -16,15 +16,15 @@ def apply(state: ShareState | None, operation: Operation) -> ShareState | None:
     if (fault := operation.fault()) is not None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, fault)
     match operation.kind:
-        case Kind.WRITE:
+        case OperationKind.WRITE:
             return _write(state, operation)
-        case Kind.READ:
+        case OperationKind.READ:
             return _read(state, operation.leader_epoch)
-        case Kind.INITIALIZE:
+        case OperationKind.INITIALIZE:
             return _initialize(state, operation)
-        case Kind.READ_SUMMARY:
+        case OperationKind.READ_SUMMARY:
             return state
-        case Kind.DELETE:
+        case OperationKind.DELETE:
             return None
         case _:
             assert_never(operation.kind)

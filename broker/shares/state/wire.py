@@ -10,7 +10,13 @@ from google.protobuf.message import DecodeError as ProtobufDecodeError
 from broker.generated import shares_pb2 as pb
 from broker.rpc.links import error_of
 from broker.shares.state.interfaces import DeliveryState, ShareKey, ShareState, StateBatch
-from broker.shares.state.operations import BATCHES_MAX, OPERATIONS_MAX, Kind, Operation, Outcome
+from broker.shares.state.operations import (
+    BATCHES_MAX,
+    OPERATIONS_MAX,
+    Operation,
+    OperationKind,
+    Outcome,
+)
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
@@ -43,12 +49,12 @@ def decode_request(data: bytes) -> tuple[int, list[Operation], int | None]:
             raise ValueError(f"more than {BATCHES_MAX} batches")
         operations = [
             Operation(
-                Kind(message.kind),
+                OperationKind(message.kind),
                 ShareKey(message.group_id, message.topic_id, message.partition),
                 message.state_epoch,
                 message.leader_epoch,
                 message.start_offset if message.HasField("start_offset") else None,
-                _batches(message.batches),
+                _decode_batches(message.batches),
             )
             for message in request.operations
         ]
@@ -84,14 +90,14 @@ def decode_response(data: bytes, count: int) -> list[Outcome]:
         outcomes = pb.StateResponse.FromString(data).outcomes
         if len(outcomes) != count:
             raise ValueError(f"{len(outcomes)} outcomes for {count} operations")
-        return [_outcome(outcome) for outcome in outcomes]
+        return [_decode_outcome(outcome) for outcome in outcomes]
     except (ProtobufDecodeError, ValueError) as error:
         raise ProtocolError(
             ErrorCode.UNKNOWN_SERVER_ERROR, f"an invalid response of the share coordinator: {error}"
         ) from error
 
 
-def _outcome(message: pb.Outcome) -> Outcome:
+def _decode_outcome(message: pb.Outcome) -> Outcome:
     if message.error_code:
         return error_of(message.error_code, message.error_message)
     if not message.HasField("state"):
@@ -100,12 +106,12 @@ def _outcome(message: pb.Outcome) -> Outcome:
     return ShareState(
         state.state_epoch,
         state.start_offset if state.HasField("start_offset") else None,
-        _batches(state.batches),
+        _decode_batches(state.batches),
         state.leader_epoch if state.HasField("leader_epoch") else None,
     )
 
 
-def _batches(numbers: Sequence[int]) -> tuple[StateBatch, ...]:
+def _decode_batches(numbers: Sequence[int]) -> tuple[StateBatch, ...]:
     values = iter(numbers[:])
     return tuple(
         StateBatch(first, last, DeliveryState(state), count)

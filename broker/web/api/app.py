@@ -12,13 +12,13 @@ import msgspec
 
 from broker.http.routes import OPENAPI
 from broker.http.site.messages import Settings
-from broker.http.site.problems import EXPECTED, Problem, problem_of
+from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_of
 from broker.web.api import consuming, groups, openapi, polling, producing, topics
 from broker.web.api.models import NAME_CHARACTERS_MAX
-from broker.web.api.operation import EVENTS, JSON, Call, Operation
-from broker.web.exchange import Capacity, Exchange, Response, Router, problem_response
+from broker.web.api.operation import EVENT_STREAM, JSON, Call, Operation
+from broker.web.exchange import ConcurrencyLimit, Exchange, Response, Router, problem_response
 from broker.web.records.writing import Writer
-from broker.web.user_request import Users
+from broker.web.user_request import UserRequestPool
 from ottla.tools.search import Schemas
 
 READERS_MAX: Final = 128
@@ -34,7 +34,7 @@ OPERATIONS: Final = (
     *topics.OPERATIONS,
     *groups.OPERATIONS,
 )
-OBJECTS_MAX: Final = 100_000
+JSON_OBJECTS_MAX: Final = 100_000
 """The most JSON objects in a body. All objects are decoded before the length of a list is checked.
 """
 _BOM: Final = b"\xef\xbb\xbf"
@@ -45,9 +45,9 @@ class Api:
         self._settings = settings
         self._writer = writer
         self._schemas = Schemas(settings.schemas_topic)
-        self._users = Users(CLIENT_ID)
+        self._users = UserRequestPool(CLIENT_ID)
         fitting = settings.readers_bytes_max // READER_BYTES
-        self._readers = Capacity(min(READERS_MAX, fitting), "readers")
+        self._readers = ConcurrencyLimit(min(READERS_MAX, fitting), "readers")
         by_path: dict[str, dict[str, Operation]] = {}
         for operation in OPERATIONS:
             by_path.setdefault(operation.path, {})[operation.method] = operation
@@ -59,7 +59,7 @@ class Api:
                 exchange.respond(self._document(exchange.request.method))
             else:
                 self._serve_operation(exchange)
-        except EXPECTED as error:
+        except EXPECTED_ERRORS as error:
             exchange.respond(problem_response(problem_of(error)))
 
     def _document(self, method: str) -> Response:
@@ -83,21 +83,28 @@ class Api:
         if operation is None:
             allowed = ", ".join(route[0])
             raise Problem(405, f"this path accepts only {allowed}", headers={"allow": allowed})
-        path = {name: _name(name, text) for name, text in route[1].items()}
+        path = {name: _decode_path_name(name, text) for name, text in route[1].items()}
         if request.query and operation.query is None and request.method != "GET":
             advice = "send the parameters as fields of the body" if operation.body else "remove it"
             raise Problem(400, f"this operation accepts no query; {advice}")
-        query = _query(operation.query, request.query)
-        body = operation.body and _body(operation.body, exchange.body(operation.body_bytes_max))
+        query = _decode_query(operation.query, request.query)
+        body = operation.body and _decode_body(
+            operation.body, exchange.body(operation.body_bytes_max)
+        )
         slot = (
             self._readers.acquire(request) if operation.reads_records else contextlib.nullcontext()
         )
         with slot, self._users.borrow(exchange) as user:
             call = Call(user, self._writer, self._schemas, path, request.headers, query, body)
             result = operation.handler(call)
-            if operation.media_type == EVENTS:
+            if operation.media_type == EVENT_STREAM:
                 exchange.respond(
-                    Response(_events(result), EVENTS, 200, {"x-accel-buffering": "no"})
+                    Response(
+                        _stream_with_error_event(result),
+                        EVENT_STREAM,
+                        200,
+                        {"x-accel-buffering": "no"},
+                    )
                 )
                 return
         if result is None:
@@ -106,14 +113,14 @@ class Api:
             exchange.respond(Response(msgspec.json.encode(result) + b"\n", JSON, operation.status))
 
 
-def _events(stream: Iterator[bytes]) -> Iterator[bytes]:
+def _stream_with_error_event(stream: Iterator[bytes]) -> Iterator[bytes]:
     try:
         yield from stream
-    except EXPECTED as error:
+    except EXPECTED_ERRORS as error:
         yield b"event: problem\ndata: %b\n" % problem_of(error).json()
 
 
-def _name(kind: str, encoded: str) -> str:
+def _decode_path_name(kind: str, encoded: str) -> str:
     try:
         name = unquote(encoded, errors="strict")
     except UnicodeDecodeError:
@@ -123,13 +130,13 @@ def _name(kind: str, encoded: str) -> str:
     return name
 
 
-def _query(kind: type | None, query_string: bytes) -> Any:
+def _decode_query(kind: type | None, query_string: bytes) -> Any:
     if kind is None:
         return None
     values: dict[str, Any] = {}
     try:
         for name, text in parse_qsl(query_string.decode(), keep_blank_values=True, errors="strict"):
-            if name in _lists_of(kind):
+            if name in _list_field_names(kind):
                 values.setdefault(name, []).append(text)
             elif name in values:
                 raise Problem(400, f"the query has '{name}' twice")
@@ -141,7 +148,7 @@ def _query(kind: type | None, query_string: bytes) -> Any:
 
 
 @cache
-def _lists_of(kind: type) -> frozenset[str]:
+def _list_field_names(kind: type) -> frozenset[str]:
     fields = msgspec.inspect.type_info(kind).fields  # type: ignore[attr-defined]
     return frozenset(
         field.encode_name
@@ -150,7 +157,7 @@ def _lists_of(kind: type) -> frozenset[str]:
     )
 
 
-def _body(kind: type, data: bytes) -> Any:
+def _decode_body(kind: type, data: bytes) -> Any:
     """Decode a body as JSON, unless `kind` is bytes.
 
     The Content-Type is ignored, because `curl -d` sends the content type of a form.
@@ -159,8 +166,8 @@ def _body(kind: type, data: bytes) -> Any:
         return data
     if data[:2] in (b"\xff\xfe", b"\xfe\xff"):
         raise Problem(400, "the body is UTF-16; save it as UTF-8")
-    if data.count(b"{") > OBJECTS_MAX:
-        raise Problem(413, f"the body has more than {OBJECTS_MAX} braces; send less at a time")
+    if data.count(b"{") > JSON_OBJECTS_MAX:
+        raise Problem(413, f"the body has more than {JSON_OBJECTS_MAX} braces; send less at a time")
     data = data.removeprefix(_BOM)
     try:
         try:

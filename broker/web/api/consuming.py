@@ -10,7 +10,7 @@ import msgspec
 from msgspec import UNSET, Meta, Raw, Struct, UnsetType, field
 
 from broker.web.api.models import Format, Isolation, Limit, Record, Request, StoredHeader, Wait
-from broker.web.api.operation import EVENTS, Call, Operation
+from broker.web.api.operation import EVENT_STREAM, Call, Operation
 from broker.web.records.reading import Reader, decoder_for
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.client.model import ISOLATION_LEVELS
@@ -22,9 +22,9 @@ from ottla.tools.search.json_text import PARSED_BYTES_MAX, is_json
 PARTITIONS_MAX: Final = 256
 """The most partitions that one request reads. Their cursor has to fit into a request's head."""
 KEEP_ALIVE_SECONDS: Final = 10.0
-_EVENTS_AT_ONCE: Final = 200
+_EVENTS_PER_WRITE_MAX: Final = 200
 
-From = Annotated[
+StartPosition = Annotated[
     str,
     Meta(
         description="`earliest`, `latest`, an offset, `-100` for the last 100 of each partition, a "
@@ -38,7 +38,7 @@ Partitions = Annotated[str, Meta(description="Such as `3` or `0,2,10-19`. The de
 # Records as the HTTP API shows them. The fields are those of `ottla consume --json`.
 
 
-def shown(record: ConsumerRecord, value_format: str) -> Record:
+def to_api_record(record: ConsumerRecord, value_format: str) -> Record:
     as_base64 = value_format == "base64"
     value: dict[str, Any]
     if value_format == "json" and record.value is not None and is_json(record.value):
@@ -60,12 +60,12 @@ def shown(record: ConsumerRecord, value_format: str) -> Record:
     )
 
 
-def _decoded(record: ConsumerRecord, value_format: str, decoder: Decoder) -> Record:
+def _to_decoded_record(record: ConsumerRecord, value_format: str, decoder: Decoder) -> Record:
     def json_of(decoded: Shown) -> Raw | UnsetType:
         is_encoded = decoded.is_json and (decoded.kind != "JSON" or decoded.data[0] <= 1)
         return Raw(decoded.text.encode()) if is_encoded else UNSET
 
-    result = shown(record, value_format)
+    result = to_api_record(record, value_format)
     result.key_decoded = json_of(decoder.key(record))
     result.value_decoded = json_of(decoder.value(record))
     for header, stored in zip(result.headers, record.headers, strict=True):
@@ -73,7 +73,7 @@ def _decoded(record: ConsumerRecord, value_format: str, decoder: Decoder) -> Rec
     return result
 
 
-class Selection(Request):
+class RecordQuery(Request):
     partition: Partitions = ""
     key: Annotated[str, Meta(description="Only records with this whole key.")] = ""
     text: Annotated[
@@ -93,14 +93,14 @@ class Selection(Request):
     isolation: Isolation = "read_committed"
 
 
-class Reading(Selection):
-    start: From = field(name="from", default="earliest")
+class ReadQuery(RecordQuery):
+    start: StartPosition = field(name="from", default="earliest")
     limit: Limit = 100
     wait: Wait = 0
 
 
-class Following(Selection):
-    start: From = field(name="from", default="latest")
+class FollowQuery(RecordQuery):
+    start: StartPosition = field(name="from", default="latest")
     limit: Annotated[int, Meta(ge=0, description="End after so many records. 0: never.")] = 0
     idle: Annotated[
         float, Meta(ge=0, description="End after so many seconds without a record. 0: never.")
@@ -122,11 +122,11 @@ class Records(Struct):
     ] = UNSET
 
 
-class _Session:
+class _FilteredReader:
     """Reads and filters the records for one request."""
 
     def __init__(self, call: Call[Any, None], start: str) -> None:
-        self._query: Selection = call.query
+        self._query: RecordQuery = call.query
         query, topic = self._query, call.path["topic"]
         self.reader = reader = Reader(call.user, topic, ISOLATION_LEVELS[query.isolation])
         self._position = reader.position(start)
@@ -145,8 +145,11 @@ class _Session:
         else:
             records = self.reader.read_records(limit, self._ends, round(seconds * 1000))
         if self._query.decode:
-            return [_decoded(record, self._query.format, self.filter.decoder) for record in records]
-        return [shown(record, self._query.format) for record in records]
+            return [
+                _to_decoded_record(record, self._query.format, self.filter.decoder)
+                for record in records
+            ]
+        return [to_api_record(record, self._query.format) for record in records]
 
     def notes(self) -> list[str]:
         notes = [self._position.note, self.filter.decoder.warning]
@@ -163,8 +166,8 @@ class _Session:
         return [note for note in notes if note]
 
 
-def read(call: Call[Reading, None]) -> Records:
-    session = _Session(call, call.query.start)
+def read(call: Call[ReadQuery, None]) -> Records:
+    session = _FilteredReader(call, call.query.start)
     records = session.read_records(call.query.limit, call.query.wait)
     remaining = session.reader.left if session.filter else UNSET
     return Records(
@@ -172,7 +175,7 @@ def read(call: Call[Reading, None]) -> Records:
     )
 
 
-def _events(records: list[Record], cursor: dict[int, int]) -> list[bytes]:
+def _encode_events(records: list[Record], cursor: dict[int, int]) -> list[bytes]:
     """Return one event for each record, and advance `cursor`."""
     events = []
     for record in records:
@@ -182,9 +185,9 @@ def _events(records: list[Record], cursor: dict[int, int]) -> list[bytes]:
     return events
 
 
-def follow(call: Call[Following, None]) -> Iterator[bytes]:
+def follow(call: Call[FollowQuery, None]) -> Iterator[bytes]:
     query, user = call.query, call.user
-    session = _Session(call, call.headers.get("last-event-id") or query.start)
+    session = _FilteredReader(call, call.headers.get("last-event-id") or query.start)
     reader = session.reader
 
     def stream() -> Iterator[bytes]:
@@ -195,13 +198,17 @@ def follow(call: Call[Following, None]) -> Iterator[bytes]:
         count = 0
         last_activity = last_sent = time.monotonic()
         while not query.limit or count < query.limit:
-            limit = min(query.limit - count, _EVENTS_AT_ONCE) if query.limit else _EVENTS_AT_ONCE
+            limit = (
+                min(query.limit - count, _EVENTS_PER_WRITE_MAX)
+                if query.limit
+                else _EVENTS_PER_WRITE_MAX
+            )
             partitions = len(user.topic(reader.topic).partitions)
             if not query.partition.strip() and partitions > len(cursor):
                 added = parse_partitions("", reader.topic, partitions, PARTITIONS_MAX)
                 reader.assign(dict.fromkeys(added, 0) | reader.cursor())
             cursor = reader.cursor()
-            events = _events(session.read_records(limit, min(query.idle or 1, 1)), cursor)
+            events = _encode_events(session.read_records(limit, min(query.idle or 1, 1)), cursor)
             count += len(events)
             now = time.monotonic()
             if events or reader.left:
@@ -224,7 +231,7 @@ OPERATIONS: Final = (
         "/v1/topics/{topic}/records",
         "Read or search records from an offset or a time",
         read,
-        query=Reading,
+        query=ReadQuery,
         response=Records,
         reads_records=True,
     ),
@@ -236,8 +243,8 @@ OPERATIONS: Final = (
         follow,
         "The data of each event is a Record, and its id is the cursor behind it. If the stream "
         "fails, its last event is named `problem` and has ProblemDetails.",
-        query=Following,
-        media_type=EVENTS,
+        query=FollowQuery,
+        media_type=EVENT_STREAM,
         headers={"Last-Event-ID": "A cursor, which replaces `from`. EventSource sends it."},
         reads_records=True,
     ),

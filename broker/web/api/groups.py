@@ -13,7 +13,7 @@ from broker.web.groups import GroupView
 from ottla.client.inspection.group_progress import Cause, Progress, total_lag
 
 
-class GroupListing(Request):
+class ListGroupsQuery(Request):
     after: After = ""
     limit: Limit = 1_000
 
@@ -105,7 +105,7 @@ class ResetPlan(Struct):
     ]
 
 
-def list_groups(call: Call[GroupListing, None]) -> Groups:
+def list_groups(call: Call[ListGroupsQuery, None]) -> Groups:
     query = call.query
     later = [group for group in call.user.admin.list_groups() if group.group_id > query.after]
     summaries = [GroupSummary(g.group_id, g.type.lower(), g.state) for g in later[: query.limit]]
@@ -143,7 +143,7 @@ def reset(call: Call[None, Reset]) -> ResetPlan:
     return ResetPlan(call.body.execute, offsets, note or warning)
 
 
-_ONE: Final = "/v1/groups/{group}"
+_GROUP_PATH: Final = "/v1/groups/{group}"
 OPERATIONS: Final = (
     Operation(
         "listGroups",
@@ -151,14 +151,14 @@ OPERATIONS: Final = (
         "/v1/groups",
         "List groups",
         list_groups,
-        query=GroupListing,
+        query=ListGroupsQuery,
         response=Groups,
     ),
-    Operation("describeGroup", "GET", _ONE, "Describe a group", describe, response=Group),
+    Operation("describeGroup", "GET", _GROUP_PATH, "Describe a group", describe, response=Group),
     Operation(
         "deleteGroup",
         "DELETE",
-        _ONE,
+        _GROUP_PATH,
         "Delete a group without members",
         delete,
         status=204,
@@ -166,7 +166,7 @@ OPERATIONS: Final = (
     Operation(
         "resetGroup",
         "POST",
-        _ONE + "/reset",
+        _GROUP_PATH + "/reset",
         "Plan or execute a reset of a group's offsets",
         reset,
         body=Reset,

@@ -40,7 +40,7 @@ _HEARTBEATS_MAX: Final = 4
 """The most heartbeats in one attempt to join. A rebalance needs one to learn of the change, one to
 give up partitions, and one to receive others.
 """
-_REPLACED: Final = (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_MEMBER_EPOCH)
+_REJOIN_ERRORS: Final = (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_MEMBER_EPOCH)
 
 
 def refuse_share_group(user: UserRequest, group_id: str) -> None:
@@ -122,7 +122,7 @@ class Membership:
                     topic_partitions=[TopicPartitions(*entry) for entry in owned.items()],
                 )
             )
-            if response.error_code in _REPLACED:
+            if response.error_code in _REJOIN_ERRORS:
                 member_epoch, owned = _JOIN_EPOCH, {}
                 continue
             if response.error_code == ErrorCode.GROUP_ID_NOT_FOUND:

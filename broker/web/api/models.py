@@ -40,7 +40,7 @@ Decoded = Annotated[
 ]
 
 
-def alternatives(*groups: tuple[str, ...]) -> Meta:
+def mutually_exclusive(*groups: tuple[str, ...]) -> Meta:
     """Declare for OpenAPI that an object has at most one field of each group.
 
     The handlers enforce this rule.

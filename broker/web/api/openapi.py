@@ -9,11 +9,11 @@ from typing import Any, Final
 import msgspec
 
 from broker.web.api.models import NAME_CHARACTERS_MAX, ProblemDetails, Record
-from broker.web.api.operation import EVENTS, JSON, Operation
+from broker.web.api.operation import EVENT_STREAM, JSON, Operation
 from ottla import __version__
 
-_REFERENCE: Final = "#/components/schemas/{name}"
-_PROBLEMS: Final = {
+_SCHEMA_REF_TEMPLATE: Final = "#/components/schemas/{name}"
+_STATUS_DESCRIPTIONS: Final = {
     400: "The request contradicts this document.",
     401: "The login is missing or wrong.",
     403: "The user lacks a right.",
@@ -26,7 +26,7 @@ _PROBLEMS: Final = {
     429: "The user has exceeded a quota. See Retry-After.",
     503: "The cluster cannot do this at present. Try again.",
 }
-_EXAMPLES: Final = {"topic": "orders", "group": "billing", "member": "worker-1"}
+_PATH_PARAMETER_EXAMPLES: Final = {"topic": "orders", "group": "billing", "member": "worker-1"}
 
 
 def document(operations: Sequence[Operation], schemes: Sequence[str]) -> dict[str, Any]:
@@ -40,7 +40,7 @@ def document(operations: Sequence[Operation], schemes: Sequence[str]) -> dict[st
         for kind in (operation.query, operation.body, operation.response)
     ]
     models = [ProblemDetails, Record, *(kind for kind in kinds if kind not in (None, bytes))]
-    _, schemas = msgspec.json.schema_components(models, ref_template=_REFERENCE)
+    _, schemas = msgspec.json.schema_components(models, ref_template=_SCHEMA_REF_TEMPLATE)
     paths: dict[str, dict[str, Any]] = {}
     for operation in operations:
         paths.setdefault(operation.path, {})[operation.method.lower()] = _operation(
@@ -62,7 +62,7 @@ def document(operations: Sequence[Operation], schemes: Sequence[str]) -> dict[st
             "schemas": schemas,
             "responses": {
                 f"Problem{status}": {"description": text, "content": problem}
-                for status, text in _PROBLEMS.items()
+                for status, text in _STATUS_DESCRIPTIONS.items()
             },
             "securitySchemes": {
                 name: {"type": name} if name == "mutualTLS" else {"type": "http", "scheme": name}
@@ -75,11 +75,13 @@ def document(operations: Sequence[Operation], schemes: Sequence[str]) -> dict[st
 
 def _operation(operation: Operation, schemas: dict[str, Any]) -> dict[str, Any]:
     success: dict[str, Any] = {"description": "Done."}
-    if operation.media_type == EVENTS:
-        success["content"] = {EVENTS: {}}
+    if operation.media_type == EVENT_STREAM:
+        success["content"] = {EVENT_STREAM: {}}
     elif operation.response is not None:
         success["content"] = {JSON: {"schema": _reference(operation.response)}}
-    problems = {str(s): {"$ref": f"#/components/responses/Problem{s}"} for s in _PROBLEMS}
+    problems = {
+        str(s): {"$ref": f"#/components/responses/Problem{s}"} for s in _STATUS_DESCRIPTIONS
+    }
     entry = {
         "operationId": operation.name,
         "tags": [operation.path.split("/")[2]],
@@ -111,7 +113,7 @@ def _parameters(operation: Operation, schemas: dict[str, Any]) -> list[dict[str,
             "in": "path",
             "required": True,
             "schema": name_schema,
-            "example": _EXAMPLES[name],
+            "example": _PATH_PARAMETER_EXAMPLES[name],
         }
         for name in re.findall(r"\{(\w+)\}", operation.path)
     ]
@@ -133,4 +135,4 @@ def _parameters(operation: Operation, schemas: dict[str, Any]) -> list[dict[str,
 
 
 def _reference(kind: type) -> dict[str, str]:
-    return {"$ref": _REFERENCE.format(name=kind.__name__)}
+    return {"$ref": _SCHEMA_REF_TEMPLATE.format(name=kind.__name__)}

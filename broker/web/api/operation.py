@@ -14,7 +14,7 @@ Q = TypeVar("Q")
 B = TypeVar("B")
 
 JSON: Final = "application/json"
-EVENTS: Final = "text/event-stream"
+EVENT_STREAM: Final = "text/event-stream"
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ class Operation:
     """The declaration of one operation of the HTTP API.
 
     `query`, `body` and `response` are msgspec types. If `body` is `bytes`, any content is accepted.
-    The handler returns a value of `response`, None for status 204, or an iterator for `EVENTS`.
+    The handler returns a value of `response`, None for status 204, or an iterator for `EVENT_STREAM`.
     """
 
     name: str

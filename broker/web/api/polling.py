@@ -8,7 +8,7 @@ from typing import Annotated, Final, Literal
 from msgspec import Meta, Struct, field
 
 from broker.http.site.problems import Problem
-from broker.web.api.consuming import PARTITIONS_MAX, Partitions, shown
+from broker.web.api.consuming import PARTITIONS_MAX, Partitions, to_api_record
 from broker.web.api.membership import Membership, refuse_share_group
 from broker.web.api.models import (
     Format,
@@ -32,7 +32,7 @@ from ottla.core.security.acls import Operation as Right
 from ottla.core.security.acls import ResourceType
 from ottla.core.text import positions
 
-_UNASSIGNED_SECONDS: Final = 1.0
+_UNASSIGNED_WAIT_SECONDS: Final = 1.0
 """The longest wait of a member without partitions, so that it soon asks again."""
 
 MemberName = Annotated[
@@ -86,11 +86,11 @@ def poll(call: Call[None, Poll]) -> Polled:
     user, body, group_id = call.user, call.body, call.path["group"]
     user.require(Right.READ, ResourceType.GROUP, group_id)
     reader = Reader(user, body.topic, ISOLATION_LEVELS[body.isolation])
-    indexes = _partitions(user, group_id, body, len(reader.partitions))
+    indexes = _partitions_to_read(user, group_id, body, len(reader.partitions))
     if not indexes:
-        user.pause(min(body.wait, _UNASSIGNED_SECONDS))
+        user.pause(min(body.wait, _UNASSIGNED_WAIT_SECONDS))
         return Polled([], Commit([], body.member))
-    committed = _committed(user, group_id, body, indexes)
+    committed = _fetch_committed_offsets(user, group_id, body, indexes)
     if not committed and body.member is None:
         refuse_share_group(user, group_id)
     ranges = reader.ranges(indexes)
@@ -107,7 +107,7 @@ def poll(call: Call[None, Poll]) -> Polled:
         for index, offset in sorted(reader.cursor().items())
         if offset != committed.get(index)
     ]
-    api_records = [shown(record, body.format) for record in records]
+    api_records = [to_api_record(record, body.format) for record in records]
     return Polled(api_records, Commit(offsets, body.member))
 
 
@@ -140,7 +140,7 @@ def _commit(
             raise
 
 
-def _partitions(user: UserRequest, group_id: str, body: Poll, count: int) -> list[int]:
+def _partitions_to_read(user: UserRequest, group_id: str, body: Poll, count: int) -> list[int]:
     if body.member is None:
         return positions.parse_partitions(body.partition, body.topic, count, PARTITIONS_MAX)
     if body.partition:
@@ -151,7 +151,9 @@ def _partitions(user: UserRequest, group_id: str, body: Poll, count: int) -> lis
     return indexes
 
 
-def _committed(user: UserRequest, group_id: str, body: Poll, indexes: list[int]) -> dict[int, int]:
+def _fetch_committed_offsets(
+    user: UserRequest, group_id: str, body: Poll, indexes: list[int]
+) -> dict[int, int]:
     link = GroupCoordinatorLink(user.cluster, group_id)
     keys = [(body.topic, index) for index in indexes]
     is_stable = body.isolation == "read_committed"

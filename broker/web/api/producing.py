@@ -20,7 +20,7 @@ from broker.web.api.models import (
     Name,
     Offset,
     Request,
-    alternatives,
+    mutually_exclusive,
 )
 from broker.web.api.operation import Call, Operation
 from broker.web.records.schemas import encode, encoder_for
@@ -29,11 +29,11 @@ from ottla.schemas.encoder import Encoder
 
 HEADERS_MAX: Final = 100
 IDEMPOTENCY_KEY: Final = "Idempotency-Key"
-_KEYED: Final = {
+_IDEMPOTENCY_HEADER_DOCS: Final = {
     IDEMPOTENCY_KEY: "Any text that is unique for these records. If the same user sends the same "
     "key and records again, to any broker, they are stored only once."
 }
-_BATCH_FORM: Final = (
+_BATCH_USAGE_HINT: Final = (
     'send {"records": [{"key": "k", "value_json": …}]} as application/json to '
     "/v1/topics/TOPIC/batches"
 )
@@ -48,7 +48,7 @@ KeySubject = Annotated[
 ]
 
 
-class OneRecord(Request):
+class ProduceQuery(Request):
     key: Annotated[str | UnsetType, Meta(description="The key, as text.")] = UNSET
     partition: Index | UnsetType = UNSET
     header: Annotated[
@@ -63,7 +63,7 @@ class OneRecord(Request):
     key_subject: KeySubject | UnsetType = UNSET
 
 
-OneHeader = Annotated[Header, alternatives(("value", "value_base64"))]
+HeaderInput = Annotated[Header, mutually_exclusive(("value", "value_base64"))]
 
 
 class Item(Request):
@@ -74,20 +74,20 @@ class Item(Request):
     value: Annotated[str | UnsetType | None, Meta(description="Text, stored as UTF-8.")] = UNSET
     value_json: Annotated[Raw | UnsetType, Meta(description="Any JSON, stored as it is.")] = UNSET
     value_base64: Base64 | UnsetType = UNSET
-    headers: Annotated[tuple[OneHeader, ...], Meta(max_length=HEADERS_MAX)] = ()
+    headers: Annotated[tuple[HeaderInput, ...], Meta(max_length=HEADERS_MAX)] = ()
     partition: Index | None = None
     timestamp: Annotated[Offset | None, Meta(description="Milliseconds since 1970.")] = None
 
 
-OneItem = Annotated[
-    Item, alternatives(("key", "key_base64"), ("value", "value_json", "value_base64"))
+RecordInput = Annotated[
+    Item, mutually_exclusive(("key", "key_base64"), ("value", "value_json", "value_base64"))
 ]
 
 
 class Batch(Request):
     """Records to append. Those of one partition keep their order."""
 
-    records: Annotated[list[OneItem], Meta(min_length=1, max_length=RECORDS_MAX)]
+    records: Annotated[list[RecordInput], Meta(min_length=1, max_length=RECORDS_MAX)]
     subject: Subject | UnsetType = UNSET
     version: SchemaVersion | UnsetType = UNSET
     key_subject: KeySubject | UnsetType = UNSET
@@ -106,13 +106,15 @@ class Places(Struct):
     records: list[Place]
 
 
-def produce_one(call: Call[OneRecord, bytes]) -> Place:
+def produce_one(call: Call[ProduceQuery, bytes]) -> Place:
     query = call.query
-    if not query.raw and (_is_for_proxy(call) or _wraps_records(call.body)):
+    if not query.raw and (
+        _has_rest_proxy_content_type(call) or _looks_like_batch_request(call.body)
+    ):
         raise Problem(
             422,
             "the body looks like a request with records, as for Confluent's REST Proxy, and would "
-            f"be stored as one value; {_BATCH_FORM}, or add raw=true to store this body as it is",
+            f"be stored as one value; {_BATCH_USAGE_HINT}, or add raw=true to store this body as it is",
         )
     headers = []
     for text in query.header:
@@ -131,19 +133,21 @@ def produce_one(call: Call[OneRecord, bytes]) -> Place:
 
 
 def produce_many(call: Call[None, Batch]) -> Places:
-    if _is_for_proxy(call):  # its binary format would be stored as base64
-        raise Problem(422, f"the content type is that of Confluent's REST Proxy; {_BATCH_FORM}")
+    if _has_rest_proxy_content_type(call):  # its binary format would be stored as base64
+        raise Problem(
+            422, f"the content type is that of Confluent's REST Proxy; {_BATCH_USAGE_HINT}"
+        )
     key_encoder, value_encoder = _encoders(call, call.body)
     records = []
     for number, item in enumerate(call.body.records):
         where = f"records[{number}]"
         headers = tuple(
-            (header.name, _bytes(f"{where}.headers", header.value, header.value_base64))
+            (header.name, _field_to_bytes(f"{where}.headers", header.value, header.value_base64))
             for header in item.headers
         )
         json = b"" if item.value_json is UNSET else bytes(item.value_json)
-        value = _bytes(f"{where}.value", item.value, item.value_base64, json)
-        key = _bytes(f"{where}.key", item.key, item.key_base64)
+        value = _field_to_bytes(f"{where}.value", item.value, item.value_base64, json)
+        key = _field_to_bytes(f"{where}.key", item.key, item.key_base64)
         value, key = (
             encode(value_encoder, value, f"{where}.value"),
             encode(key_encoder, key, f"{where}.key"),
@@ -155,7 +159,7 @@ def produce_many(call: Call[None, Batch]) -> Places:
 
 
 def _encoders(
-    call: Call[Any, Any], options: OneRecord | Batch
+    call: Call[Any, Any], options: ProduceQuery | Batch
 ) -> tuple[Encoder | None, Encoder | None]:
     """Return the encoders for keys and for values. An encoder is None if no subject is named for
     it.
@@ -169,20 +173,20 @@ def _encoders(
     return find(options.key_subject, None), find(options.subject, options.version or None)
 
 
-class _ProxyData(Request):
+class _RestProxyData(Request):
     data: Raw
     type: Literal["JSON", "BINARY", "STRING", "AVRO", "PROTOBUF", "JSONSCHEMA"]
 
 
-class _ProxyV3(Request):
-    value: _ProxyData
+class _RestProxyV3Body(Request):
+    value: _RestProxyData
     key: Raw | UnsetType = UNSET
     headers: Raw | UnsetType = UNSET
     partition_id: Raw | UnsetType = UNSET
     timestamp: Raw | UnsetType = UNSET
 
 
-class _ProxyV2(Request):
+class _RestProxyV2Body(Request):
     """The body of a request to version 2 of the REST Proxy.
 
     A body for `produce_many` matches too.
@@ -195,23 +199,23 @@ class _ProxyV2(Request):
     value_schema_id: Raw | UnsetType = UNSET
 
 
-def _is_for_proxy(call: Call[Any, Any]) -> bool:
+def _has_rest_proxy_content_type(call: Call[Any, Any]) -> bool:
     return call.headers.get("content-type", "").lower().startswith("application/vnd.kafka.")
 
 
-def _wraps_records(body: bytes) -> bool:
+def _looks_like_batch_request(body: bytes) -> bool:
     body = body.removeprefix(b"\xef\xbb\xbf")
     with contextlib.suppress(msgspec.DecodeError, ValueError, RecursionError):
         if b'"records"' in body:
-            first = msgspec.json.decode(body, type=_ProxyV2).records[0]
+            first = msgspec.json.decode(body, type=_RestProxyV2Body).records[0]
             names = msgspec.json.decode(first, type=dict[str, Raw]).keys()
             return bool(names) and names <= {*Item.__struct_fields__}
     with contextlib.suppress(msgspec.DecodeError, ValueError, RecursionError):
-        return b'"data"' in body and bool(msgspec.json.decode(body, type=_ProxyV3))
+        return b'"data"' in body and bool(msgspec.json.decode(body, type=_RestProxyV3Body))
     return False
 
 
-def _bytes(
+def _field_to_bytes(
     where: str, text: str | UnsetType | None, encoded: str | UnsetType, json: bytes = b""
 ) -> bytes | None:
     if (text is not UNSET) + (encoded is not UNSET) + bool(json) > 1:
@@ -233,10 +237,10 @@ OPERATIONS: Final = (
         produce_one,
         "The body is the value. One in the form of Confluent's REST Proxy is refused without "
         "`raw`. The response follows when all in-sync replicas have the record (acks=all).",
-        query=OneRecord,
+        query=ProduceQuery,
         body=bytes,
         response=Place,
-        headers=_KEYED,
+        headers=_IDEMPOTENCY_HEADER_DOCS,
         body_bytes_max=BODY_BYTES_MAX,
     ),
     Operation(
@@ -249,7 +253,7 @@ OPERATIONS: Final = (
         "may be stored: send the request again with the same Idempotency-Key.",
         body=Batch,
         response=Places,
-        headers=_KEYED,
+        headers=_IDEMPOTENCY_HEADER_DOCS,
         body_bytes_max=BODY_BYTES_MAX,
     ),
 )

@@ -19,13 +19,13 @@ Count = Annotated[int, Meta(ge=1, le=INT32_MAX)]
 Value = Annotated[str, Meta(max_length=30_000)]
 
 
-class Deletion(Request):
+class DeleteTopicQuery(Request):
     confirm: Annotated[
         str, Meta(description="The topic's name. Required for the topic of the schema registry.")
     ] = ""
 
 
-class Listing(Request):
+class ListTopicsQuery(Request):
     after: After = ""
     limit: Limit = 1_000
 
@@ -89,7 +89,7 @@ class Topic(Struct):
     ]
 
 
-def list_topics(call: Call[Listing, None]) -> Topics:
+def list_topics(call: Call[ListTopicsQuery, None]) -> Topics:
     query = call.query
     later = (topic for topic in call.user.topics() if topic.name > query.after)
     found = heapq.nsmallest(query.limit + 1, later, key=lambda topic: topic.name)
@@ -111,7 +111,7 @@ def create(call: Call[None, NewTopic]) -> TopicSummary:
 
 
 def describe(call: Call[None, None]) -> Topic:
-    return _described(call.user, call.path["topic"])
+    return _describe_topic(call.user, call.path["topic"])
 
 
 def change(call: Call[None, TopicChange]) -> Topic:
@@ -120,10 +120,10 @@ def change(call: Call[None, TopicChange]) -> Topic:
         topics.change_settings(call.user, name, call.body.settings)
     if call.body.partitions is not None:
         topics.add_partitions(call.user, name, call.body.partitions)
-    return _described(call.user, name)
+    return _describe_topic(call.user, name)
 
 
-def delete(call: Call[Deletion, None]) -> None:
+def delete(call: Call[DeleteTopicQuery, None]) -> None:
     name = call.path["topic"]
     if call.query.confirm not in ("", name):
         raise Problem(422, f"`confirm` must be the name of the topic: {name}")
@@ -136,7 +136,7 @@ def delete(call: Call[Deletion, None]) -> None:
     topics.delete_topic(call.user, name)
 
 
-def _described(user: UserRequest, name: str) -> Topic:
+def _describe_topic(user: UserRequest, name: str) -> Topic:
     topic = user.topic(name)
     facts = user.logs({name: range(len(topic.partitions))})
     partitions = [
@@ -156,7 +156,7 @@ def _described(user: UserRequest, name: str) -> Topic:
     return Topic(name, topic.internal, partitions, overrides)
 
 
-_ONE: Final = "/v1/topics/{topic}"
+_TOPIC_PATH: Final = "/v1/topics/{topic}"
 OPERATIONS: Final = (
     Operation(
         "listTopics",
@@ -164,7 +164,7 @@ OPERATIONS: Final = (
         "/v1/topics",
         "List topics",
         list_topics,
-        query=Listing,
+        query=ListTopicsQuery,
         response=Topics,
     ),
     Operation(
@@ -177,11 +177,11 @@ OPERATIONS: Final = (
         response=TopicSummary,
         status=201,
     ),
-    Operation("describeTopic", "GET", _ONE, "Describe a topic", describe, response=Topic),
+    Operation("describeTopic", "GET", _TOPIC_PATH, "Describe a topic", describe, response=Topic),
     Operation(
         "changeTopic",
         "PATCH",
-        _ONE,
+        _TOPIC_PATH,
         "Change settings, or add partitions",
         change,
         "The user also needs the right to describe the topic.",
@@ -191,10 +191,10 @@ OPERATIONS: Final = (
     Operation(
         "deleteTopic",
         "DELETE",
-        _ONE,
+        _TOPIC_PATH,
         "Delete a topic with its records",
         delete,
-        query=Deletion,
+        query=DeleteTopicQuery,
         status=204,
     ),
 )

@@ -32,7 +32,7 @@ def show_quotas(request: PageRequest) -> View:
         for entity, limits in request.user.admin.describe_quotas(QuotaEntity({}))
         for name, limit in sorted(limits.items())
     ]
-    page = request.slice_of(
+    page = request.paginate(
         rows, sortable={"For": lambda r: r[0], "Quota": lambda r: r[1], "#Limit": lambda r: r[2]}
     )
     return View("quotas.html", {"page": page})
@@ -65,7 +65,7 @@ def show_users(request: PageRequest) -> View:
         for row in rows.values()
         if any(search_text in name.lower() for name in (row.name, *row.groups))
     ]
-    page = request.slice_of(matching, sortable={"User": attrgetter("name")})
+    page = request.paginate(matching, sortable={"User": attrgetter("name")})
     return View("users.html", {"page": page, "may_change": user.may(Operation.ALTER, _CLUSTER)})
 
 
@@ -90,7 +90,7 @@ def remove_user(request: PageRequest) -> Redirect:
     return Redirect(request.link(edit=None, done="user-removed"))
 
 
-def join_group(request: PageRequest) -> Redirect:
+def add_user_to_group(request: PageRequest) -> Redirect:
     """Add a user to a group. The user needs no password: it may log in with a certificate or a
     token.
     """
@@ -100,7 +100,7 @@ def join_group(request: PageRequest) -> Redirect:
     return Redirect(link("/users", q=name, done="changed"))
 
 
-def leave_group(request: PageRequest) -> Redirect:
+def remove_user_from_group(request: PageRequest) -> Redirect:
     name, group = request.query.get("edit", ""), request.form.get("group", "")
     if request.user.principal == f"User:{name}":
         super_principals = request.user.node.call(DescribeAccess()).super_principals or ()
@@ -146,7 +146,7 @@ def show_rights(request: PageRequest) -> View:
         for acl in acls
         if search_text in acl.principal.lower() or search_text in acl.name.lower()
     ]
-    page = request.slice_of(
+    page = request.paginate(
         entries,
         sortable={
             "Principal": attrgetter("principal", "resource", "name", "operation"),
@@ -157,7 +157,7 @@ def show_rights(request: PageRequest) -> View:
         },
     )
     may_change = not rules.allows_all and user.may(Operation.ALTER, _CLUSTER)
-    values = {"page": page, "rules": rules, "may_change": may_change, "id_of": _id_of}
+    values = {"page": page, "rules": rules, "may_change": may_change, "id_of": _acl_id}
     return View("rights.html", values)
 
 
@@ -194,14 +194,14 @@ def add_rights(request: PageRequest) -> Redirect:
 
 def remove_right(request: PageRequest) -> Redirect:
     admin = request.user.admin
-    matching = [acl for acl in admin.describe_acls() if _id_of(acl) == request.query.get("edit")]
+    matching = [acl for acl in admin.describe_acls() if _acl_id(acl) == request.query.get("edit")]
     if not matching:
         raise Problem(404, "this entry does not exist any more")
     admin.delete_acls([AclFilter(*astuple(acl)) for acl in matching])
     return Redirect(request.link(edit=None, done="deleted"))
 
 
-def _id_of(entry: Acl) -> str:
+def _acl_id(entry: Acl) -> str:
     return hashlib.sha256(ascii(entry).encode()).hexdigest()[:32]
 
 
@@ -215,8 +215,8 @@ PAGES: Final = (
             "add": add_user,
             "password": change_password,
             "remove": remove_user,
-            "join": join_group,
-            "leave": leave_group,
+            "join": add_user_to_group,
+            "leave": remove_user_from_group,
         },
     ),
     Page("/rights", "rights", show_rights, {"add": add_rights, "remove": remove_right}),

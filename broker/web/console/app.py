@@ -10,7 +10,7 @@ from typing import Any, Final
 from urllib.parse import parse_qsl, quote, unquote
 
 from broker.http.site.messages import (
-    SIGNED_ON,
+    SIGN_ON_CALLBACK_PATH,
     BeginSignOn,
     FinishSignOn,
     LogIn,
@@ -18,7 +18,7 @@ from broker.http.site.messages import (
     Request,
     Settings,
 )
-from broker.http.site.problems import EXPECTED, Problem, problem_of
+from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_of
 from broker.web.console import (
     access,
     audit,
@@ -37,24 +37,24 @@ from broker.web.console import (
 )
 from broker.web.console.page import (
     FORM_BYTES_MAX,
+    ConsoleServices,
     Download,
     Page,
     PageRequest,
     Redirect,
     Result,
-    Shared,
     View,
     link,
     set_base_path,
 )
 from broker.web.console.rendering import Renderer
-from broker.web.exchange import Capacity, Exchange, Response, Router
+from broker.web.exchange import ConcurrencyLimit, Exchange, Response, Router
 from broker.web.records.schemas import Schemas
 from broker.web.records.writing import Writer
-from broker.web.user_request import Users
+from broker.web.user_request import UserRequestPool
 from ottla.core.system.installed_files import list_package_folder, read_package_file
 
-PAGES_MAX: Final = 16
+CONCURRENT_PAGES_MAX: Final = 16
 """The most pages that are rendered for one user at once."""
 CLIENT_ID: Final = "ottla-console"
 FORM_FIELDS_MAX: Final = 50
@@ -75,8 +75,8 @@ PAGES: Final = (
     *audit.PAGES,
 )
 _MEDIA_TYPES: Final = {".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
-_SIGN_ON: Final = "/login/provider"
-_FORGED: Final = (
+_SIGN_ON_PATH: Final = "/login/provider"
+_INVALID_FORM_TOKEN_MESSAGE: Final = (
     "the form has expired, or comes from another site; reload the page and send it again"
 )
 
@@ -87,9 +87,11 @@ class Console:
     ) -> None:
         set_base_path(settings.base_path)
         self._settings = settings
-        self._shared = Shared(settings, Schemas(settings.schemas_topic), writer, serve_registry)
-        self._users = Users(CLIENT_ID)
-        self._pages = Capacity(PAGES_MAX, "pages")
+        self._shared = ConsoleServices(
+            settings, Schemas(settings.schemas_topic), writer, serve_registry
+        )
+        self._users = UserRequestPool(CLIENT_ID)
+        self._pages = ConcurrencyLimit(CONCURRENT_PAGES_MAX, "pages")
         self._renderer = Renderer()
         self._router = Router((link(page.path), page) for page in PAGES)
         static = Path(__file__).parent / "static"
@@ -109,16 +111,16 @@ class Console:
                 raise Problem(405, "the console accepts only GET and POST")
             if request.path in self._static:
                 exchange.respond(self._static[request.path])
-            elif request.path in (link("/login"), link(_SIGN_ON), link(SIGNED_ON)):
+            elif request.path in (link("/login"), link(_SIGN_ON_PATH), link(SIGN_ON_CALLBACK_PATH)):
                 exchange.respond(self._log_in(exchange))
             elif request.path == link("/logout") and request.method == "POST":
                 if request.principal is not None:
-                    _form(exchange)
+                    _parse_form(exchange)
                 exchange.call(LogOut())
                 exchange.respond(_redirect(link("/login")))
             else:
                 self._serve_page(exchange)
-        except EXPECTED as error:
+        except EXPECTED_ERRORS as error:
             problem = problem_of(error)
             view = View("problem.html", {"title": HTTPStatus(problem.status).phrase})
             exchange.respond(self._html(request, view, "", problem))
@@ -132,10 +134,10 @@ class Console:
             next_url = f"{request.path}?{request.query.decode('latin-1')}".removesuffix("?")
             exchange.respond(_redirect(link("/login", next=next_url)))
             return
-        form = _form(exchange, route[0].form_bytes_max) if request.method == "POST" else {}
+        form = _parse_form(exchange, route[0].form_bytes_max) if request.method == "POST" else {}
         path = {name: unquote(text) for name, text in route[1].items()}
         with self._pages.acquire(request), self._users.borrow(exchange) as user:
-            query = _fields(request.query)
+            query = _parse_urlencoded(request.query)
             page_request = PageRequest(user, self._shared, request.path, path, query, form)
             exchange.respond(self._respond(request, route[0], page_request))
 
@@ -148,7 +150,7 @@ class Console:
                 raise Problem(400, "this page has no such form")
             try:
                 result = action(page_request)
-            except EXPECTED as error:
+            except EXPECTED_ERRORS as error:
                 problem = problem_of(error)
         match result or page.show(page_request):
             case Redirect(url):
@@ -184,18 +186,18 @@ class Console:
 
     def _log_in(self, exchange: Exchange) -> Response:
         request = exchange.request
-        target = _own_page(_fields(request.query).get("next", ""))
+        target = _safe_redirect_target(_parse_urlencoded(request.query).get("next", ""))
         form: Mapping[str, str] = {}
-        if request.path != link(SIGNED_ON) and request.principal is not None:
+        if request.path != link(SIGN_ON_CALLBACK_PATH) and request.principal is not None:
             return _redirect(target)
         problem = None
         try:
-            if request.path == link(SIGNED_ON):
-                return _redirect(_own_page(exchange.call(FinishSignOn())))
-            if request.path == link(_SIGN_ON):
+            if request.path == link(SIGN_ON_CALLBACK_PATH):
+                return _redirect(_safe_redirect_target(exchange.call(FinishSignOn())))
+            if request.path == link(_SIGN_ON_PATH):
                 return _redirect(exchange.call(BeginSignOn(target)))
             if request.method == "POST":
-                form = _form(exchange)
+                form = _parse_form(exchange)
                 user, password = form.get("user", ""), form.get("password", "")
                 token = form.get("bearer", "").strip()
                 if not token and not (user and password):
@@ -210,7 +212,7 @@ class Console:
         return self._html(request, View("login.html", values), "", problem)
 
 
-def _own_page(url: str) -> str:
+def _safe_redirect_target(url: str) -> str:
     """Return `url` if it is a page of the console, or else the start page.
 
     A login must not redirect to another site.
@@ -223,17 +225,17 @@ def _redirect(url: str) -> Response:
     return Response(status=303, headers={"location": quote(url, safe=":/%#?=@[]!$&'()*+,;")})
 
 
-def _form(exchange: Exchange, bytes_max: int = FORM_BYTES_MAX) -> Mapping[str, str]:
+def _parse_form(exchange: Exchange, bytes_max: int = FORM_BYTES_MAX) -> Mapping[str, str]:
     """Parse a form, and check its token."""
-    form = _fields(exchange.body(bytes_max))
+    form = _parse_urlencoded(exchange.body(bytes_max))
     if not hmac.compare_digest(
         form.get("token", "").encode(), exchange.request.form_token.encode()
     ):
-        raise Problem(403, _FORGED)
+        raise Problem(403, _INVALID_FORM_TOKEN_MESSAGE)
     return form
 
 
-def _fields(data: bytes) -> dict[str, str]:
+def _parse_urlencoded(data: bytes) -> dict[str, str]:
     try:
         text = data.decode(errors="replace")
         return dict(parse_qsl(text, keep_blank_values=True, max_num_fields=FORM_FIELDS_MAX))

@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from broker.http.site.messages import ReadAuditFile
-from broker.web.console.listing import RECORDS_PER_PAGE, Listing
+from broker.web.console.listing import RECORDS_PER_PAGE, RecordListing
 from broker.web.console.page import Page, PageRequest, View
 from broker.web.records.json_values import PARSED_BYTES_MAX, parse
 from ottla.core.security.acls import Operation, ResourceType
@@ -21,7 +21,7 @@ def show(request: PageRequest) -> View:
     if settings.audit_topic is not None:
         user.require(Operation.READ, ResourceType.TOPIC, settings.audit_topic)
         if user.find_topic(settings.audit_topic) is not None:
-            listing = Listing(request, settings.audit_topic)
+            listing = RecordListing(request, settings.audit_topic)
             found, next_query = listing.page(listing.ranges())
             lines = [record.value or b"" for record in found.records]
             onward_url = request.link(**next_query) if found.cursor else None
@@ -31,11 +31,11 @@ def show(request: PageRequest) -> View:
         lines = [
             *islice((line for line in newest if search_text in line.lower()), RECORDS_PER_PAGE)
         ]
-    entries = [_entry(line) for line in lines]
+    entries = [_parse_entry(line) for line in lines]
     return View("audit.html", {"settings": settings, "entries": entries, "onward_url": onward_url})
 
 
-def _entry(line: bytes) -> dict[str, Any]:
+def _parse_entry(line: bytes) -> dict[str, Any]:
     """Parse a line of the audit log defensively.
 
     Anyone with the right to write to the topic can put anything into it.

@@ -16,7 +16,7 @@ from ottla.core.security.acls import Operation, ResourceType
 def show_brokers(request: PageRequest) -> View:
     user = request.user
     health = user.node.call(DescribeHealth())
-    page = request.slice_of(
+    page = request.paginate(
         health.brokers,
         sortable={
             "Broker": lambda broker: broker.broker_id,
@@ -68,7 +68,7 @@ def show_reassignments(request: PageRequest) -> View:
     visible_topics = {
         *user.permitted(Operation.DESCRIBE, ResourceType.TOPIC, [*{m.topic for m in moves}])
     }
-    page = request.slice_of([move for move in moves if move.topic in visible_topics])
+    page = request.paginate([move for move in moves if move.topic in visible_topics])
     sizes = user.logs_of((move.topic, move.index) for move in page.rows).sizes
     rows = []
     for move in page.rows:

@@ -14,7 +14,7 @@ from ottla.tools.search.json_path import QUOTED_NAME, Step, parse_path
 from ottla.tools.search.json_text import parse
 
 COLUMNS_MAX: Final = 8
-OFFERED_MAX: Final = 30
+SUGGESTED_COLUMNS_MAX: Final = 30
 _SAMPLED_VALUES: Final = 10
 _PATH_CHARACTERS_MAX: Final = 60
 
@@ -27,21 +27,23 @@ def parse_columns(text: str) -> dict[str, tuple[Step, ...]]:
     return {path: parse_path(path) for path in paths}
 
 
-def offered_columns(values: Iterable[Shown]) -> list[str]:
+def suggest_columns(values: Iterable[Shown]) -> list[str]:
     """Return the paths that occur in the first values, outer fields first."""
     sampled = islice((parse(value.source) for value in values if value.is_json), _SAMPLED_VALUES)
-    paths = (path for value in sampled for path in islice(_paths(value), OFFERED_MAX))
-    return [*dict.fromkeys(paths)][:OFFERED_MAX]
+    paths = (
+        path for value in sampled for path in islice(_leaf_paths(value), SUGGESTED_COLUMNS_MAX)
+    )
+    return [*dict.fromkeys(paths)][:SUGGESTED_COLUMNS_MAX]
 
 
-def _paths(document: Any) -> Iterator[str]:
+def _leaf_paths(document: Any) -> Iterator[str]:
     pending = deque([("", document)])
     while pending:
         path, value = pending.popleft()
         if len(path) > _PATH_CHARACTERS_MAX:
             continue
         if isinstance(value, dict):
-            for name, inner in islice(value.items(), OFFERED_MAX):
+            for name, inner in islice(value.items(), SUGGESTED_COLUMNS_MAX):
                 if re.fullmatch(r"[-@\w]+", name):
                     pending.append((f"{path}.{name}", inner))
                 elif name.isprintable() and '"' not in name:

@@ -7,9 +7,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from broker.http.site.messages import THIS_BROKER
-from broker.http.site.problems import EXPECTED, Problem, problem_of
-from broker.web.console.listing import CONDITIONS, Listing
+from broker.http.site.messages import THIS_BROKER_ADDRESS
+from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_of
+from broker.web.console.listing import FILTER_PARAMETERS, RecordListing
 from broker.web.console.page import Page, PageRequest, View, link
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.security.acls import Operation, ResourceType
@@ -20,23 +20,23 @@ from ottla.dead_letters.reader import read_progress, starting_at
 from ottla.dead_letters.retry import Report, Selection, retry
 
 TOPICS_PER_PAGE: Final = 20
-COUNTED_MAX: Final = 100
-RETRIED_MAX: Final = 1_000
+COUNTED_LETTERS_MAX: Final = 100
+LETTERS_PER_RETRY_MAX: Final = 1_000
 """The most letters in one retry."""
-_PLACE: Final = re.compile(r"([0-9]{1,9}):([0-9]{1,18})")
+_PARTITION_AND_OFFSET: Final = re.compile(r"([0-9]{1,9}):([0-9]{1,18})")
 
 
-def show_all(request: PageRequest) -> View:
+def show_topics(request: PageRequest) -> View:
     user = request.user
     names = [topic.name for topic in user.topics() if source_topic(topic.name)]
     names = user.permitted(Operation.READ, ResourceType.TOPIC, names)
-    page = request.slice_of(sorted(names), TOPICS_PER_PAGE)
+    page = request.paginate(sorted(names), TOPICS_PER_PAGE)
     rows = []
     for name in page.rows:
-        listing = Listing(request, name)
+        listing = RecordListing(request, name)
         # Letters are counted by reading, because transaction markers have offsets too.
-        waiting = _Waiting(request, listing)
-        found = listing.search(waiting.ranges(), True, COUNTED_MAX + waiting.ahead)
+        waiting = _UnretriedLetters(request, listing)
+        found = listing.search(waiting.ranges(), True, COUNTED_LETTERS_MAX + waiting.ahead)
         letters = [*filter(waiting.has, found.records)]
         latest = letters[0] if letters else None
         rows.append(
@@ -51,10 +51,10 @@ def show_all(request: PageRequest) -> View:
     return View("dead_letters.html", {"page": page, "rows": rows})
 
 
-def show_one(request: PageRequest) -> View:
+def show_letters(request: PageRequest) -> View:
     name = request.path["topic"]
-    listing = Listing(request, name)
-    waiting = _Waiting(request, listing)
+    listing = RecordListing(request, name)
+    waiting = _UnretriedLetters(request, listing)
     if "all" in request.query:
         found, next_query = listing.page(listing.ranges())
     else:
@@ -68,7 +68,7 @@ def show_one(request: PageRequest) -> View:
         if not any(text.is_marked for text in error):
             row = replace(row, matching_headers=listing.rows.matching_headers(record))
         letters.append((row, failure, error, waiting.has(record)))
-    group, conditions = retry_group(name), _conditions(request)
+    group, conditions = retry_group(name), _filter_parameters(request)
     values = {
         "name": name,
         "source": source_topic(name),
@@ -88,21 +88,21 @@ def show_plan(request: PageRequest) -> View:
     return _retry(request, execute=False)
 
 
-def execute(request: PageRequest) -> View:
+def execute_retry(request: PageRequest) -> View:
     return _retry(request, execute=True)
 
 
 def _retry(request: PageRequest, *, execute: bool) -> View:
     name = request.user.topic(request.path["topic"]).name
-    chosen, conditions = _chosen(request.query), _conditions(request)
+    chosen, conditions = _selected_offsets(request.query), _filter_parameters(request)
     selection = Selection(
         name,
-        letters_max=RETRIED_MAX,
+        letters_max=LETTERS_PER_RETRY_MAX,
         allowed_topics=request.query.get("allow", "").replace(",", " ").split(),
         skip_unsendable="skip" in request.query,
         include_old="old" in request.query,
         offsets=chosen,
-        matches=_matcher(Listing(request, name)) if conditions else None,
+        matches=_matcher(RecordListing(request, name)) if conditions else None,
     )
     report = Report()
     values: dict[str, Any] = {"name": name, "report": report, "is_executed": execute}
@@ -111,25 +111,25 @@ def _retry(request: PageRequest, *, execute: bool) -> View:
     ]
     values |= {"places": places, "conditions": conditions}
     try:
-        retry(THIS_BROKER, request.user.options, selection, report, execute=execute)
-    except EXPECTED as error:  # the report has what was committed before
+        retry(THIS_BROKER_ADDRESS, request.user.options, selection, report, execute=execute)
+    except EXPECTED_ERRORS as error:  # the report has what was committed before
         values["problem"] = problem_of(error)
-    return View("retry.html", {**values, "letters_max": RETRIED_MAX})
+    return View("retry.html", {**values, "letters_max": LETTERS_PER_RETRY_MAX})
 
 
-def _conditions(request: PageRequest) -> dict[str, str]:
-    names = (*CONDITIONS, "partition", "from", "until", "zone", "schema")
+def _filter_parameters(request: PageRequest) -> dict[str, str]:
+    names = (*FILTER_PARAMETERS, "partition", "from", "until", "zone", "schema")
     return {name: text for name in names if (text := request.query.get(name))}
 
 
-def _matcher(listing: Listing) -> Callable[[ConsumerRecord], bool]:
+def _matcher(listing: RecordListing) -> Callable[[ConsumerRecord], bool]:
     ranges = listing.ranges(None)
     return lambda record: (
         record.offset in ranges.get(record.partition, ()) and listing.filter.matches(record)
     )
 
 
-def _chosen(query: Mapping[str, str]) -> dict[int, set[int]] | None:
+def _selected_offsets(query: Mapping[str, str]) -> dict[int, set[int]] | None:
     """Return the chosen offsets by partition, or None if the query has no `letters`.
 
     `letters` is a list such as 0:17,0:19. Without JavaScript, each checkbox is a field too.
@@ -137,8 +137,11 @@ def _chosen(query: Mapping[str, str]) -> dict[int, set[int]] | None:
     if "letters" not in query:
         return None
     chosen: dict[int, set[int]] = {}
-    for place in (*filter(None, query["letters"].split(",")), *filter(_PLACE.fullmatch, query)):
-        found = _PLACE.fullmatch(place.strip())
+    for place in (
+        *filter(None, query["letters"].split(",")),
+        *filter(_PARTITION_AND_OFFSET.fullmatch, query),
+    ):
+        found = _PARTITION_AND_OFFSET.fullmatch(place.strip())
         if found is None:
             raise Problem(422, f"'{place[:40]}' is no letter; write partition:offset, such as 0:17")
         chosen.setdefault(int(found[1]), set()).add(int(found[2]))
@@ -147,13 +150,13 @@ def _chosen(query: Mapping[str, str]) -> dict[int, set[int]] | None:
     return chosen
 
 
-class _Waiting:
+class _UnretriedLetters:
     """Selects the letters that are not retried yet.
 
     If the user may not see the progress of retries, all letters count as waiting.
     """
 
-    def __init__(self, request: PageRequest, listing: Listing) -> None:
+    def __init__(self, request: PageRequest, listing: RecordListing) -> None:
         self._listing = listing
         self._progress: dict[int, Progress] = {}
         name = listing.reader.topic
@@ -163,9 +166,9 @@ class _Waiting:
 
     @property
     def ahead(self) -> int:
-        """An upper bound on the retried letters within `ranges`, capped at `RETRIED_MAX`."""
+        """An upper bound on the retried letters within `ranges`, capped at `LETTERS_PER_RETRY_MAX`."""
         runs = (run for progress in self._progress.values() for run in progress.ahead)
-        return min(sum(map(len, runs)), RETRIED_MAX)
+        return min(sum(map(len, runs)), LETTERS_PER_RETRY_MAX)
 
     def ranges(self) -> dict[int, range]:
         ranges = self._listing.ranges().items()
@@ -179,7 +182,7 @@ class _Waiting:
 
 
 PAGES: Final = (
-    Page("/dead-letters", "dead-letters", show_all),
-    Page("/dead-letters/{topic}", "dead-letters", show_one),
-    Page("/dead-letters/{topic}/retry", "dead-letters", show_plan, {"retry": execute}),
+    Page("/dead-letters", "dead-letters", show_topics),
+    Page("/dead-letters/{topic}", "dead-letters", show_letters),
+    Page("/dead-letters/{topic}/retry", "dead-letters", show_plan, {"retry": execute_retry}),
 )

@@ -10,28 +10,30 @@ from contextlib import AbstractContextManager
 from typing import Final
 
 from broker.http.site.problems import Problem
-from broker.web.console.listing import Listing
+from broker.web.console.listing import RecordListing
 from broker.web.console.page import Download, Page, PageRequest, link
-from broker.web.exchange import Capacity
+from broker.web.exchange import ConcurrencyLimit
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.text.positions import time_text
 from ottla.record.json_format import json_line, record_json
 from ottla.tools.search import Decoder, Scan
 
-RECORDS_PER_PIECE: Final = 2_000
-PIECE_BYTES: Final = 1024 * 1024
+RECORDS_PER_CHUNK: Final = 2_000
+CHUNK_BYTES: Final = 1024 * 1024
 COLUMNS: Final = ("time", "partition", "offset", "key", "value", "headers")
 
-_EXPORTS: Final = Capacity(4, "exports")
+_EXPORT_LIMIT: Final = ConcurrencyLimit(4, "exports")
 """Limits concurrent exports, because a slow download counts against the limit on pages."""
-_CONTROL: Final = re.compile("[\0-\b\v\f\x0e-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
-_FORMULA: Final = re.compile(
+_CONTROL_CHARACTERS: Final = re.compile(
+    "[\0-\b\v\f\x0e-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]"
+)
+_FORMULA_START: Final = re.compile(
     r"""(?:^|(?<=[;\t\r\n]))(?=[ "\xa0]{0,64}+[-+=@\uff0b\uff0d\uff1d\uff20]|[ "\xa0]{65})"""
 )
 """Matches where a formula could begin. In many countries, spreadsheets also split cells at
 semicolons.
 """
-_NUMBER: Final = re.compile(r"-[0-9]+(\.[0-9]+)?")
+_NEGATIVE_NUMBER: Final = re.compile(r"-[0-9]+(\.[0-9]+)?")
 
 
 def urls(request: PageRequest, topic: str) -> dict[str, str]:
@@ -48,7 +50,7 @@ def export(request: PageRequest) -> Download:
     kind = request.query.get("as") or "jsonl"
     if kind not in ("jsonl", "csv"):
         raise Problem(422, f"there is no export as '{kind}'; use jsonl or csv")
-    listing = Listing(request, request.path["topic"])
+    listing = RecordListing(request, request.path["topic"])
     scan = Scan(listing.reader, listing.ranges(None), listing.filter)
     if listing.offline:
         raise Problem(
@@ -58,26 +60,28 @@ def export(request: PageRequest) -> Download:
         )
     # Without the byte-order mark, Excel reads UTF-8 as the system's code page.
     first = "\ufeff".encode() + csv_rows([COLUMNS]) if kind == "csv" else b""
-    write = _csv if kind == "csv" else _json_lines
-    slot = _EXPORTS.acquire(request.user.node.request)
-    pieces = _pieces(slot, scan, first, lambda records: write(listing.decoder, records))
+    write = _encode_csv if kind == "csv" else _encode_json_lines
+    slot = _EXPORT_LIMIT.acquire(request.user.node.request)
+    pieces = _stream_export(slot, scan, first, lambda records: write(listing.decoder, records))
     return Download(pieces, f"{listing.reader.topic}.{kind}")
 
 
 def csv_rows(rows: Iterable[Iterable[str | int | None]]) -> bytes:
     """Encode rows as CSV. An apostrophe precedes text that a spreadsheet would run as a formula."""
     out = io.StringIO()
-    csv.writer(out).writerows([_cell(value) for value in row] for row in rows)
+    csv.writer(out).writerows([_escape_cell(value) for value in row] for row in rows)
     return out.getvalue().encode()
 
 
-def _cell(value: str | int | None) -> str | int | None:
-    if not isinstance(value, str) or _NUMBER.fullmatch(value):
+def _escape_cell(value: str | int | None) -> str | int | None:
+    if not isinstance(value, str) or _NEGATIVE_NUMBER.fullmatch(value):
         return value
-    return _FORMULA.sub("'", _CONTROL.sub(lambda found: ascii(found[0])[1:-1], value))
+    return _FORMULA_START.sub(
+        "'", _CONTROL_CHARACTERS.sub(lambda found: ascii(found[0])[1:-1], value)
+    )
 
 
-def _pieces(
+def _stream_export(
     slot: AbstractContextManager[None],
     scan: Scan,
     first: bytes,
@@ -86,10 +90,10 @@ def _pieces(
     with slot:
         yield first
         while not scan.is_done:
-            yield write(scan.step(RECORDS_PER_PIECE, bytes_max=PIECE_BYTES))
+            yield write(scan.step(RECORDS_PER_CHUNK, bytes_max=CHUNK_BYTES))
 
 
-def _json_lines(decoder: Decoder, records: list[ConsumerRecord]) -> bytes:
+def _encode_json_lines(decoder: Decoder, records: list[ConsumerRecord]) -> bytes:
     """Encode records as JSON Lines.
 
     `ottla produce --json` reads the stored bytes, and ignores the decoded text beside them.
@@ -103,13 +107,13 @@ def _json_lines(decoder: Decoder, records: list[ConsumerRecord]) -> bytes:
         ):
             is_binary = name not in fields or (data or b"")[:1] in (b"\0", b"\1")
             is_binary |= any(header == f"__{name}_schema_id" for header, _ in record.headers)
-            if (is_binary or decoder.is_unmarked) and (shown := decode(record)).is_json:
+            if (is_binary or decoder.may_be_unframed) and (shown := decode(record)).is_json:
                 fields[f"{name}_decoded"] = shown.text
         lines.append(json_line(fields))
     return b"".join(lines)
 
 
-def _csv(decoder: Decoder, records: list[ConsumerRecord]) -> bytes:
+def _encode_csv(decoder: Decoder, records: list[ConsumerRecord]) -> bytes:
     return csv_rows(
         (
             time_text(record.timestamp) if record.timestamp >= 0 else None,

@@ -21,15 +21,15 @@ STUCK_SECONDS: Final = 12.0
 intervals of consumers.
 """
 STREAMS_STUCK_SECONDS: Final = 65.0
-KEPT_SECONDS: Final = 300.0
+HISTORY_SECONDS: Final = 300.0
 TREND_SECONDS: Final = 60.0
-WATCHES_MAX: Final = 64
+TRACKED_GROUPS_MAX: Final = 64
 """The most pairs of user and group that are watched. The least recently viewed pair is forgotten.
 """
 
 
 @dataclass(slots=True)
-class _Watch:
+class _LagHistory:
     samples: deque[Sample] = field(default_factory=deque)
     waiting: dict[TopicPartition, tuple[int | None, float]] = field(default_factory=dict)
     """For each partition whose records wait for a member: its offset, and since when the offset is
@@ -37,7 +37,7 @@ class _Watch:
     """
 
 
-class Watches:
+class LagTracker:
     """Keeps the recent progress of groups. Any thread may use it.
 
     Each user has separate watches, since the lag that a user sees depends on their rights.
@@ -45,7 +45,7 @@ class Watches:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._watches: dict[Hashable, _Watch] = {}
+        self._watches: dict[Hashable, _LagHistory] = {}
 
     def observe(
         self, key: Hashable, rows: Sequence[Progress], now_seconds: float, *, is_streams: bool
@@ -53,11 +53,11 @@ class Watches:
         """Return the rows with the stuck ones marked, and the recent totals."""
         lag, is_partial = total_lag(rows)
         with self._lock:
-            watch = self._watches[key] = self._watches.pop(key, _Watch())
-            if len(self._watches) > WATCHES_MAX:
+            watch = self._watches[key] = self._watches.pop(key, _LagHistory())
+            if len(self._watches) > TRACKED_GROUPS_MAX:
                 del self._watches[next(iter(self._watches))]
             samples, before, waiting = watch.samples, watch.waiting, {}
-            while samples and now_seconds - samples[0].taken_seconds > KEPT_SECONDS:
+            while samples and now_seconds - samples[0].taken_seconds > HISTORY_SECONDS:
                 samples.popleft()
             is_due = not samples or now_seconds - samples[-1].taken_seconds >= 1
             if is_due and lag is not None and not is_partial:

@@ -12,8 +12,8 @@ from typing import Any, Final
 import msgspec
 
 from broker.http.site.messages import DescribeLags
-from broker.http.site.problems import EXPECTED, Problem, problem_of
-from broker.web.console.group_watch import Watches, trend_text
+from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_of
+from broker.web.console.group_watch import LagTracker, trend_text
 from broker.web.console.overview import plot
 from broker.web.console.page import Page, PageRequest, Redirect, View, link
 from broker.web.groups import GroupView
@@ -23,10 +23,10 @@ from ottla.core.security.acls import Operation, ResourceType
 
 MEMBERS_SHOWN_MAX: Final = 200
 _GROUP: Final = ResourceType.GROUP
-_WATCHES: Final = Watches()
+_LAG_TRACKER: Final = LagTracker()
 
 
-def show_all(request: PageRequest) -> View:
+def show_groups(request: PageRequest) -> View:
     """Show all groups, or the consumers of a topic with their lag in that topic."""
     user, search_text = request.user, request.query.get("q", "").strip().lower()
     topic = user.topic(request.path["topic"]) if "topic" in request.path else None
@@ -38,7 +38,7 @@ def show_all(request: PageRequest) -> View:
             topics = {name: lag for name, lag in topics.items() if name == topic.name}
         if search_text in group.group_id.lower() and (topics or topic is None):
             rows.append((group, sum(topics.values()) if topics else None, sorted(topics)))
-    page = request.slice_of(
+    page = request.paginate(
         rows,
         sortable={
             "Group": lambda row: row[0].group_id,
@@ -50,16 +50,16 @@ def show_all(request: PageRequest) -> View:
     return View("groups.html", {"page": page, "incomplete": lags.incomplete, "topic": topic})
 
 
-def show_one(request: PageRequest) -> View:
+def show_group(request: PageRequest) -> View:
     user, group_id = request.user, _group_id(request)
     view = GroupView(user, group_id)
-    rows, samples = _WATCHES.observe(
+    rows, samples = _LAG_TRACKER.observe(
         (user.principal, user.groups, group_id),
         view.progress(),
         time.monotonic(),
         is_streams=view.group.type == "streams",
     )
-    page = request.slice_of(
+    page = request.paginate(
         rows,
         sortable={
             "Topic": lambda row: row.key,
@@ -110,7 +110,7 @@ def show_reset(request: PageRequest) -> View:
         try:
             topic = request.query.get("topic", "").strip() or None
             plan, note, warning = view.plan_reset(to, topic, request.query.get("partition", ""))
-        except EXPECTED as error:
+        except EXPECTED_ERRORS as error:
             return View("reset.html", {**values, "problem": problem_of(error)})
         offsets: dict[str, list[tuple[int, int]]] = {}
         for step in plan:
@@ -131,7 +131,7 @@ def reset(request: PageRequest) -> Redirect:
     if not all(0 <= offset < 2**63 for offset in offsets.values()):
         raise Problem(400, "the plan has an impossible offset; show the plan again")
     GroupView(request.user, _group_id(request)).set_offsets(offsets)
-    _WATCHES.forget((request.user.principal, request.user.groups, _group_id(request)))
+    _LAG_TRACKER.forget((request.user.principal, request.user.groups, _group_id(request)))
     return Redirect(link("/group", id=_group_id(request), done="reset"))
 
 
@@ -140,8 +140,8 @@ def _group_id(request: PageRequest) -> str:
 
 
 PAGES: Final = (
-    Page("/groups", "groups", show_all),
-    Page("/topics/{topic}/consumers", "topics", show_all),
-    Page("/group", "groups", show_one, {"delete": delete}),
+    Page("/groups", "groups", show_groups),
+    Page("/topics/{topic}/consumers", "topics", show_groups),
+    Page("/group", "groups", show_group, {"delete": delete}),
     Page("/group/reset", "groups", show_reset, {"reset": reset}),
 )

@@ -9,27 +9,27 @@ from zoneinfo import ZoneInfo
 
 from broker.http.site.problems import Problem
 from broker.web.console.columns import parse_columns
-from broker.web.console.page import PageRequest, number
-from broker.web.console.rows import Rows
+from broker.web.console.page import PageRequest, parse_number
+from broker.web.console.rows import RecordRowBuilder
 from broker.web.records.reading import Reader, decoder_for
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.client.model import IsolationLevel
 from ottla.core.text.positions import Position, cursor_text, parse_partitions
 from ottla.tools.search import Filter, Scan
 
-CONDITIONS: Final = ("key", "text", "path", "equals", "filter")
+FILTER_PARAMETERS: Final = ("key", "text", "path", "equals", "filter")
 PARTITIONS_MAX: Final = 256
 """The most partitions that a page reads. A link carries an offset for each partition."""
 RECORDS_PER_PAGE: Final = 50
-FIRST_STEP_SECONDS: Final = 1.5
-STEP_SECONDS: Final = 3.0
+FIRST_SEARCH_STEP_SECONDS: Final = 1.5
+SEARCH_STEP_SECONDS: Final = 3.0
 """The duration of each later step of a search. Steps are long, because each looks up offsets and
 begins with small fetches.
 """
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class SearchResult:
     """The result of one step of a search.
 
     `searched` and `left` count offsets. `cursor` is None after the last step.
@@ -41,10 +41,10 @@ class Found:
     left: int
 
 
-class Listing:
+class RecordListing:
     """Reads the records of a topic that a page's query selects.
 
-    The query may have `partition`, `from`, `until`, `format`, `schema` and `CONDITIONS`.
+    The query may have `partition`, `from`, `until`, `format`, `schema` and `FILTER_PARAMETERS`.
     `before` and `after` are the cursors of later pages. `zone` applies to times without a time
     zone. `columns` has the paths of fields to show.
     """
@@ -64,10 +64,10 @@ class Listing:
         self.decoder = decoder_for(
             request.user, request.shared.schemas, topic, schema, value_format
         )
-        *simple, expression = (query.get(name, "") for name in CONDITIONS)
+        *simple, expression = (query.get(name, "") for name in FILTER_PARAMETERS)
         self.filter = Filter(self.decoder, *simple, expressions=[expression])
         self.columns = parse_columns(query.get("columns", ""))
-        self.rows = Rows(self.filter, self.columns.values())
+        self.rows = RecordRowBuilder(self.filter, self.columns.values())
         self.is_oldest_first = bool(query.get("from", "").strip())
         self.is_partial = False
         """Whether the topic has more partitions than the page reads."""
@@ -88,20 +88,20 @@ class Listing:
         self.offline = [index for index in indexes if partitions[index].leader_id is None]
         whole = self.reader.ranges([index for index in indexes if index not in self.offline])
         self._check_order()
-        return self._between("from", "until", whole)
+        return self._limit_ranges("from", "until", whole)
 
     def page(
         self,
         ranges: Mapping[int, range],
         keeps: Callable[[ConsumerRecord], bool] | None = None,
-    ) -> tuple[Found, dict[str, str | None]]:
+    ) -> tuple[SearchResult, dict[str, str | None]]:
         """Return the records, and the changes of the query that lead to the next page."""
         is_later = bool(self._query.get("after") or self._query.get("before"))
-        rest = self._between("after", "before", ranges)
-        seconds = STEP_SECONDS if is_later else FIRST_STEP_SECONDS
+        rest = self._limit_ranges("after", "before", ranges)
+        seconds = SEARCH_STEP_SECONDS if is_later else FIRST_SEARCH_STEP_SECONDS
         found = self.search(rest, not self.is_oldest_first, RECORDS_PER_PAGE, seconds)
         searched = sum(map(len, ranges.values())) - found.left
-        found = Found([*filter(keeps, found.records)], found.cursor, searched, found.left)
+        found = SearchResult([*filter(keeps, found.records)], found.cursor, searched, found.left)
         return found, {
             "after" if self.is_oldest_first else "before": cursor_text(found.cursor or {})
         }
@@ -111,14 +111,16 @@ class Listing:
         ranges: Mapping[int, range],
         newest_first: bool,
         limit: int,
-        seconds: float = FIRST_STEP_SECONDS,
-    ) -> Found:
+        seconds: float = FIRST_SEARCH_STEP_SECONDS,
+    ) -> SearchResult:
         scan = Scan(self.reader, ranges, self.filter, newest_first)
         records = scan.step(limit, seconds)
-        return Found(records, None if scan.is_done else scan.cursor, scan.searched, scan.left)
+        return SearchResult(
+            records, None if scan.is_done else scan.cursor, scan.searched, scan.left
+        )
 
     def record(self, partition: str, offset: str) -> ConsumerRecord:
-        index = number(partition, "the partition") or 0
+        index = parse_number(partition, "the partition") or 0
         self._user.check_partition(self.reader.topic, index)
         record_offset = self.reader.position(offset).offset
         record = None if record_offset is None else self.reader.record(index, record_offset)
@@ -156,15 +158,18 @@ class Listing:
             if start is not None and stop is not None and stop < start:
                 raise Problem(422, "Until is earlier than From; swap them")
 
-    def _between(self, first: str, end: str, ranges: Mapping[int, range]) -> dict[int, range]:
+    def _limit_ranges(self, first: str, end: str, ranges: Mapping[int, range]) -> dict[int, range]:
         """Limit the ranges to the positions in the query's fields `first` and `end`."""
-        starts, stops = self._places(first, ranges), self._places(end, ranges)
+        starts, stops = (
+            self._offsets_from_query(first, ranges),
+            self._offsets_from_query(end, ranges),
+        )
         return {
             i: range(starts.get(i, offsets.start), min(stops.get(i, offsets.stop), offsets.stop))
             for i, offsets in ranges.items()
         }
 
-    def _places(self, name: str, ranges: Mapping[int, range]) -> dict[int, int]:
+    def _offsets_from_query(self, name: str, ranges: Mapping[int, range]) -> dict[int, int]:
         text = self._query.get(name, "").strip()
         if not text:
             return {}

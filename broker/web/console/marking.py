@@ -14,12 +14,12 @@ LINE_CHARACTERS: Final = 200
 VISIBLE_CHARACTERS: Final = 56
 """About this many characters fit into the column of values on a laptop."""
 _LINE_MARKS_MAX: Final = 6
-_STRING: Final = r'"(?:[^"\\]++|\\.)*+"'
-_MEMBER: Final = re.compile(rf'(?:{_STRING}: )?({_STRING}|[^][{{}},"\s]+|[][{{}}])')
+_JSON_STRING: Final = r'"(?:[^"\\]++|\\.)*+"'
+_JSON_MEMBER: Final = re.compile(rf'(?:{_JSON_STRING}: )?({_JSON_STRING}|[^][{{}},"\s]+|[][{{}}])')
 
 
 @dataclass(frozen=True, slots=True)
-class Text:
+class HighlightedText:
     """A part of a key, value or header.
 
     It is split into pieces, because templates cut long texts.
@@ -35,7 +35,7 @@ class Text:
         return any(is_match for _, is_match in self.pieces)
 
 
-def pieces_of(text: str, marks: Sequence[range], kept: range) -> Iterator[tuple[str, bool]]:
+def split_at_marks(text: str, marks: Sequence[range], kept: range) -> Iterator[tuple[str, bool]]:
     """Yield the pieces of the range `kept` of the text, each with whether it is marked.
 
     `marks` must be in order and must not overlap.
@@ -50,14 +50,14 @@ def pieces_of(text: str, marks: Sequence[range], kept: range) -> Iterator[tuple[
 
 def excerpt(
     shown: Shown, text: str, marks: Sequence[range], visible: int = VISIBLE_CHARACTERS
-) -> Text:
+) -> HighlightedText:
     """Cut the text to one line.
 
     If a mark ends after the first `visible` characters, text before the marks is left out.
     """
     kept = [range(0)]
     if marks and marks[-1].stop > visible:
-        for span in _contexts(text, marks[:_LINE_MARKS_MAX], visible // 5, shown.is_json):
+        for span in _context_ranges(text, marks[:_LINE_MARKS_MAX], visible // 5, shown.is_json):
             if span.start <= kept[-1].stop + len(", "):
                 kept[-1] = range(kept[-1].start, max(kept[-1].stop, span.stop))
             else:
@@ -67,18 +67,18 @@ def excerpt(
     left = LINE_CHARACTERS
     for span in kept:
         pieces += [("…", False)] * (span.start > 0)
-        pieces += pieces_of(text, marks, span[:left])
+        pieces += split_at_marks(text, marks, span[:left])
         if (left := left - len(span)) < 0:
             break
-    return Text(shown, pieces, left < 0)
+    return HighlightedText(shown, pieces, left < 0)
 
 
-def _contexts(text: str, marks: Sequence[range], margin: int, is_json: bool) -> list[range]:
+def _context_ranges(text: str, marks: Sequence[range], margin: int, is_json: bool) -> list[range]:
     """Return the ranges of the marks with their margins, in order.
 
     In JSON, the ranges also keep the name and the quotes of each marked field.
     """
-    members = _MEMBER.finditer(text if is_json else "")
+    members = _JSON_MEMBER.finditer(text if is_json else "")
     member = next(members, None)
     spans = []
     for mark in marks:

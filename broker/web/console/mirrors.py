@@ -16,7 +16,7 @@ def show(request: PageRequest) -> View:
         return View("mirrors.html", {"names": names})
     link_name = request.query.get("link", "")
     status = user.admin.mirror_status(link_name if link_name in names else names[0])
-    page = request.slice_of(
+    page = request.paginate(
         status.topics,
         sortable={
             "Topic": lambda topic: topic.name,

@@ -11,21 +11,21 @@ from typing import Final
 from broker.http.site.messages import DescribeHealth, DescribeLags
 from broker.http.site.samples import Sample
 from broker.web.console.page import Page, PageRequest, View
-from broker.web.console.waiting_letters import WaitingLetters
+from broker.web.console.waiting_letters import DeadLetterCounter
 from ottla.core.text.units import bytes_text
 
-WIDTH: Final = 300
-HEIGHT: Final = 100
-SECONDS_MIN: Final = 20.0
-LAGGING_MAX: Final = 10
-LETTER_TOPICS_MAX: Final = 5
-_LETTERS: Final = WaitingLetters()
+PLOT_WIDTH: Final = 300
+PLOT_HEIGHT: Final = 100
+PLOT_SECONDS_MIN: Final = 20.0
+LAGGING_GROUPS_MAX: Final = 10
+DEAD_LETTER_TOPICS_MAX: Final = 5
+_DEAD_LETTER_COUNTER: Final = DeadLetterCounter()
 
-# The lines of a plot, as SVG paths in a box of `WIDTH` × `HEIGHT`. Pure.
+# The lines of a plot, as SVG paths in a box of `PLOT_WIDTH` × `PLOT_HEIGHT`. Pure.
 
 
 @dataclass(frozen=True, slots=True)
-class Line:
+class PlotLine:
     name: str
     path: str
     latest: str
@@ -36,7 +36,7 @@ class Plot:
     """A line chart from 0 to the value that `top` labels. Its right edge is the latest sample."""
 
     title: str
-    lines: tuple[Line, ...]
+    lines: tuple[PlotLine, ...]
     top: str
     seconds: float
 
@@ -53,18 +53,18 @@ def plot(
     }
     top = _round_up(max((v for values in series.values() for v in values if v), default=1))
     end = samples[-1].taken_seconds if samples else 0.0
-    seconds = max(SECONDS_MIN, end - samples[0].taken_seconds if samples else 0.0)
+    seconds = max(PLOT_SECONDS_MIN, end - samples[0].taken_seconds if samples else 0.0)
     lines = []
     for name, values in series.items():
         path, is_drawing = [], False
         for sample, value in zip(samples, values, strict=True):
             if value is not None:
-                x = WIDTH * (1 - (end - sample.taken_seconds) / seconds)
-                point = f"{x:.1f} {HEIGHT * (1 - value / top):.1f}"
+                x = PLOT_WIDTH * (1 - (end - sample.taken_seconds) / seconds)
+                point = f"{x:.1f} {PLOT_HEIGHT * (1 - value / top):.1f}"
                 path.append(f"L{point}" if is_drawing else f"M{point}h0")  # h0 draws a lone point
             is_drawing = value is not None
         latest = values[-1] if values else None
-        lines.append(Line(name, "".join(path), "–" if latest is None else text(latest)))
+        lines.append(PlotLine(name, "".join(path), "–" if latest is None else text(latest)))
     return Plot(title, tuple(lines), text(top), seconds)
 
 
@@ -80,17 +80,17 @@ def show(request: PageRequest) -> View:
     topics = user.topics()
     internal = [topic for topic in topics if topic.internal]
     totals = ((group_id, sum(topics.values())) for group_id, topics in lags.by_group.items())
-    lagging = heapq.nlargest(LAGGING_MAX, totals, key=lambda total: total[1])
+    lagging = heapq.nlargest(LAGGING_GROUPS_MAX, totals, key=lambda total: total[1])
     is_silent = any(broker.state == "silent" for broker in health.brokers)
     lacks_coordinator = any(topic.offline for topic in internal)
-    counts = _LETTERS.count(user, topics, can_read=not (is_silent or lacks_coordinator))
+    counts = _DEAD_LETTER_COUNTER.count(user, topics, can_read=not (is_silent or lacks_coordinator))
     waiting = sorted((count for count in counts if count.letters), key=lambda count: -count.letters)
     return View(
         "overview.html",
         {
             "health": health,
-            "letters": waiting[:LETTER_TOPICS_MAX],
-            "more_letter_topics": len(waiting[LETTER_TOPICS_MAX:]),
+            "letters": waiting[:DEAD_LETTER_TOPICS_MAX],
+            "more_letter_topics": len(waiting[DEAD_LETTER_TOPICS_MAX:]),
             "uncounted_topics": sum(count.has_more and not count.letters for count in counts),
             "live_brokers": sum(broker.state != "fenced" for broker in health.brokers),
             "topics": len(topics) - len(internal),

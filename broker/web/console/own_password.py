@@ -9,7 +9,7 @@ from broker.web.console.page import Page, PageRequest, Redirect, View, link
 
 
 def show(request: PageRequest) -> View:
-    accounts = request.user.admin.describe_accounts([_name(request)])
+    accounts = request.user.admin.describe_accounts([_user_name(request)])
     return View("password.html", {"has_password": any(account.iterations for account in accounts)})
 
 
@@ -18,12 +18,12 @@ def change(request: PageRequest) -> Redirect:
     if form.get("password", "") != form.get("again", ""):
         raise Problem(422, "the two new passwords differ; nothing was changed")
     request.user.admin.change_password(
-        _name(request), form.get("current", ""), form.get("password", "")
+        _user_name(request), form.get("current", ""), form.get("password", "")
     )
     return Redirect(link("/login", done="password-changed"))
 
 
-def _name(request: PageRequest) -> str:
+def _user_name(request: PageRequest) -> str:
     return request.user.principal.removeprefix("User:")
 
 

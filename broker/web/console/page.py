@@ -25,7 +25,7 @@ _root = CONSOLE
 
 
 @dataclass(frozen=True, slots=True)
-class Shared:
+class ConsoleServices:
     """The settings and services that all pages of the console share."""
 
     settings: Settings
@@ -35,7 +35,7 @@ class Shared:
 
 
 @dataclass(frozen=True, slots=True)
-class Slice(Generic[T]):
+class TablePage(Generic[T]):
     """One page of a list. `first` counts from 1."""
 
     rows: Sequence[T]
@@ -54,7 +54,7 @@ class PageRequest:
     """A request for a page. `form` is empty unless the user has sent one."""
 
     user: UserRequest
-    shared: Shared
+    shared: ConsoleServices
     url: str
     """The path of the page's URL, without the query."""
     path: Mapping[str, str]
@@ -72,12 +72,12 @@ class PageRequest:
         may_read = self.user.may(Operation.READ, ResourceType.TOPIC, name)
         return link(f"/topics/{name}/records" if may_read else f"/topics/{name}", **query)
 
-    def slice_of(
+    def paginate(
         self,
         rows: Sequence[T],
         size: int = ROWS_PER_PAGE,
         sortable: Mapping[str, Callable[[T], Any]] | None = None,
-    ) -> Slice[T]:
+    ) -> TablePage[T]:
         """Return the page of `rows` that the query names, in the order that the query names.
 
         `sortable` maps headings, as `parts.table` receives them, to their value in a row. The first
@@ -92,15 +92,17 @@ class PageRequest:
             )
             is_reversed = "reverse" in self.query
             is_descending = chosen.startswith("#") != is_reversed
-            rows = _sorted(_sorted(rows, sortable[first], False), sortable[chosen], is_descending)
+            rows = _sort_none_last(
+                _sort_none_last(rows, sortable[first], False), sortable[chosen], is_descending
+            )
             sorted_by[chosen] = "descending" if is_descending else "ascending"
             for heading, name in names.items():
                 reverse = "on" if heading == chosen and not is_reversed else None
                 sort_urls[heading] = self.link(sort=name, reverse=reverse, page=None)
         last = max(1, -(-len(rows) // size))
-        page = min(max(number(self.query.get("page", ""), "the page") or 1, 1), last)
+        page = min(max(parse_number(self.query.get("page", ""), "the page") or 1, 1), last)
         start = (page - 1) * size
-        return Slice(
+        return TablePage(
             rows[start : start + size],
             start + 1,
             len(rows),
@@ -111,7 +113,9 @@ class PageRequest:
         )
 
 
-def _sorted(rows: Sequence[T], value_of: Callable[[T], Any], is_descending: bool) -> list[T]:
+def _sort_none_last(
+    rows: Sequence[T], value_of: Callable[[T], Any], is_descending: bool
+) -> list[T]:
     known = sorted(
         (row for row in rows if value_of(row) is not None), key=value_of, reverse=is_descending
     )
@@ -166,7 +170,7 @@ def link(path: str, /, **query: object) -> str:
     return _root + path + ("?" + urlencode(given) if given else "")
 
 
-def number(text: str, what: str) -> int | None:
+def parse_number(text: str, what: str) -> int | None:
     """Parse a whole number that fits 31 bits. Returns None if the text is empty."""
     text = text.strip()
     if not text:

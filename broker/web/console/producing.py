@@ -13,9 +13,9 @@ from dataclasses import dataclass, replace
 from typing import Final
 from urllib.parse import quote_plus
 
-from broker.http.site.problems import EXPECTED, Problem
-from broker.web.console.listing import Listing
-from broker.web.console.page import Page, PageRequest, Redirect, View, link, number
+from broker.http.site.problems import EXPECTED_ERRORS, Problem
+from broker.web.console.listing import RecordListing
+from broker.web.console.page import Page, PageRequest, Redirect, View, link, parse_number
 from broker.web.records.schemas import encode, encoder_for, version_to_produce
 from broker.web.records.writing import NewRecord
 from ottla.client.consuming.fetcher import ConsumerRecord
@@ -31,15 +31,15 @@ EDITED_BYTES_MAX: Final = 36 * 1024
 """The largest value that can be edited, as the browser encodes it. It has to fit into a form
 together with the key and the headers.
 """
-LINE_CHARACTERS: Final = 100
+HEADER_CHARACTERS_MAX: Final = 100
 """The longest header value of the original record that is shown, in characters."""
 
-_NOT_TEXT: Final = re.compile("[\0-\b\v\f\x0e-\x1f\x7f\ud800-\udfff]")
-_NOT_IN_LINE: Final = re.compile("[\0-\x1f\x7f]")
+_INVALID_IN_TEXTAREA: Final = re.compile("[\0-\b\v\f\x0e-\x1f\x7f\ud800-\udfff]")
+_INVALID_IN_TEXT_INPUT: Final = re.compile("[\0-\x1f\x7f]")
 
 
 @dataclass(frozen=True, slots=True)
-class _Original:
+class _OriginalRecord:
     record: ConsumerRecord
     partition: int | None
     form: dict[str, str]
@@ -52,22 +52,23 @@ def show_form(request: PageRequest) -> View:
     topic = request.user.topic(request.path["topic"])
     request.user.require(Operation.WRITE, ResourceType.TOPIC, topic.name)
     try:
-        original = _original(request)
-    except EXPECTED:
+        original = _load_original(request)
+    except EXPECTED_ERRORS:
         if not request.form:
             raise
         original = None  # the page reports the error of the action, and keeps the user's input
     values = {
         "topic": topic,
         "original": original,
-        "form": request.form or (original.form if original else _preselected(request, topic.name)),
+        "form": request.form
+        or (original.form if original else _default_form_values(request, topic.name)),
         # A form that is sent twice then appends one record.
         "once": request.form.get("once") or secrets.token_urlsafe(),
     }
     return View("produce.html", values)
 
 
-def _preselected(request: PageRequest, topic: str) -> dict[str, str]:
+def _default_form_values(request: PageRequest, topic: str) -> dict[str, str]:
     """Return form values that select "schema" for the key and the value, if the topic has their
     subjects.
 
@@ -80,7 +81,7 @@ def _preselected(request: PageRequest, topic: str) -> dict[str, str]:
         try:
             version_to_produce(request.user, request.shared.schemas, subject, None)
             form[field] = "schema"
-        except EXPECTED as error:
+        except EXPECTED_ERRORS as error:
             if not (isinstance(error, Problem) and error.status == 404):
                 break  # the form works without the registry
     return form
@@ -88,8 +89,8 @@ def _preselected(request: PageRequest, topic: str) -> dict[str, str]:
 
 def produce(request: PageRequest) -> Redirect:
     name = request.user.topic(request.path["topic"]).name
-    form = {field: _line_feeds(text) for field, text in request.form.items()}
-    original = _original(request)
+    form = {field: _normalize_newlines(text) for field, text in request.form.items()}
+    original = _load_original(request)
 
     def is_unchanged(*fields: str) -> bool:
         return original is not None and all(
@@ -102,8 +103,8 @@ def produce(request: PageRequest) -> Redirect:
         headers[:] = (pair for pair in headers if pair[0] != header)  # it would name another schema
         return encode(encoder, form.get(what, "").encode(), f"the {what}")
 
-    headers = [*_headers(form.get("headers", ""), original)]
-    partition = number(form.get("partition", ""), "the partition")
+    headers = [*_parse_headers(form.get("headers", ""), original)]
+    partition = parse_number(form.get("partition", ""), "the partition")
     key_text, kind = form.get("key", ""), form.get("kind", "text")
     if original and is_unchanged("key", "key_kind"):
         key = original.record.key
@@ -111,7 +112,7 @@ def produce(request: PageRequest) -> Redirect:
     elif key_text and form.get("key_kind") == "schema":
         key = encoded("key", "key_subject", None, KEY_HEADER)
     else:
-        key = _bytes(key_text, form.get("key_kind", "text"), "key") or None
+        key = _parse_form_bytes(key_text, form.get("key_kind", "text"), "key") or None
     if kind in ("null", "same") and form.get("value", "").strip() and not is_unchanged("value"):
         sent = "a tombstone" if kind == "null" else "the original value"
         raise Problem(
@@ -124,10 +125,10 @@ def produce(request: PageRequest) -> Redirect:
     elif kind == "schema" or (
         kind in ("text", "json") and form.get("subject", "").strip() and not original
     ):
-        version = number(form.get("version", ""), "the version")
+        version = parse_number(form.get("version", ""), "the version")
         value = encoded("value", "subject", version, VALUE_HEADER)
     else:
-        value = _bytes(form.get("value", ""), kind, "value")
+        value = _parse_form_bytes(form.get("value", ""), kind, "value")
         if original and value is not None and kind == "json":
             value = original.prefix + value
     record = NewRecord(value, key, tuple(headers), partition)
@@ -142,10 +143,10 @@ def produce(request: PageRequest) -> Redirect:
     return Redirect(link(record_path, uncommitted="on", done="produced"))
 
 
-def _original(request: PageRequest) -> _Original | None:
+def _load_original(request: PageRequest) -> _OriginalRecord | None:
     if not (place := request.query.get("copy")):
         return None
-    listing = Listing(request, request.query.get("letter") or request.path["topic"])
+    listing = RecordListing(request, request.query.get("letter") or request.path["topic"])
     index, _, offset = place.partition(":")
     record = listing.record(index, offset)
     partition: int | None = record.partition
@@ -159,11 +160,15 @@ def _original(request: PageRequest) -> _Original | None:
     is_json_value = shown.kind == "JSON"
     framed = unframe(data) if is_json_value else None
     prefix = data.removesuffix(framed.payload) if framed else b""
-    value, kind = _editable(data[len(prefix) :], _NOT_TEXT)
+    value, kind = _to_form_text(data[len(prefix) :], _INVALID_IN_TEXTAREA)
     schema = {}
     if (used := shown.version) and not is_json_value:
         text, is_cut = shown.indented(EDITED_BYTES_MAX)
-        if not is_cut and not _NOT_TEXT.search(text) and _is_exact(request, used, text, record):
+        if (
+            not is_cut
+            and not _INVALID_IN_TEXTAREA.search(text)
+            and _round_trips(request, used, text, record)
+        ):
             value, kind = text, "schema"
             schema = {"subject": used.subject, "version": str(used.version)}
     if record.value is None:
@@ -177,18 +182,18 @@ def _original(request: PageRequest) -> _Original | None:
         kind = "json"
     elif prefix:
         value, kind = data.hex(" "), "hex"
-    key, key_kind = _editable(record.key or b"", _NOT_IN_LINE)
+    key, key_kind = _to_form_text(record.key or b"", _INVALID_IN_TEXT_INPUT)
     lines = []
     for name, header in record.headers:
-        text, is_cut = listing.decoder.header(name, header).line(LINE_CHARACTERS)
+        text, is_cut = listing.decoder.header(name, header).line(HEADER_CHARACTERS_MAX)
         line = f"{name}: {text}{'…' * is_cut}"
-        lines.append(_NOT_IN_LINE.sub(lambda found: ascii(found[0])[1:-1], line).strip())
-    form = {"key": key, "key_kind": key_kind, "value": _line_feeds(value), "kind": kind}
+        lines.append(_INVALID_IN_TEXT_INPUT.sub(lambda found: ascii(found[0])[1:-1], line).strip())
+    form = {"key": key, "key_kind": key_kind, "value": _normalize_newlines(value), "kind": kind}
     form |= {"headers": "\n".join(lines), **schema}
-    return _Original(record, partition, form, lines, prefix)
+    return _OriginalRecord(record, partition, form, lines, prefix)
 
 
-def _is_exact(request: PageRequest, used: Version, text: str, record: ConsumerRecord) -> bool:
+def _round_trips(request: PageRequest, used: Version, text: str, record: ConsumerRecord) -> bool:
     """Return whether the JSON text encodes to the record's value.
 
     The JSON can lose information, such as a message's type.
@@ -206,7 +211,7 @@ def _is_exact(request: PageRequest, used: Version, text: str, record: ConsumerRe
     return encoded is not None and stored is not None and encoded.payload == stored.payload
 
 
-def _editable(data: bytes, refused: re.Pattern[str]) -> tuple[str, str]:
+def _to_form_text(data: bytes, refused: re.Pattern[str]) -> tuple[str, str]:
     """Return the text that shows `data` in a form field, and its kind: "text" or "hex"."""
     try:
         text = data.decode()
@@ -215,7 +220,7 @@ def _editable(data: bytes, refused: re.Pattern[str]) -> tuple[str, str]:
     return (data.hex(" "), "hex") if refused.search(text) else (text, "text")
 
 
-def _headers(text: str, original: _Original | None) -> tuple[Header, ...]:
+def _parse_headers(text: str, original: _OriginalRecord | None) -> tuple[Header, ...]:
     kept: dict[str, list[Header]] = {}
     if original:
         for line, header in zip(original.header_lines, original.record.headers, strict=True):
@@ -234,7 +239,7 @@ def _headers(text: str, original: _Original | None) -> tuple[Header, ...]:
     return tuple(headers)
 
 
-def _bytes(text: str, kind: str, what: str) -> bytes | None:
+def _parse_form_bytes(text: str, kind: str, what: str) -> bytes | None:
     if kind == "null":
         return None
     if kind == "hex":
@@ -249,7 +254,7 @@ def _bytes(text: str, kind: str, what: str) -> bytes | None:
     return text.encode()
 
 
-def _line_feeds(text: str) -> str:
+def _normalize_newlines(text: str) -> str:
     """Convert line breaks to LF. Browsers send every line break as CR LF."""
     return text.replace("\r\n", "\n").replace("\r", "\n")
 

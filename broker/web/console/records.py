@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from broker.http.site.problems import EXPECTED, problem_of
+from broker.http.site.problems import EXPECTED_ERRORS, problem_of
 from broker.web.console import exporting, producing
-from broker.web.console.columns import COLUMNS_MAX, offered_columns
-from broker.web.console.listing import Listing
+from broker.web.console.columns import COLUMNS_MAX, suggest_columns
+from broker.web.console.listing import RecordListing
 from broker.web.console.page import Download, Page, PageRequest, View, link
-from broker.web.console.rows import Row
+from broker.web.console.rows import RecordRow
 from broker.web.records.reading import BATCH_BYTES_MAX
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.text.positions import cursor_text
@@ -18,14 +18,14 @@ LIVE_RECORDS: Final = 20
 """How many of the newest records a live page receives each time that its script asks."""
 
 
-def show_all(request: PageRequest) -> View:
+def show_records(request: PageRequest) -> View:
     topic = request.user.topic(request.path["topic"])
     values: dict[str, Any] = {"topic": topic, "listing": None}
     try:
-        listing = Listing(request, topic.name)
+        listing = RecordListing(request, topic.name)
         ranges = listing.ranges()
         found, next_query = listing.page(ranges)
-    except EXPECTED as error:  # the form stays, so that the user can correct it
+    except EXPECTED_ERRORS as error:  # the form stays, so that the user can correct it
         return View("records.html", {**values, "problem": problem_of(error)})
     is_live = "live" in request.query and not any(
         request.query.get(name) for name in ("from", "until", "before")
@@ -45,9 +45,9 @@ def show_all(request: PageRequest) -> View:
     return View("records.html", values)
 
 
-def show_new(request: PageRequest) -> View:
+def show_new_records(request: PageRequest) -> View:
     """Show the records that have arrived since the script of a live page last asked."""
-    listing = Listing(request, request.path["topic"])
+    listing = RecordListing(request, request.path["topic"])
     ranges = listing.ranges()
     seen = dict(listing.reader.position(request.query.get("after") or "0:0").cursor or {})
     new = {i: range(max(seen.get(i, 0), r.start), r.stop) for i, r in ranges.items()}
@@ -61,8 +61,8 @@ def show_new(request: PageRequest) -> View:
     return View("new_records.html", values)
 
 
-def show_one(request: PageRequest) -> View:
-    listing = Listing(request, request.path["topic"])
+def show_record(request: PageRequest) -> View:
+    listing = RecordListing(request, request.path["topic"])
     row = listing.rows.row(_record(request, listing), whole=True)
     return View("record.html", {"topic": request.user.topic(request.path["topic"]), "row": row})
 
@@ -72,7 +72,7 @@ def download(request: PageRequest) -> Download:
 
     With `decoded` in the query, return the value's whole text, for the button that copies it.
     """
-    listing = Listing(request, request.path["topic"])
+    listing = RecordListing(request, request.path["topic"])
     record = _record(request, listing)
     name = f"{record.topic}-{record.partition}-{record.offset}"
     if "decoded" not in request.query:
@@ -82,13 +82,13 @@ def download(request: PageRequest) -> Download:
     return Download((shown.text if is_cut else text).encode(errors="replace"), f"{name}.txt")
 
 
-def _record(request: PageRequest, listing: Listing) -> ConsumerRecord:
+def _record(request: PageRequest, listing: RecordListing) -> ConsumerRecord:
     return listing.record(request.path["partition"], request.path["offset"])
 
 
-def _column_urls(request: PageRequest, chosen: list[str], rows: list[Row]) -> dict[str, str]:
+def _column_urls(request: PageRequest, chosen: list[str], rows: list[RecordRow]) -> dict[str, str]:
     """Return the URL that adds or removes each column, by the column's path."""
-    offered = offered_columns(row.value.shown for row in rows) if len(chosen) < COLUMNS_MAX else []
+    offered = suggest_columns(row.value.shown for row in rows) if len(chosen) < COLUMNS_MAX else []
     lists = {path: [*chosen, path] for path in offered}
     lists |= {path: [other for other in chosen if other != path] for path in chosen}
     return {path: request.link(columns=", ".join(paths)) for path, paths in lists.items()}
@@ -99,12 +99,12 @@ def _follow_url(request: PageRequest, seen: dict[int, int]) -> str:
     return link(f"/topics/{request.path['topic']}/new-records", **query)
 
 
-_ONE: Final = "/topics/{topic}/records/{partition}/{offset}"
+_RECORD_PATH: Final = "/topics/{topic}/records/{partition}/{offset}"
 PAGES: Final = (
-    Page("/topics/{topic}/records", "topics", show_all),
-    Page("/topics/{topic}/new-records", "topics", show_new),
-    Page(_ONE, "topics", show_one),
-    Page(_ONE + "/value", "topics", download),
+    Page("/topics/{topic}/records", "topics", show_records),
+    Page("/topics/{topic}/new-records", "topics", show_new_records),
+    Page(_RECORD_PATH, "topics", show_record),
+    Page(_RECORD_PATH + "/value", "topics", download),
     *exporting.PAGES,
     *producing.PAGES,
 )

@@ -13,10 +13,10 @@ from urllib.parse import quote
 
 from broker.http.site.messages import BODY_BYTES_MAX
 from broker.http.site.problems import Problem
-from broker.web.console.differences import differences
-from broker.web.console.page import Page, PageRequest, Redirect, View, link, number
+from broker.web.console.differences import diff_lines
+from broker.web.console.page import Page, PageRequest, Redirect, View, link, parse_number
 from broker.web.console.schemas import LINES_MAX
-from broker.web.records.schemas import find_version, require_all
+from broker.web.records.schemas import find_version, require_schemas_loaded
 from broker.web.registry.settings import config_of
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.schemas.readable import KIND_NAMES, readable
@@ -32,7 +32,7 @@ def show(request: PageRequest) -> View:
     subject = request.query.get("subject")
     if request.form or not subject:
         return _view()
-    version_number = number(request.query.get("version", ""), "the version")
+    version_number = parse_number(request.query.get("version", ""), "the version")
     version = find_version(request.user, request.shared.schemas, subject, version_number)
     references = (
         "{name}={subject}:{version}".format(**reference) for reference in references_of(version)
@@ -47,28 +47,32 @@ def show(request: PageRequest) -> View:
 
 
 def check(request: PageRequest) -> View:
-    subject, body = _subject(request, Operation.READ), _body(request)
+    subject, body = _checked_subject(request, Operation.READ), _registry_request_body(request)
     try:
-        return _view(known=_post(request, "/subjects/{}", subject, body))
+        return _view(known=_post_to_registry(request, "/subjects/{}", subject, body))
     except Problem as problem:
         if problem.status != 404:
             raise
-    verdict = _post(request, "/compatibility/subjects/{}/versions?verbose=true", subject, body)
+    verdict = _post_to_registry(
+        request, "/compatibility/subjects/{}/versions?verbose=true", subject, body
+    )
     with request.shared.schemas.state() as state:
         latest, level = state.version(subject, -1), config_of(state, subject)["compatibilityLevel"]
     lines = []
     if latest is not None:
         old = readable(latest.content.kind, latest.content.text)
         new = readable(body["schemaType"], body["schema"])
-        lines = differences(old.split("\n"), new.split("\n"))[:LINES_MAX]
+        lines = diff_lines(old.split("\n"), new.split("\n"))[:LINES_MAX]
     return _view(verdict=verdict, latest=latest, level=level, lines=lines)
 
 
 def register(request: PageRequest) -> View | Redirect:
-    subject = _subject(request, Operation.WRITE)
+    subject = _checked_subject(request, Operation.WRITE)
     with request.shared.schemas.state() as state:
         earlier = {version.version for version in state.versions(subject)}
-    stored = _post(request, "/subjects/{}/versions", subject, _body(request))
+    stored = _post_to_registry(
+        request, "/subjects/{}/versions", subject, _registry_request_body(request)
+    )
     if stored["version"] in earlier:
         return _view(known=stored)
     if not request.user.may(Operation.READ, ResourceType.SUBJECT, subject):
@@ -80,7 +84,7 @@ def _view(**values: Any) -> View:
     return View("register.html", {"kinds": KIND_NAMES, "known": None, "verdict": None, **values})
 
 
-def _subject(request: PageRequest, operation: Operation) -> str:
+def _checked_subject(request: PageRequest, operation: Operation) -> str:
     """Return the form's subject, after checking the user's right.
 
     An alias is refused, so that the form changes only the subject that it names.
@@ -91,14 +95,14 @@ def _subject(request: PageRequest, operation: Operation) -> str:
     while subject.startswith(":.:"):  # the default context
         subject = subject.removeprefix(":.:")
     request.user.require(operation, ResourceType.SUBJECT, subject)
-    require_all(request.user, request.shared.schemas)
+    require_schemas_loaded(request.user, request.shared.schemas)
     with request.shared.schemas.state() as state:
         if target := state.alias_target(subject):
             raise Problem(409, f"'{subject}' is an alias of '{target}'; enter that subject instead")
     return subject
 
 
-def _body(request: PageRequest) -> dict[str, Any]:
+def _registry_request_body(request: PageRequest) -> dict[str, Any]:
     references = []
     for line in filter(None, map(str.strip, request.form.get("references", "").splitlines())):
         if (found := _REFERENCE.fullmatch(line)) is None:
@@ -111,10 +115,12 @@ def _body(request: PageRequest) -> dict[str, Any]:
     return {"schema": text, "schemaType": request.form.get("kind", ""), "references": references}
 
 
-def _post(request: PageRequest, pattern: str, subject: str, body: dict[str, Any]) -> Any:
+def _post_to_registry(
+    request: PageRequest, pattern: str, subject: str, body: dict[str, Any]
+) -> Any:
     url = pattern.format(quote(subject, safe=""))
     data = json.dumps(body, ensure_ascii=False).encode()
-    response = request.user.node.post_to(request.shared.serve_registry, url, data)
+    response = request.user.node.post_internally(request.shared.serve_registry, url, data)
     assert isinstance(response.body, bytes)
     result = json.loads(response.body)
     if response.status != 200:

@@ -21,7 +21,9 @@ TEMPLATES: Final = Path(__file__).parent / "templates"
 CELL_CHARACTERS_MAX: Final = 2_048
 """The most characters of one value in a template. Longer texts are passed in pieces."""
 
-_HIDDEN: Final = re.compile("[\0-\b\v\f\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
+_INVISIBLE_CHARACTERS: Final = re.compile(
+    "[\0-\b\v\f\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]"
+)
 """Control characters, and those that reorder the text around them."""
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _UNKNOWN: Final = "–"
@@ -34,7 +36,7 @@ class Renderer:
             autoescape=True,
             auto_reload=False,
             undefined=jinja2.StrictUndefined,
-            finalize=_visible,
+            finalize=_make_displayable,
             trim_blocks=True,
             lstrip_blocks=True,
         )
@@ -46,10 +48,10 @@ class Renderer:
             "ResourceType": ResourceType,
         }
         self._environment.filters |= {
-            "count": _count,
+            "count": _format_count,
             "typed": escape,  # escaped, but otherwise unchanged: for URLs and for input
             "size": lambda size: _UNKNOWN if size is None else bytes_text(size),
-            "time": _time,
+            "time": _format_time,
             "time_element": _time_element,
             "duration": time_text,
             "ids": lambda ids: ", ".join(map(str, ids)) or _UNKNOWN,
@@ -60,19 +62,19 @@ class Renderer:
         return self._environment.get_template(name).render(values).encode()
 
 
-def _visible(value: object) -> object:
+def _make_displayable(value: object) -> object:
     if not isinstance(value, str) or isinstance(value, Markup):
         return _UNKNOWN if value is None else value
     if len(value) > CELL_CHARACTERS_MAX:
         value = value[:CELL_CHARACTERS_MAX] + "…"
-    return _HIDDEN.sub(lambda found: ascii(found[0])[1:-1], value)
+    return _INVISIBLE_CHARACTERS.sub(lambda found: ascii(found[0])[1:-1], value)
 
 
-def _count(value: float | None) -> str:
+def _format_count(value: float | None) -> str:
     return _UNKNOWN if value is None else f"{value:,.0f}"
 
 
-def _time(timestamp_ms: object) -> str:
+def _format_time(timestamp_ms: object) -> str:
     if not isinstance(timestamp_ms, int) or timestamp_ms < 0:
         return _UNKNOWN
     try:
@@ -84,7 +86,7 @@ def _time(timestamp_ms: object) -> str:
 
 def _time_element(timestamp_ms: object, *, with_zone: bool = True) -> str:
     """Return a <time> element, which console.js can show in local time."""
-    text = _time(timestamp_ms)
+    text = _format_time(timestamp_ms)
     bare = text.removesuffix(" UTC")
     if bare == text:
         return text

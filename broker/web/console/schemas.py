@@ -9,9 +9,9 @@ import json
 from itertools import pairwise
 from typing import Final
 
-from broker.web.console.differences import Line, differences
-from broker.web.console.page import Download, Page, PageRequest, View, number
-from broker.web.records.schemas import find_version, require_all
+from broker.web.console.differences import DiffLine, diff_lines
+from broker.web.console.page import Download, Page, PageRequest, View, parse_number
+from broker.web.records.schemas import find_version, require_schemas_loaded
 from broker.web.registry.settings import config_of
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.schemas.readable import KIND_NAMES, readable
@@ -22,9 +22,9 @@ REFERRERS_MAX: Final = 100
 _SUFFIXES: Final = {"AVRO": "avsc", "JSON": "json", "PROTOBUF": "proto"}
 
 
-def show_all(request: PageRequest) -> View:
+def show_subjects(request: PageRequest) -> View:
     schemas, search_text = request.shared.schemas, request.query.get("q", "").strip().lower()
-    require_all(request.user, schemas)
+    require_schemas_loaded(request.user, schemas)
     with schemas.state() as state:
         versions_by_subject = {
             name: versions
@@ -38,7 +38,7 @@ def show_all(request: PageRequest) -> View:
         } | versions_by_subject
         skipped = state.skipped_count
     names = request.user.permitted(Operation.DESCRIBE, ResourceType.SUBJECT, [*versions_by_subject])
-    page = request.slice_of(
+    page = request.paginate(
         names,
         sortable={
             "Subject": str,
@@ -57,16 +57,16 @@ def show_all(request: PageRequest) -> View:
     return View("schemas.html", {**values, "kinds": KIND_NAMES, "skipped": skipped})
 
 
-def show_one(request: PageRequest) -> View | Download:
+def show_version(request: PageRequest) -> View | Download:
     """Show one version of a subject.
 
     The query has `subject`, and may have `version`, `compare` and `download`.
     """
     user, schemas, query = request.user, request.shared.schemas, request.query
     subject = query.get("subject", "")
-    version_number = number(query.get("version", ""), "the version")
+    version_number = parse_number(query.get("version", ""), "the version")
     user.require(Operation.READ, ResourceType.SUBJECT, subject)
-    require_all(user, schemas)
+    require_schemas_loaded(user, schemas)
     with schemas.state() as state:
         aliases = _aliases(state)
         if subject in aliases and state.version(subject, version_number or -1) is None:
@@ -84,23 +84,23 @@ def show_one(request: PageRequest) -> View | Download:
     related = [*other_names, *(referrer.subject for referrer in referrers)]
     visible_subjects = {*user.permitted(Operation.DESCRIBE, ResourceType.SUBJECT, related)}
     compared = None
-    lines = [Line("same", line) for line in text.split("\n")]
-    if (other := number(query.get("compare", ""), "the version")) is not None:
+    lines = [DiffLine("same", line) for line in text.split("\n")]
+    if (other := parse_number(query.get("compare", ""), "the version")) is not None:
         pair = (find_version(user, schemas, subject, other), shown)
         compared = sorted(pair, key=lambda version: version.version)
-        lines = differences(*map(_lines, compared))
+        lines = diff_lines(*map(_comparable_lines, compared))
     values = {
         "shown": shown,
         "kinds": KIND_NAMES,
         "level": level,
         "target": aliases.get(subject),
         "aliases": [name for name in other_names if name in visible_subjects][:REFERRERS_MAX],
-        "page": request.slice_of(versions, size=20),
+        "page": request.paginate(versions, size=20),
         "earlier": {a.version: b.version for a, b in pairwise(versions)},
         "referrers": [referrer for referrer in referrers if referrer.subject in visible_subjects][
             :REFERRERS_MAX
         ],
-        "extras": _extras(shown),
+        "extras": _metadata_and_rules(shown),
         "compared": compared,
         "lines": lines[:LINES_MAX],
         "is_cut": len(lines) > LINES_MAX,
@@ -113,19 +113,22 @@ def _aliases(state: RegistryState) -> dict[str, str]:
     return {name: target for name in state.configs if name and (target := state.alias_target(name))}
 
 
-def _extras(version: Version) -> dict[str, str]:
+def _metadata_and_rules(version: Version) -> dict[str, str]:
     named = {"Metadata": version.content.metadata, "Rules": version.content.rule_set}
     return {name: json.dumps(value, ensure_ascii=False) for name, value in named.items() if value}
 
 
-def _lines(version: Version) -> list[str]:
+def _comparable_lines(version: Version) -> list[str]:
     """Return lines with everything that can differ between two versions."""
     content = version.content
     return [
         *readable(content.kind, content.text).split("\n"),
         *(f"Reference {x.name}: {x.subject}, version {x.version}" for x in content.references),
-        *(f"{name}: {text}" for name, text in _extras(version).items()),
+        *(f"{name}: {text}" for name, text in _metadata_and_rules(version).items()),
     ]
 
 
-PAGES: Final = (Page("/schemas", "schemas", show_all), Page("/schema", "schemas", show_one))
+PAGES: Final = (
+    Page("/schemas", "schemas", show_subjects),
+    Page("/schema", "schemas", show_version),
+)

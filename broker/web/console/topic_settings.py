@@ -11,13 +11,18 @@ from broker.web.console.page import Page, PageRequest, Redirect, View
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.core.text.units import setting_text, setting_value
 
-AT_CREATION: Final = ("cleanup.policy", "retention.ms", "retention.bytes", "min.insync.replicas")
+CREATION_FORM_SETTINGS: Final = (
+    "cleanup.policy",
+    "retention.ms",
+    "retention.bytes",
+    "min.insync.replicas",
+)
 """The settings that have their own fields in the form for a new topic."""
 _RETENTION_EXAMPLES: Final = {"retention.ms": ("d", "ms"), "retention.bytes": ("GB", "B")}
 
 
-def of_new_topic(form: Mapping[str, str]) -> dict[str, str]:
-    pairs = [(name, form[name]) for name in AT_CREATION if form.get(name, "").strip()]
+def parse_new_topic_settings(form: Mapping[str, str]) -> dict[str, str]:
+    pairs = [(name, form[name]) for name in CREATION_FORM_SETTINGS if form.get(name, "").strip()]
     for line in filter(str.strip, form.get("settings", "").splitlines()):
         name, equals, value = line.partition("=")
         if not equals:
@@ -27,11 +32,11 @@ def of_new_topic(form: Mapping[str, str]) -> dict[str, str]:
     for name, value in pairs:
         if name in settings:
             raise Problem(422, f"{name} is given twice")
-        settings[name] = _checked(name, value)
+        settings[name] = _require_retention_unit(name, value)
     return settings
 
 
-def _checked(name: str, text: str) -> str:
+def _require_retention_unit(name: str, text: str) -> str:
     """Return the stripped value, and refuse a short retention value without a unit.
 
     A user who sees "7 d" and types "14" would otherwise delete all records older than 14 ms.
@@ -55,7 +60,7 @@ def show(request: PageRequest) -> View:
             for entry in topics.settings_of(user, topic.name) or ()
             if search_text in entry.name
         ),
-        key=lambda entry: (entry.source != "topic", entry.name not in AT_CREATION),
+        key=lambda entry: (entry.source != "topic", entry.name not in CREATION_FORM_SETTINGS),
     )
     may_change = user.may(Operation.ALTER_CONFIGS, ResourceType.TOPIC, topic.name)
     return View("settings.html", {"topic": topic, "entries": entries, "may_change": may_change})
@@ -63,17 +68,21 @@ def show(request: PageRequest) -> View:
 
 def change(request: PageRequest) -> Redirect:
     name = request.form.get("name", "")
-    value = None if "restore" in request.form else _checked(name, request.form.get("value", ""))
+    value = (
+        None
+        if "restore" in request.form
+        else _require_retention_unit(name, request.form.get("value", ""))
+    )
     if value == "":
         raise Problem(422, "enter a value, or restore the default")
     # The confirmation names the value, so that it does not count for another one.
     if request.form.get("confirm") != ("restore" if value is None else request.form["value"]):
-        _refuse_removal(request, name, value)
+        _check_no_records_removed(request, name, value)
     topics.change_settings(request.user, request.path["topic"], {name: value})
     return Redirect(request.link(edit=None, done="changed"))
 
 
-def _refuse_removal(request: PageRequest, name: str, text: str | None) -> None:
+def _check_no_records_removed(request: PageRequest, name: str, text: str | None) -> None:
     """Raise status 409 if the change removes records that are kept now."""
     if name not in (*_RETENTION_EXAMPLES, "cleanup.policy"):
         return

@@ -10,7 +10,7 @@ from broker.http.site.messages import LogFacts, TopicRow
 from broker.http.site.problems import Problem
 from broker.web import topics
 from broker.web.console import topic_settings
-from broker.web.console.page import Page, PageRequest, Redirect, View, link, number
+from broker.web.console.page import Page, PageRequest, Redirect, View, link, parse_number
 from broker.web.user_request import UserRequest
 from ottla.client.model import OffsetSpec, TopicDescription
 from ottla.core.health.definitions import lagging_replicas
@@ -19,7 +19,7 @@ from ottla.core.security.acls import Operation, ResourceType
 _TOPIC: Final = ResourceType.TOPIC
 
 
-def show_all(request: PageRequest) -> View:
+def show_topics(request: PageRequest) -> View:
     user, search_text = request.user, request.query.get("q", "").strip().lower()
     matching = [
         topic
@@ -28,8 +28,8 @@ def show_all(request: PageRequest) -> View:
     ]
     # The logs of all topics are needed only to sort by them.
     is_by_logs = request.query.get("sort") in ("offsets", "size")
-    facts = _sums(user, matching) if is_by_logs else LogFacts()
-    page = request.slice_of(
+    facts = _log_totals(user, matching) if is_by_logs else LogFacts()
+    page = request.paginate(
         matching,
         sortable={
             "Topic": lambda topic: topic.name,
@@ -41,7 +41,7 @@ def show_all(request: PageRequest) -> View:
         },
     )
     if not is_by_logs:
-        facts = _sums(user, page.rows)
+        facts = _log_totals(user, page.rows)
     user.load_rights(Operation.READ, _TOPIC, [topic.name for topic in page.rows])
     may_create = user.may(Operation.CREATE, _TOPIC, None) or user.may(
         Operation.CREATE, ResourceType.CLUSTER
@@ -49,25 +49,29 @@ def show_all(request: PageRequest) -> View:
     return View("topics.html", {"page": page, "facts": facts, "may_create": may_create})
 
 
-def _sums(user: UserRequest, rows: Sequence[TopicRow]) -> LogFacts:
+def _log_totals(user: UserRequest, rows: Sequence[TopicRow]) -> LogFacts:
     return user.logs({topic.name: range(topic.partitions) for topic in rows}, details=False)
 
 
 def create(request: PageRequest) -> Redirect:
     name = request.form.get("name", "").strip()
-    partitions = number(request.form.get("partitions", ""), "the number of partitions")
-    replicas = number(request.form.get("replicas", ""), "the replication factor")
+    partitions = parse_number(request.form.get("partitions", ""), "the number of partitions")
+    replicas = parse_number(request.form.get("replicas", ""), "the replication factor")
     if partitions == 0 or (replicas is not None and not 0 < replicas < 2**15):
         raise Problem(
             422, "a topic needs at least one partition, and one replica per broker at most"
         )
     topics.create_topic(
-        request.user, name, partitions, replicas, topic_settings.of_new_topic(request.form)
+        request.user,
+        name,
+        partitions,
+        replicas,
+        topic_settings.parse_new_topic_settings(request.form),
     )
     return Redirect(request.topic_link(name, done="created"))
 
 
-def show_one(request: PageRequest) -> View:
+def show_topic(request: PageRequest) -> View:
     user = request.user
     topic = user.topic(request.path["topic"])
     facts = user.logs({topic.name: range(len(topic.partitions))})
@@ -86,7 +90,7 @@ def show_one(request: PageRequest) -> View:
         }
         for partition in partitions
     ]
-    page = request.slice_of(
+    page = request.paginate(
         rows,
         sortable={
             "Partition": lambda row: row["partition"].index,
@@ -109,12 +113,14 @@ def show_one(request: PageRequest) -> View:
         "stores_schemas": topic.name == request.shared.settings.schemas_topic,
         "why_not_empty": "a mirrored topic keeps what its source keeps"
         if mirror
-        else _why_not_empty(request, topic, settings.get("cleanup.policy")),
+        else _reason_cannot_empty(request, topic, settings.get("cleanup.policy")),
     }
     return View("topic.html", {"topic": topic, **values})
 
 
-def _why_not_empty(request: PageRequest, topic: TopicDescription, policy: str | None) -> str | None:
+def _reason_cannot_empty(
+    request: PageRequest, topic: TopicDescription, policy: str | None
+) -> str | None:
     if topic.name == request.shared.settings.audit_topic:
         return "the console does not empty the audit log; use 'ottla topic delete-records'"
     if policy is not None and "compact" in policy and "delete" not in policy:
@@ -123,7 +129,7 @@ def _why_not_empty(request: PageRequest, topic: TopicDescription, policy: str | 
 
 
 def add_partitions(request: PageRequest) -> Redirect:
-    total = number(request.form.get("partitions", ""), "the number of partitions")
+    total = parse_number(request.form.get("partitions", ""), "the number of partitions")
     topics.add_partitions(request.user, request.path["topic"], total or 0)
     return Redirect(request.link(done="changed"))
 
@@ -136,11 +142,11 @@ def delete(request: PageRequest) -> Redirect:
     return Redirect(link("/topics", done="deleted"))
 
 
-def empty(request: PageRequest) -> Redirect:
+def delete_all_records(request: PageRequest) -> Redirect:
     topic = request.user.topic(request.path["topic"])
     if request.form.get("confirm", "").strip() != topic.name:
         raise Problem(422, f"to delete all records of the topic, type its name: {topic.name}")
-    if reason := _why_not_empty(request, topic, None):  # the leaders check the policy
+    if reason := _reason_cannot_empty(request, topic, None):  # the leaders check the policy
         raise Problem(422, reason)
     ends = {(topic.name, partition.index): OffsetSpec.LATEST for partition in topic.partitions}
     request.user.admin.delete_records(ends)
@@ -148,11 +154,11 @@ def empty(request: PageRequest) -> Redirect:
 
 
 PAGES: Final = (
-    Page("/topics", "topics", show_all, {"create": create}),
+    Page("/topics", "topics", show_topics, {"create": create}),
     Page(
         "/topics/{topic}",
         "topics",
-        show_one,
-        {"add": add_partitions, "empty": empty, "delete": delete},
+        show_topic,
+        {"add": add_partitions, "empty": delete_all_records, "delete": delete},
     ),
 )

@@ -10,21 +10,21 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 IDS_PER_PAGE: Final = 25
 """How many transactional ids a page shows. Each open transaction costs a request."""
-_OPEN: Final = ("Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence")
+_OPEN_STATES: Final = ("Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence")
 
 
 def show(request: PageRequest) -> View:
     admin, search_text = request.user.admin, request.query.get("q", "").strip().lower()
-    listed = admin.list_transactions(() if "all" in request.query else _OPEN)
+    listed = admin.list_transactions(() if "all" in request.query else _OPEN_STATES)
     matching = [
         transaction for transaction in listed if search_text in transaction.transactional_id.lower()
     ]
-    page = request.slice_of(
+    page = request.paginate(
         matching,
         IDS_PER_PAGE,
         {
             "State": lambda transaction: (
-                transaction.state not in _OPEN,
+                transaction.state not in _OPEN_STATES,
                 transaction.state,
                 transaction.transactional_id,
             ),
@@ -35,7 +35,7 @@ def show(request: PageRequest) -> View:
     details: dict[str, TransactionDescription] = {}
     for transaction in page.rows:
         try:
-            if transaction.state in _OPEN:
+            if transaction.state in _OPEN_STATES:
                 details[transaction.transactional_id] = admin.describe_transaction(
                     transaction.transactional_id
                 )

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from broker.http.site.messages import TopicRow
-from broker.http.site.problems import EXPECTED
-from broker.web.console.dead_letters import COUNTED_MAX
+from broker.http.site.problems import EXPECTED_ERRORS
+from broker.web.console.dead_letters import COUNTED_LETTERS_MAX
 from broker.web.records.reading import Reader
 from broker.web.user_request import UserRequest
 from ottla.core.security.acls import Operation, ResourceType
@@ -24,17 +24,17 @@ from ottla.dead_letters.progress import Progress
 from ottla.dead_letters.reader import read_progress
 from ottla.tools.search import Scan
 
-REQUEST_SECONDS: Final = 0.15
+SECONDS_PER_REQUEST: Final = 0.15
 """A request stops counting further topics after this time."""
-TOPIC_SECONDS: Final = 1.0
+SECONDS_PER_TOPIC: Final = 1.0
 """How long the partitions of one topic are searched for a first letter."""
-KEPT_SECONDS: Final = 30.0
+RECOUNT_SECONDS: Final = 30.0
 """A topic in which no letter was found is read again after this time, or when it changes."""
 USERS_MAX: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
-class Count:
+class DeadLetterCount:
     topic: str
     letters: int = 0
     has_more: bool = True
@@ -46,7 +46,7 @@ class Count:
     counted_at: float = -math.inf
 
 
-class WaitingLetters:
+class DeadLetterCounter:
     """Keeps the counts of waiting letters. Any thread may use it.
 
     Each user has separate counts, since the counts depend on the user's rights.
@@ -54,11 +54,11 @@ class WaitingLetters:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._by_user: dict[Hashable, dict[str, Count]] = {}
+        self._by_user: dict[Hashable, dict[str, DeadLetterCount]] = {}
 
     def count(
         self, user: UserRequest, topics: Sequence[TopicRow], *, can_read: bool
-    ) -> list[Count]:
+    ) -> list[DeadLetterCount]:
         """Return the counts of the dead letter topics that the user may read and that are not
         empty.
 
@@ -70,9 +70,9 @@ class WaitingLetters:
         key = user.principal, user.groups
         known = self._by_user.get(key, {})
         names = user.permitted(Operation.READ, ResourceType.TOPIC, [*rows])
-        counts = {name: known.get(name) or Count(name) for name in names}
+        counts = {name: known.get(name) or DeadLetterCount(name) for name in names}
         if can_read:
-            _update(counts, user, [rows[name] for name in names if not rows[name].offline])
+            _update_counts(counts, user, [rows[name] for name in names if not rows[name].offline])
         with self._lock:
             self._by_user.pop(key, None)
             self._by_user[key] = counts
@@ -81,7 +81,9 @@ class WaitingLetters:
         return [count for count in counts.values() if count.offsets != 0]
 
 
-def _update(counts: dict[str, Count], user: UserRequest, topics: list[TopicRow]) -> None:
+def _update_counts(
+    counts: dict[str, DeadLetterCount], user: UserRequest, topics: list[TopicRow]
+) -> None:
     sizes = user.logs(
         {topic.name: range(topic.partitions) for topic in topics}, details=False
     ).records
@@ -90,42 +92,44 @@ def _update(counts: dict[str, Count], user: UserRequest, topics: list[TopicRow])
     for name, offsets in sizes.items():
         known = counts[name]
         if not offsets:
-            counts[name] = Count(name, offsets=0)
+            counts[name] = DeadLetterCount(name, offsets=0)
         elif offsets != known.offsets and not known.letters:
-            counts[name] = Count(name)
+            counts[name] = DeadLetterCount(name)
             due.append(name)
-        elif known.letters or began_at > known.counted_at + KEPT_SECONDS:
+        elif known.letters or began_at > known.counted_at + RECOUNT_SECONDS:
             due.append(name)
     for name in sorted(due, key=lambda name: counts[name].counted_at):
         sees_retries = user.may_describe(ResourceType.GROUP, retry_group(name))
         try:
-            letters, has_more = _read(user, name, sees_retries=sees_retries)
-        except EXPECTED:
+            letters, has_more = _count_letters(user, name, sees_retries=sees_retries)
+        except EXPECTED_ERRORS:
             letters, has_more = 0, True
-        counts[name] = Count(name, letters, has_more, sees_retries, sizes[name], time.monotonic())
-        if time.monotonic() > began_at + REQUEST_SECONDS:
+        counts[name] = DeadLetterCount(
+            name, letters, has_more, sees_retries, sizes[name], time.monotonic()
+        )
+        if time.monotonic() > began_at + SECONDS_PER_REQUEST:
             break
 
 
-def _read(user: UserRequest, topic: str, *, sees_retries: bool) -> tuple[int, bool]:
+def _count_letters(user: UserRequest, topic: str, *, sees_retries: bool) -> tuple[int, bool]:
     """Return the number of waiting letters, and whether there may be more."""
     reader = Reader(user, topic)
     retried = read_progress(user.cluster, topic) if sees_retries else {}
     ranges = reader.ranges(range(len(reader.partitions)))
     letters, began_at = 0, time.monotonic()
     for index, offsets in ranges.items():
-        for part in _not_retried(offsets, retried.get((topic, index), Progress())):
-            seconds_max = REQUEST_SECONDS if letters else TOPIC_SECONDS
-            if letters >= COUNTED_MAX or time.monotonic() > began_at + seconds_max:
+        for part in _unretried_ranges(offsets, retried.get((topic, index), Progress())):
+            seconds_max = SECONDS_PER_REQUEST if letters else SECONDS_PER_TOPIC
+            if letters >= COUNTED_LETTERS_MAX or time.monotonic() > began_at + seconds_max:
                 return letters, True
             scan = Scan(reader, {index: part})
-            letters += len(scan.step(COUNTED_MAX - letters))
+            letters += len(scan.step(COUNTED_LETTERS_MAX - letters))
             if not scan.is_done:
                 return letters, True
     return letters, False
 
 
-def _not_retried(offsets: range, progress: Progress) -> Iterator[range]:
+def _unretried_ranges(offsets: range, progress: Progress) -> Iterator[range]:
     start = max(offsets.start, progress.offset)
     for done in (*progress.ahead, range(offsets.stop, offsets.stop)):
         if part := range(start, min(done.start, offsets.stop)):

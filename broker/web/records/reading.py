@@ -68,7 +68,7 @@ class Reader(TopicLog):
         """How many offsets the last `find` did not reach."""
         # A long poll can stay in flight after the request has ended, so fetches use separate
         # connections.
-        self._fetching = user.new_cluster()
+        self._fetch_cluster = user.new_cluster()
         self._fetcher = self._new_fetcher()
 
     def position(self, text: str, zone: tzinfo | None = None) -> Position:
@@ -78,8 +78,8 @@ class Reader(TopicLog):
     def assign(self, positions: Mapping[int, int]) -> None:
         """Begin to read at these offsets."""
         self._fetcher.assign({})  # frees its batches
-        self._fetching.close()
-        self._fetching.stale = True
+        self._fetch_cluster.close()
+        self._fetch_cluster.stale = True
         self._fetcher = self._new_fetcher()
         # In a fixed order, the backlog of the first partitions would starve the others.
         indexes = random.sample([*positions], len(positions))
@@ -98,11 +98,11 @@ class Reader(TopicLog):
         """
         records: list[ConsumerRecord] = []
         size_bytes = 0
-        begun_ms = self._fetching.now_ms()
+        begun_ms = self._fetch_cluster.now_ms()
         while len(records) < limit and size_bytes < RESULT_BYTES:
             polled = self._fetcher.poll(1, 0) if records else []
             if not polled:
-                passed_ms = self._fetching.now_ms() - begun_ms
+                passed_ms = self._fetch_cluster.now_ms() - begun_ms
                 is_behind = any(offset < ends.get(i, 0) for i, offset in self.cursor().items())
                 if is_behind and passed_ms < (_WAIT_MS if records else OPERATION_MS_MAX):
                     polled = self._fetcher.poll(1, _WAIT_MS)
@@ -121,7 +121,7 @@ class Reader(TopicLog):
 
         If the search stops before the end, `left` counts the remaining offsets.
         """
-        deadline_ms = self._fetching.now_ms() + wait_ms
+        deadline_ms = self._fetch_cluster.now_ms() + wait_ms
         while True:
             cursor = self.cursor()
             ranges = {
@@ -133,15 +133,15 @@ class Reader(TopicLog):
             records = scan.step(limit, SEARCH_SECONDS, RESULT_BYTES)
             self.left = scan.left
             self.assign(scan.cursor)
-            wait_ms = deadline_ms - self._fetching.now_ms()
+            wait_ms = deadline_ms - self._fetch_cluster.now_ms()
             if records or scan.left or wait_ms <= 0 or not self.read_records(1, {}, wait_ms):
                 return records
             self.assign(scan.cursor)
-            self._fetching.pause(_WAIT_MS // 2)  # a busy topic is searched in portions
+            self._fetch_cluster.pause(_WAIT_MS // 2)  # a busy topic is searched in portions
 
     def _new_fetcher(self) -> Fetcher:
         return Fetcher(
-            self._fetching,
+            self._fetch_cluster,
             reset=OffsetSpec.EARLIEST,
             isolation=self.isolation,
             fetch_bytes=FETCH_BYTES,

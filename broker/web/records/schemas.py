@@ -23,7 +23,7 @@ __all__ = [
     "encode",
     "encoder_for",
     "find_version",
-    "require_all",
+    "require_schemas_loaded",
     "version_to_produce",
 ]
 
@@ -44,7 +44,7 @@ class UserSchemas(SchemaSource):
         except Problem as problem:
             raise OttlaError(problem.detail) from None
         if not schemas.place[0]:
-            raise schemas.no_topic()
+            raise schemas.missing_topic_error()
         return is_whole
 
     def readable(self, versions: Sequence[Version]) -> Version | None:
@@ -68,7 +68,7 @@ def catch_up(user: UserRequest, schemas: Schemas) -> bool:
             return False
 
 
-def require_all(user: UserRequest, schemas: Schemas) -> None:
+def require_schemas_loaded(user: UserRequest, schemas: Schemas) -> None:
     if not catch_up(user, schemas):
         raise Problem(503, "not all schemas are loaded yet; try again")
 
@@ -76,7 +76,7 @@ def require_all(user: UserRequest, schemas: Schemas) -> None:
 def find_version(user: UserRequest, schemas: Schemas, subject: str, number: int | None) -> Version:
     """Return a version of a subject. If `number` is None, return the latest that is not deleted."""
     user.require(Operation.READ, ResourceType.SUBJECT, subject)
-    require_all(user, schemas)
+    require_schemas_loaded(user, schemas)
     return _loaded_version(schemas, subject, number)
 
 
@@ -86,7 +86,7 @@ def version_to_produce(
     """Return a version as `find_version` does, but follow an alias, as the registry does for a
     serializer.
     """
-    require_all(user, schemas)
+    require_schemas_loaded(user, schemas)
     subject = subject.removeprefix(":.:")
     with schemas.state() as state:
         subject = state.alias_target(subject) or subject
@@ -109,7 +109,7 @@ def encoder_for(user: UserRequest, schemas: Schemas, subject: str, number: int |
     subject = version.subject
     try:
         referenced = tuple(schemas.referenced_texts(version.content).items())
-        schema = _parsed(version.content.kind, version.content.text, referenced)
+        schema = _parse_schema(version.content.kind, version.content.text, referenced)
     except formats.Undecided as error:
         raise Problem(503, f"the schema of subject '{subject}' is not loaded: {error}") from None
     except (LookupError, formats.InvalidSchema) as error:
@@ -127,5 +127,5 @@ def encode(encoder: Encoder | None, text: bytes | None, what: str) -> bytes | No
 
 
 @lru_cache(32)
-def _parsed(kind: str, text: str, referenced: tuple[tuple[str, str], ...]) -> formats.Schema:
+def _parse_schema(kind: str, text: str, referenced: tuple[tuple[str, str], ...]) -> formats.Schema:
     return formats.parse(kind, text, dict(referenced))

@@ -38,7 +38,7 @@ BATCH_BYTES: Final = 256 * 1024
 """The most bytes of keys, values and headers in one batch. A larger record gets its own batch."""
 KEY_BYTES_MAX: Final = 8 * 1024
 """The longest key. Kafka's hash of a key runs in Python, and takes 0.1 ms per kB."""
-SPARE_IDS_MAX: Final = 10_000
+IDLE_PRODUCER_IDS_MAX: Final = 10_000
 _PRODUCE_VERSION: Final = 13
 
 
@@ -89,9 +89,11 @@ class Writer:
     """
 
     def __init__(self) -> None:
-        self._spare: OrderedDict[tuple[Uuid, int], list[tuple[int, int]]] = OrderedDict()
+        self._idle_producer_ids: OrderedDict[tuple[Uuid, int], list[tuple[int, int]]] = (
+            OrderedDict()
+        )
         """The idle producer ids of each partition, as (producer id, next sequence number)."""
-        self._spare_count = 0
+        self._idle_id_count = 0
         self._lock = threading.Lock()
 
     def write(
@@ -110,7 +112,7 @@ class Writer:
         seed = None
         if idempotency_key is not None:
             seed = _fingerprint(user.principal, idempotency_key, records)
-        batches = _batches(topic, records, seed)
+        batches = _split_into_batches(topic, records, seed)
         waiting = {index: deque(partition_batches) for index, partition_batches in batches.items()}
         errors: list[OttlaError] = []
 
@@ -126,7 +128,7 @@ class Writer:
                     if batch.base_offset is not None:
                         waiting[index].popleft()
                         if seed is None:
-                            self._give_back((topic.topic_id, index), batch)
+                            self._release_producer_id((topic.topic_id, index), batch)
                     elif not _is_retriable(user.cluster, failures[index]):
                         errors.append(failures.pop(index))
                         waiting[index].clear()
@@ -148,14 +150,14 @@ class Writer:
             for delta, number in enumerate(batch.numbers)
         }
         if errors:
-            raise _failure(errors[0], len(places), len(records))
+            raise _to_problem(errors[0], len(places), len(records))
         return [places[number] for number in range(len(records))]
 
     def _build(self, key: tuple[Uuid, int], batch: _Batch, seed: bytes | None) -> None:
         if batch.data is not None:
             return
         if seed is None:
-            batch.producer_id, batch.sequence = self._borrow(key)
+            batch.producer_id, batch.sequence = self._acquire_producer_id(key)
         else:
             # The id names the batch's records: with more partitions, a repeat makes other batches.
             digest = hashlib.sha256(seed + repr(batch.numbers).encode()).digest()
@@ -164,24 +166,24 @@ class Writer:
             producer_id=batch.producer_id, producer_epoch=0, base_sequence=batch.sequence
         )
 
-    def _borrow(self, key: tuple[Uuid, int]) -> tuple[int, int]:
+    def _acquire_producer_id(self, key: tuple[Uuid, int]) -> tuple[int, int]:
         with self._lock:
-            spare = self._spare.get(key)
+            spare = self._idle_producer_ids.get(key)
             if not spare:
                 return DERIVED_ID_MIN | secrets.randbits(62), 0
-            self._spare_count -= 1
+            self._idle_id_count -= 1
             if len(spare) == 1:
-                del self._spare[key]
+                del self._idle_producer_ids[key]
             return spare.pop()
 
-    def _give_back(self, key: tuple[Uuid, int], batch: _Batch) -> None:
+    def _release_producer_id(self, key: tuple[Uuid, int], batch: _Batch) -> None:
         sequence = batch.sequence + batch.builder.count
         with self._lock:
             if sequence < 1 << 30:
-                self._spare.setdefault(key, []).append((batch.producer_id, sequence))
-                self._spare_count += 1
-            if self._spare_count > SPARE_IDS_MAX:
-                self._spare_count -= len(self._spare.popitem(last=False)[1])
+                self._idle_producer_ids.setdefault(key, []).append((batch.producer_id, sequence))
+                self._idle_id_count += 1
+            if self._idle_id_count > IDLE_PRODUCER_IDS_MAX:
+                self._idle_id_count -= len(self._idle_producer_ids.popitem(last=False)[1])
 
 
 def _fingerprint(principal: str, key: str, records: Sequence[NewRecord]) -> bytes:
@@ -201,7 +203,7 @@ def _fingerprint(principal: str, key: str, records: Sequence[NewRecord]) -> byte
     return digest.digest()
 
 
-def _batches(
+def _split_into_batches(
     topic: TopicDescription, records: Sequence[NewRecord], seed: bytes | None
 ) -> dict[int, list[_Batch]]:
     """Cut the records into batches. With a seed, the same records always make the same batches."""
@@ -295,7 +297,7 @@ def _is_retriable(cluster: Cluster, error: OttlaError) -> bool:
     return cluster.may_retry(error) and not is_corrupt
 
 
-def _failure(error: OttlaError, stored: int, total: int) -> Problem:
+def _to_problem(error: OttlaError, stored: int, total: int) -> Problem:
     problem = problem_of(error)
     detail, code = problem.detail, problem.code
     if isinstance(error, DeadlineError):

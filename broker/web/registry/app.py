@@ -13,29 +13,33 @@ from urllib.parse import parse_qs, unquote
 
 from broker.http.routes import registry_error
 from broker.http.site.look_ups import encode, media_type
-from broker.http.site.problems import EXPECTED, Problem, problem_of
+from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_of
 from broker.web.exchange import Exchange, Response, Router
 from broker.web.registry import deleting, reading, registering, settings
-from broker.web.registry.call import Call, Outcome
+from broker.web.registry.call import Call, HandlerResult
 from broker.web.registry.errors import Code, RegistryError
 from broker.web.registry.parsing import Parser
-from broker.web.registry.replica import Position, Replica
-from broker.web.user_request import UserRequest, Users
+from broker.web.registry.replica import Position, RegistryReplica
+from broker.web.user_request import UserRequest, UserRequestPool
 from ottla.core.security.acls import Operation, ResourceType
 
 logger = logging.getLogger(__name__)
 
-Handler = Callable[[Call], Outcome]
+Handler = Callable[[Call], HandlerResult]
 
 SUBJECT_CHARACTERS_MAX: Final = 1_000
 WRITE_SECONDS_MAX: Final = 15.0
 """The time limit of a write, including its wait behind other writes and all its attempts."""
-_CONFIG: Final = {
+_CONFIG_HANDLERS: Final = {
     "GET": settings.get_config,
     "PUT": settings.put_config,
     "DELETE": settings.delete_config,
 }
-_MODE: Final = {"GET": settings.get_mode, "PUT": settings.put_mode, "DELETE": settings.delete_mode}
+_MODE_HANDLERS: Final = {
+    "GET": settings.get_mode,
+    "PUT": settings.put_mode,
+    "DELETE": settings.delete_mode,
+}
 ROUTES: Final[Mapping[str, Mapping[str, Handler]]] = {
     "/schemas/ids/{id}": {"GET": reading.get_schema},
     "/subjects/{subject}/versions": {"GET": reading.list_versions, "POST": registering.register},
@@ -59,24 +63,24 @@ ROUTES: Final[Mapping[str, Mapping[str, Handler]]] = {
     "/compatibility/subjects/{subject}/versions/{version}": {
         "POST": registering.check_compatibility
     },
-    "/config": _CONFIG,
-    "/config/{subject}": _CONFIG,
-    "/mode": _MODE,
-    "/mode/{subject}": _MODE,
+    "/config": _CONFIG_HANDLERS,
+    "/config/{subject}": _CONFIG_HANDLERS,
+    "/mode": _MODE_HANDLERS,
+    "/mode/{subject}": _MODE_HANDLERS,
     "/contexts": {"GET": reading.list_contexts},
 }
 _ROUTER: Final = Router(ROUTES.items())
-_CODES: Final = {403: Code.FORBIDDEN, 409: Code.NOT_PERMITTED, 413: Code.SCHEMA_TOO_LARGE}
+_CODE_BY_STATUS: Final = {403: Code.FORBIDDEN, 409: Code.NOT_PERMITTED, 413: Code.SCHEMA_TOO_LARGE}
 """The registry's error code for each HTTP status with which the node refuses a call."""
-_CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
+_CONTROL_CHARACTERS: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 
 class Registry:
-    def __init__(self, replica: Replica) -> None:
+    def __init__(self, replica: RegistryReplica) -> None:
         self._replica = replica
         self._parser = Parser()
-        self._users = Users("ottla-registry")
-        self._writing = threading.Lock()
+        self._users = UserRequestPool("ottla-registry")
+        self._write_lock = threading.Lock()
         """Serializes the writes of this process, so that only the writes of other brokers cause
         conflicts.
         """
@@ -85,13 +89,13 @@ class Registry:
         headers: Mapping[str, str] = {}
         try:
             with self._users.borrow(exchange) as user:
-                result = self._result(user)
+                result = self._execute(user)
             status, body = 200, result if isinstance(result, bytes) else encode(result).encode()
         except RegistryError as error:
             status, body = error.status, registry_error(error.code, str(error))
-        except EXPECTED as error:
+        except EXPECTED_ERRORS as error:
             problem = problem_of(error)
-            code = _CODES.get(problem.status, problem.status)
+            code = _CODE_BY_STATUS.get(problem.status, problem.status)
             status, headers = int(str(int(code))[:3]), problem.headers
             body = registry_error(code, problem.detail)
         except Exception:
@@ -101,14 +105,14 @@ class Registry:
         accept = exchange.request.headers.get("accept", "")
         exchange.respond(Response(body, media_type(accept), status, headers))
 
-    def _result(self, user: UserRequest) -> object:
+    def _execute(self, user: UserRequest) -> object:
         node, replica = user.node, self._replica
         request = node.request
         handler, path = route(request.method, request.path)
         query = parse_qs(request.query.decode(errors="replace"), keep_blank_values=True)
         rights = _Rights(user, replica)
 
-        def decide() -> tuple[Position, Outcome]:
+        def decide() -> tuple[Position, HandlerResult]:
             with replica.lock:
                 known = (replica.state, rights, self._parser, replica.unlocked)
                 call = Call(*known, path, query, request.body, request.timestamp_ms)
@@ -123,7 +127,7 @@ class Registry:
         if not outcome.records:
             return outcome.response
         deadline = time.monotonic() + WRITE_SECONDS_MAX
-        if self._writing.acquire(timeout=WRITE_SECONDS_MAX):
+        if self._write_lock.acquire(timeout=WRITE_SECONDS_MAX):
             try:
                 while time.monotonic() < deadline:
                     if position != replica.position:
@@ -131,7 +135,7 @@ class Registry:
                     if not outcome.records or replica.append(node, position, outcome.records):
                         return outcome.response
             finally:
-                self._writing.release()
+                self._write_lock.release()
         raise Problem(503, "too many other changes of the registry are in progress; try again")
 
 
@@ -146,20 +150,20 @@ def route(method: str, path: str) -> tuple[Handler, dict[str, str]]:
         message = f"HTTP 405 Method Not Allowed; this path accepts {', '.join(found[0])}"
         raise RegistryError(Code.METHOD_NOT_ALLOWED, message)
     segments = {name: unquote(text) for name, text in found[1].items()}
-    if segments.get("subject") in (":.:", ":.") and found[0] in (_CONFIG, _MODE):
+    if segments.get("subject") in (":.:", ":.") and found[0] in (_CONFIG_HANDLERS, _MODE_HANDLERS):
         del segments["subject"]  # the settings of the default context are those of the registry
     if "subject" in segments:
-        segments["subject"] = _subject(found[1]["subject"])
+        segments["subject"] = _decode_subject(found[1]["subject"])
     return handler, segments
 
 
-def _subject(encoded: str) -> str:
+def _decode_subject(encoded: str) -> str:
     """Decode and check the name of a subject. `:.:orders` means `orders` in the default context."""
     try:
         name = unquote(encoded, errors="strict").removeprefix(":.:")
     except UnicodeDecodeError:
         name = ""
-    if not 0 < len(name) <= SUBJECT_CHARACTERS_MAX or _CONTROL.search(name):
+    if not 0 < len(name) <= SUBJECT_CHARACTERS_MAX or _CONTROL_CHARACTERS.search(name):
         raise RegistryError(
             Code.INVALID_SUBJECT,
             f"The specified subject '{encoded[:100]}' is not valid. Use 1 to "
@@ -171,7 +175,7 @@ def _subject(encoded: str) -> str:
 class _Rights:
     """Implements `call.Rights`. Other requests may use the state while the node is asked."""
 
-    def __init__(self, user: UserRequest, replica: Replica) -> None:
+    def __init__(self, user: UserRequest, replica: RegistryReplica) -> None:
         self._user = user
         self._replica = replica
 

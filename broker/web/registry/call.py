@@ -16,12 +16,12 @@ from ottla.schemas.state import ID_MAX, Record, RegistryState, Version
 
 T = TypeVar("T")
 
-EXTRAS_NESTING_MAX: Final = 32
+BODY_NESTING_MAX: Final = 32
 """The most levels of objects and arrays in a body. Only `metadata` and `ruleSet` can nest deeply.
 """
 
 
-class Outcome(NamedTuple):
+class HandlerResult(NamedTuple):
     """A handler's result: a response, and the records that must be appended before it is sent.
 
     A response that is `bytes` is sent unchanged.
@@ -52,7 +52,7 @@ class Call:
     state: RegistryState
     rights: Rights
     parser: Parser
-    slowly: Callable[[], AbstractContextManager[object]]
+    unlocked: Callable[[], AbstractContextManager[object]]
     """Releases the state's lock around slow work. That work must not use `state`."""
     path: Mapping[str, str]
     query: Mapping[str, list[str]]
@@ -128,7 +128,7 @@ class Call:
         try:
             body = msgspec.json.decode(data or b"null")
             level = [body]
-            for _ in range(EXTRAS_NESTING_MAX):
+            for _ in range(BODY_NESTING_MAX):
                 level = [
                     inner
                     for value in level
@@ -143,7 +143,7 @@ class Call:
             message = f"The body is not valid: {error}{advice}"
             raise RegistryError(Code.UNPROCESSABLE, message) from None
         except RecursionError:
-            message = f"The body has more than {EXTRAS_NESTING_MAX} levels."
+            message = f"The body has more than {BODY_NESTING_MAX} levels."
             raise RegistryError(Code.UNPROCESSABLE, message) from None
         except (msgspec.DecodeError, ValueError) as error:
             raise RegistryError(Code.BAD_REQUEST, f"The body is not JSON: {error}") from None

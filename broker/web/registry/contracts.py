@@ -16,9 +16,9 @@ from broker.web.registry.errors import invalid_schema
 from ottla.schemas.formats import Schema
 from ottla.schemas.state import Content, Version
 
-_VERSION: Final = "confluent:version"
-_RESERVED: Final = "confluent:reserved"
-_MODES: Final = {
+_VERSION_PROPERTY: Final = "confluent:version"
+_RESERVED_PROPERTY: Final = "confluent:reserved"
+_MODES_BY_RULE_LIST: Final = {
     "domainRules": ("WRITE", "READ", "WRITEREAD"),
     "encodingRules": ("WRITE", "READ", "WRITEREAD"),
     "migrationRules": ("UPGRADE", "DOWNGRADE", "UPDOWN"),
@@ -33,12 +33,14 @@ def properties_of(metadata: Any) -> dict[str, Any]:
 
 def rules_of(rule_set: _Json | None) -> Iterator[tuple[str, _Json]]:
     """Yield each rule as a pair: the name of its list, and the rule."""
-    for name in _MODES:
+    for name in _MODES_BY_RULE_LIST:
         if isinstance(rules := (rule_set or {}).get(name), list):
             yield from ((name, rule if isinstance(rule, dict) else {}) for rule in rules)
 
 
-def completed(given: Content, latest: Version | None, config: _Json, number: int) -> Content:
+def complete_contract(
+    given: Content, latest: Version | None, config: _Json, number: int
+) -> Content:
     """Return the content of the new version `number`.
 
     If the given metadata or rule set is None, it is inherited from the latest version.
@@ -46,10 +48,10 @@ def completed(given: Content, latest: Version | None, config: _Json, number: int
     inherited = latest.content if latest else given
     metadata = inherited.metadata if given.metadata is None else given.metadata
     rule_set = inherited.rule_set if given.rule_set is None else given.rule_set
-    metadata = _configured(metadata, config, "Metadata")
-    if _VERSION in properties_of(metadata):
-        metadata = _merged(metadata, {"properties": {_VERSION: str(number)}})
-    rule_set = _configured(rule_set, config, "RuleSet")
+    metadata = _apply_config(metadata, config, "Metadata")
+    if _VERSION_PROPERTY in properties_of(metadata):
+        metadata = _merge_layers(metadata, {"properties": {_VERSION_PROPERTY: str(number)}})
+    rule_set = _apply_config(rule_set, config, "RuleSet")
     return replace(given, metadata=metadata or None, rule_set=rule_set or None)
 
 
@@ -58,8 +60,8 @@ def matches(given: Content, stored: Version, config: _Json) -> bool:
 
     A part that is None matches every version, because a serializer sends neither part.
     """
-    stored_number = properties_of(stored.content.metadata).get(_VERSION)
-    number = str(properties_of(given.metadata).get(_VERSION, 0))
+    stored_number = properties_of(stored.content.metadata).get(_VERSION_PROPERTY)
+    number = str(properties_of(given.metadata).get(_VERSION_PROPERTY, 0))
     if number not in ("0", "-1", str(stored_number), str(stored.version)):
         return False
     for part, given_part, stored_part in (
@@ -68,9 +70,9 @@ def matches(given: Content, stored: Version, config: _Json) -> bool:
     ):
         if given_part is None:
             continue
-        stored_normalized = _essence(stored_part)
-        accepted = (given_part, _configured(given_part, config, part))
-        if stored_normalized not in map(_essence, accepted):
+        stored_normalized = _normalize(stored_part)
+        accepted = (given_part, _apply_config(given_part, config, part))
+        if stored_normalized not in map(_normalize, accepted):
             return False
     return True
 
@@ -82,24 +84,25 @@ def check_rules(rule_set: _Json | None) -> None:
         name = rule.get("name")
         if not name or not isinstance(name, str) or name in names or not rule.get("type"):
             raise invalid_schema(f"each rule in {group} needs a type, and a name of its own")
-        if (rule.get("mode") or "WRITEREAD") not in _MODES[group]:
-            modes = ", ".join(_MODES[group])
+        if (rule.get("mode") or "WRITEREAD") not in _MODES_BY_RULE_LIST[group]:
+            modes = ", ".join(_MODES_BY_RULE_LIST[group])
             raise invalid_schema(f"the rule '{name[:200]}' needs one of the modes {modes}")
         names.add(name)
 
 
 def reserved_field_faults(schema: Schema, new: Content, latest: Version | None) -> list[str]:
     """Return the conflicts with reserved field names, for the config `validateFields`."""
-    reserved = _reserved(new)
+    reserved = _reserved_field_names(new)
     used = sorted(reserved & _top_level_fields(schema)) if reserved else []
-    freed = sorted(_reserved(latest.content) - reserved) if latest else []
-    return [f"{name}: {_RESERVED} lists this field; use another name" for name in used] + [
-        f"{name}: the latest version reserves this name; keep it in {_RESERVED}" for name in freed
+    freed = sorted(_reserved_field_names(latest.content) - reserved) if latest else []
+    return [f"{name}: {_RESERVED_PROPERTY} lists this field; use another name" for name in used] + [
+        f"{name}: the latest version reserves this name; keep it in {_RESERVED_PROPERTY}"
+        for name in freed
     ]
 
 
-def _reserved(content: Content) -> set[str]:
-    listed = str(properties_of(content.metadata).get(_RESERVED) or "")
+def _reserved_field_names(content: Content) -> set[str]:
+    listed = str(properties_of(content.metadata).get(_RESERVED_PROPERTY) or "")
     return {name.strip() for name in listed.split(",")} - {""}
 
 
@@ -117,11 +120,11 @@ def _top_level_fields(schema: Schema) -> set[str]:
     return set()
 
 
-def _configured(value: _Json | None, config: _Json, part: str) -> _Json:
-    return _merged(config.get(f"default{part}"), value, config.get(f"override{part}"))
+def _apply_config(value: _Json | None, config: _Json, part: str) -> _Json:
+    return _merge_layers(config.get(f"default{part}"), value, config.get(f"override{part}"))
 
 
-def _merged(*layers: object) -> _Json:
+def _merge_layers(*layers: object) -> _Json:
     """Merge layers.
 
     A later layer replaces the properties, tags and rules that have the same name.
@@ -144,14 +147,16 @@ def _name(item: Any) -> str:
     return str(item.get("name", item) if isinstance(item, dict) else item)
 
 
-def _essence(value: Any) -> Any:
+def _normalize(value: Any) -> Any:
     """Return `value` without its version, and without the empty fields that only some
     clients send.
     """
     if isinstance(value, list):
-        return [*map(_essence, value)] or None
+        return [*map(_normalize, value)] or None
     if isinstance(value, dict):
-        fields = ((key, _essence(item)) for key, item in value.items() if key != _VERSION)
+        fields = (
+            (key, _normalize(item)) for key, item in value.items() if key != _VERSION_PROPERTY
+        )
         unset = ("disabled", False)
         return {
             key: item for key, item in fields if item is not None and (key, item) != unset

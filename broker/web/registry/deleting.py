@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from broker.web.registry.call import Call, Outcome
+from broker.web.registry.call import Call, HandlerResult
 from broker.web.registry.errors import Code, RegistryError
-from broker.web.registry.reading import visible
+from broker.web.registry.reading import permitted_versions
 from broker.web.registry.settings import check_writable
 from ottla.core.security.acls import Operation
 from ottla.schemas.state import Version
 
 
-def delete_subject(call: Call) -> Outcome:
+def delete_subject(call: Call) -> HandlerResult:
     """Delete a subject, together with its config and its mode."""
-    subject, state = _named_subject(call), call.state
+    subject, state = _subject_to_delete(call), call.state
     versions, live = call.versions(subject, deleted=True), state.versions(subject)
     check_writable(state, subject)
     if call.flag("permanent"):
@@ -29,16 +29,16 @@ def delete_subject(call: Call) -> Outcome:
                 f"Subject '{subject}' was soft deleted. Set permanent=true to delete permanently.",
             )
         versions, records = live, state.soft_delete_subject_records(subject)
-    _check_unused(call, versions)
+    _check_not_referenced(call, versions)
     if subject in state.configs:
         records += state.config_records(subject, None)
     if subject in state.modes:
         records += state.mode_records(subject, None)
-    return Outcome([version.version for version in versions], records)
+    return HandlerResult([version.version for version in versions], records)
 
 
-def delete_version(call: Call) -> Outcome:
-    subject, state = _named_subject(call), call.state
+def delete_version(call: Call) -> HandlerResult:
+    subject, state = _subject_to_delete(call), call.state
     is_permanent = call.flag("permanent")
     version = call.version(subject, deleted=is_permanent or call.version_number() != -1)
     check_writable(state, subject)
@@ -53,12 +53,12 @@ def delete_version(call: Call) -> Outcome:
             Code.VERSION_SOFT_DELETED,
             f"{what} was soft deleted. Set permanent=true to delete permanently.",
         )
-    _check_unused(call, [version])
+    _check_not_referenced(call, [version])
     build = state.hard_delete_records if is_permanent else state.soft_delete_records
-    return Outcome(version.version, build(version))
+    return HandlerResult(version.version, build(version))
 
 
-def _named_subject(call: Call) -> str:
+def _subject_to_delete(call: Call) -> str:
     """Return the subject to delete, after checking the right and the query.
 
     An alias is refused. It shows its target's versions and hides its own, so deleting either would
@@ -82,7 +82,7 @@ def _named_subject(call: Call) -> str:
     return subject
 
 
-def _check_unused(call: Call, versions: list[Version]) -> None:
+def _check_not_referenced(call: Call, versions: list[Version]) -> None:
     """Raise REFERENCE_EXISTS if another schema still refers to one of the versions.
 
     Records may still use a soft-deleted schema, so its references must outlast it.
@@ -96,7 +96,7 @@ def _check_unused(call: Call, versions: list[Version]) -> None:
             and (version.deleted or not referrer.deleted)
         ]
         if referrers:
-            visible_referrers = visible(call, Operation.DESCRIBE, referrers)[:5]
+            visible_referrers = permitted_versions(call, Operation.DESCRIBE, referrers)[:5]
             names = ", ".join(
                 f"version {referrer.version} of '{referrer.subject}'"
                 for referrer in visible_referrers

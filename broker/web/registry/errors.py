@@ -47,12 +47,12 @@ def subject_not_found(subject: str) -> RegistryError:
     return RegistryError(Code.SUBJECT_NOT_FOUND, f"Subject '{subject}' not found.")
 
 
-NO_VERDICT = (Undecided, MissingLibrary)
+INCONCLUSIVE_ERRORS = (Undecided, MissingLibrary)
 """The errors that mean that the broker could not check a schema, which may still be valid."""
 
 
 def invalid_schema(reason: object, hint: str = "") -> RegistryError:
-    if isinstance(reason, NO_VERDICT):
+    if isinstance(reason, INCONCLUSIVE_ERRORS):
         return RegistryError(Code.UNAVAILABLE, f"The schema was not checked; try again: {reason}")
     return RegistryError(Code.INVALID_SCHEMA, f"Invalid schema: {reason}{hint}")
 

@@ -7,7 +7,7 @@ import threading
 from collections import OrderedDict
 from typing import Final, Generic, NamedTuple, TypeVar
 
-from broker.web.registry.errors import NO_VERDICT
+from broker.web.registry.errors import INCONCLUSIVE_ERRORS
 from ottla.schemas import formats
 from ottla.schemas.formats import InvalidSchema, Schema
 from ottla.schemas.protobuf_repair import compact
@@ -21,7 +21,7 @@ PARSED_CHARACTERS_MIN: Final = 5_000
 DIGESTS_MAX: Final = 50_000
 
 
-class Source(NamedTuple):
+class SchemaSourceText(NamedTuple):
     """All that a parser needs. It does not depend on the state of the registry."""
 
     kind: str
@@ -31,19 +31,19 @@ class Source(NamedTuple):
     """Why the references are missing, or empty if they are complete."""
 
 
-class Identity(NamedTuple):
+class SchemaIdentity(NamedTuple):
     digest: bytes
     """A digest that is equal for all spellings of the same schema with its references."""
     is_canonical: bool
     """Whether this registry would store the text as it is."""
 
 
-def source_of(state: RegistryState, content: Content) -> Source:
+def source_of(state: RegistryState, content: Content) -> SchemaSourceText:
     try:
         texts = state.referenced_texts(content, formats.REFERENCES_MAX)
     except LookupError as error:
-        return Source(content.kind, content.text, (), str(error))
-    return Source(content.kind, content.text, tuple(texts.items()))
+        return SchemaSourceText(content.kind, content.text, (), str(error))
+    return SchemaSourceText(content.kind, content.text, tuple(texts.items()))
 
 
 def _digest(text: str) -> bytes:
@@ -54,10 +54,10 @@ class Parser:
     """Parses schemas, and caches the results. Threads may share a parser."""
 
     def __init__(self) -> None:
-        self._parsed: _Recent[Schema] = _Recent(PARSED_CHARACTERS_MAX)
-        self._digests: _Recent[Identity] = _Recent(DIGESTS_MAX)
+        self._parsed: _LruCache[Schema] = _LruCache(PARSED_CHARACTERS_MAX)
+        self._digests: _LruCache[SchemaIdentity] = _LruCache(DIGESTS_MAX)
 
-    def parse(self, source: Source) -> Schema:
+    def parse(self, source: SchemaSourceText) -> Schema:
         """Return the parsed schema. Raises InvalidSchema."""
         if source.fault:
             raise InvalidSchema(source.fault)
@@ -67,11 +67,11 @@ class Parser:
             self._parsed.put(source, schema, max(size, PARSED_CHARACTERS_MIN))
         return schema
 
-    def identity(self, source: Source) -> Identity:
+    def identity(self, source: SchemaSourceText) -> SchemaIdentity:
         """Return the identity of a schema. A text that no parser accepts is identified by the text
         itself.
 
-        Raises one of the errors in `NO_VERDICT`.
+        Raises one of the errors in `INCONCLUSIVE_ERRORS`.
         """
         if (found := self._digests.get(source)) is None:
             references = sorted(source.references)
@@ -79,18 +79,18 @@ class Parser:
                 schema = self.parse(source)
                 text, is_canonical = schema.identity(), schema.text() == source.text
                 references = [] if source.kind == "AVRO" else references
-            except NO_VERDICT:
+            except INCONCLUSIVE_ERRORS:
                 raise
             except InvalidSchema:
                 text = compact(source.text) if source.kind == "PROTOBUF" else source.text.strip()
                 is_canonical = False
-            found = Identity(_digest(repr((text, references))), is_canonical)
+            found = SchemaIdentity(_digest(repr((text, references))), is_canonical)
             # The key keeps the text alive after a permanent deletion.
             self._digests.put(source, found, 1 + len(source.text) // 2_000)
         return found
 
 
-class _Recent(Generic[T]):
+class _LruCache(Generic[T]):
     """Drops the least recently used values while the sum of the sizes exceeds a limit."""
 
     def __init__(self, size_max: int) -> None:

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from typing import Any
 from urllib.parse import unquote
 
-from broker.http.site.look_ups import fields_of
-from broker.web.registry.call import Call, Outcome, whole_number
+from broker.http.site.look_ups import response_fields
+from broker.web.registry.call import Call, HandlerResult, whole_number
 from broker.web.registry.contracts import properties_of, rules_of
 from broker.web.registry.errors import Code, RegistryError, invalid_schema, unsupported
 from broker.web.registry.parsing import source_of
@@ -17,11 +17,11 @@ from ottla.schemas.formats import KINDS, InvalidSchema
 from ottla.schemas.state import DEFAULT_CONTEXT, Content, Reference, Version, context_of
 
 
-def described(call: Call, version: Version, *, by_id: bool = False) -> dict[str, Any]:
+def describe_version(call: Call, version: Version, *, by_id: bool = False) -> dict[str, Any]:
     """Return the fields of a version for a response. Its text has the `format` that the query
     names.
     """
-    fields = fields_of(version, by_id=by_id)
+    fields = response_fields(version, by_id=by_id)
     wanted = version.content.kind, call.text("format").lower()
     call.refuse("findTags")
     if wanted[1] not in ("", "default", "resolved", "serialized"):
@@ -30,9 +30,9 @@ def described(call: Call, version: Version, *, by_id: bool = False) -> dict[str,
     if is_resolved or wanted == ("PROTOBUF", "serialized"):
         source = source_of(call.state, version.content)
         if is_resolved:
-            require_references(call, version.content)
+            require_read_on_references(call, version.content)
         try:
-            with call.slowly():
+            with call.unlocked():
                 schema = call.parser.parse(source)
                 fields["schema"] = schema.resolved() if is_resolved else schema.serialized()
         except InvalidSchema as error:
@@ -40,45 +40,45 @@ def described(call: Call, version: Version, *, by_id: bool = False) -> dict[str,
     return fields
 
 
-def list_types(call: Call) -> Outcome:
-    return Outcome(KINDS)
+def list_types(call: Call) -> HandlerResult:
+    return HandlerResult(KINDS)
 
 
-def list_contexts(call: Call) -> Outcome:
+def list_contexts(call: Call) -> HandlerResult:
     subjects = call.rights.permitted(Operation.DESCRIBE, [*call.state.subjects])
     names = sorted({DEFAULT_CONTEXT, *map(context_of, subjects)})
-    return Outcome(
+    return HandlerResult(
         call.page([name for name in names if name.startswith(call.text("contextPrefix"))])
     )
 
 
-def list_subjects(call: Call) -> Outcome:
+def list_subjects(call: Call) -> HandlerResult:
     only_deleted, with_deleted = _deleted_only(call), call.flag("deleted")
     names = []
-    for name in _with_prefix(call, call.state.subjects):
+    for name in _filter_by_prefix(call, call.state.subjects):
         is_deleted = all(version.deleted for version in call.state.subjects[name].values())
         if is_deleted if only_deleted else with_deleted or not is_deleted:
             names.append(name)
-    return Outcome(call.page(call.rights.permitted(Operation.DESCRIBE, names)))
+    return HandlerResult(call.page(call.rights.permitted(Operation.DESCRIBE, names)))
 
 
-def list_versions(call: Call) -> Outcome:
+def list_versions(call: Call) -> HandlerResult:
     subject, only_deleted = call.subject(Operation.DESCRIBE), _deleted_only(call)
     versions = call.versions(subject, deleted=only_deleted or call.flag("deleted"))
     sign = -1 if call.flag("deletedAsNegative") else 1
     listed = call.page([version for version in versions if version.deleted or not only_deleted])
-    return Outcome(
+    return HandlerResult(
         [sign * version.version if version.deleted else version.version for version in listed]
     )
 
 
-def list_schemas(call: Call) -> Outcome:
+def list_schemas(call: Call) -> HandlerResult:
     """List the schemas. With `aliases` in the query, the prefix also finds a subject by its
     aliases.
     """
     call.refuse("resourceType", "associationType", "lifecycle")
     aliases = _aliases(call) if call.flag("aliases") else {}
-    subjects = sorted({*_with_prefix(call, call.state.subjects), *aliases})
+    subjects = sorted({*_filter_by_prefix(call, call.state.subjects), *aliases})
     found = []
     for subject in call.rights.permitted(Operation.READ, subjects):
         versions = call.state.versions(subject, deleted=call.flag("deleted"))
@@ -89,11 +89,11 @@ def list_schemas(call: Call) -> Outcome:
             for version in found
             if any(rule.get("type") == rule_type for _, rule in rules_of(version.content.rule_set))
         ]
-    listed = [described(call, version) for version in call.page(found)]
+    listed = [describe_version(call, version) for version in call.page(found)]
     for fields in listed:
         if fields["subject"] in aliases:
             fields["aliases"] = aliases[fields["subject"]]
-    return Outcome(listed)
+    return HandlerResult(listed)
 
 
 def _aliases(call: Call) -> dict[str, list[str]]:
@@ -101,21 +101,23 @@ def _aliases(call: Call) -> dict[str, list[str]]:
     state = call.state
     targets = {name: to for name in state.configs if name and (to := state.alias_target(name))}
     found: dict[str, list[str]] = {}
-    for name in call.rights.permitted(Operation.DESCRIBE, _with_prefix(call, targets)):
+    for name in call.rights.permitted(Operation.DESCRIBE, _filter_by_prefix(call, targets)):
         found.setdefault(targets[name], []).append(name)
     return found
 
 
-def get_version(call: Call) -> Outcome:
+def get_version(call: Call) -> HandlerResult:
     subject = call.subject(Operation.READ)
-    return Outcome(described(call, call.version(subject, deleted=call.flag("deleted"))))
+    return HandlerResult(
+        describe_version(call, call.version(subject, deleted=call.flag("deleted")))
+    )
 
 
-def get_version_text(call: Call) -> Outcome:
-    return _only_text(get_version(call))
+def get_version_text(call: Call) -> HandlerResult:
+    return _schema_text_only(get_version(call))
 
 
-def get_by_metadata(call: Call) -> Outcome:
+def get_by_metadata(call: Call) -> HandlerResult:
     """Return the latest version that has all the given properties."""
     subject = call.subject(Operation.READ)
     keys, values = call.query.get("key", []), call.query.get("value", [])
@@ -128,44 +130,52 @@ def get_by_metadata(call: Call) -> Outcome:
         if all(
             properties.get(k) == v or properties.get(unquote(k)) == unquote(v) for k, v in wanted
         ):
-            return Outcome(described(call, version))
+            return HandlerResult(describe_version(call, version))
     raise RegistryError(Code.SCHEMA_NOT_FOUND, "Schema not found")
 
 
-def list_referrers(call: Call) -> Outcome:
+def list_referrers(call: Call) -> HandlerResult:
     version = call.version(call.subject(Operation.READ), deleted=True)
     referrers = call.state.referrers(version.subject, version.version)
     listed = (referrer for referrer in referrers if call.flag("deleted") or not referrer.deleted)
-    seen = visible(call, Operation.DESCRIBE, listed)
-    return Outcome(call.page(sorted({referrer.id for referrer in seen})))
+    seen = permitted_versions(call, Operation.DESCRIBE, listed)
+    return HandlerResult(call.page(sorted({referrer.id for referrer in seen})))
 
 
-def get_schema(call: Call) -> Outcome:
-    fields = described(call, _holders(call)[0], by_id=True)
+def get_schema(call: Call) -> HandlerResult:
+    fields = describe_version(call, _versions_with_id(call)[0], by_id=True)
     if call.flag("fetchMaxId"):
         fields["maxId"] = call.state.last_id
-    return Outcome(fields)
+    return HandlerResult(fields)
 
 
-def get_schema_text(call: Call) -> Outcome:
-    return _only_text(get_schema(call))
+def get_schema_text(call: Call) -> HandlerResult:
+    return _schema_text_only(get_schema(call))
 
 
-def list_subjects_of_id(call: Call) -> Outcome:
-    return Outcome(call.page(sorted({version.subject for version in _listed_holders(call)})))
+def list_subjects_of_id(call: Call) -> HandlerResult:
+    return HandlerResult(
+        call.page(sorted({version.subject for version in _listed_versions_with_id(call)}))
+    )
 
 
-def list_versions_of_id(call: Call) -> Outcome:
-    pairs = sorted((version.subject, version.version) for version in _listed_holders(call))
-    return Outcome(call.page([{"subject": name, "version": number} for name, number in pairs]))
+def list_versions_of_id(call: Call) -> HandlerResult:
+    pairs = sorted((version.subject, version.version) for version in _listed_versions_with_id(call))
+    return HandlerResult(
+        call.page([{"subject": name, "version": number} for name, number in pairs])
+    )
 
 
-def list_ids_of_guid(call: Call) -> Outcome:
-    pairs = sorted({(context_of(version.subject), version.id) for version in _holders(call)})
-    return Outcome([{"context": context, "id": number} for context, number in pairs])
+def list_ids_of_guid(call: Call) -> HandlerResult:
+    pairs = sorted(
+        {(context_of(version.subject), version.id) for version in _versions_with_id(call)}
+    )
+    return HandlerResult([{"context": context, "id": number} for context, number in pairs])
 
 
-def visible(call: Call, operation: Operation, versions: Iterable[Version]) -> list[Version]:
+def permitted_versions(
+    call: Call, operation: Operation, versions: Iterable[Version]
+) -> list[Version]:
     """Return the versions on whose subjects the user has the right `operation`."""
     versions = [*versions]
     subjects = {*call.rights.permitted(operation, [*{version.subject for version in versions}])}
@@ -188,7 +198,7 @@ def may_read_references(call: Call, contents: list[Content]) -> bool:
     return len(call.rights.permitted(Operation.READ, subjects)) == len(subjects)
 
 
-def require_references(call: Call, content: Content) -> None:
+def require_read_on_references(call: Call, content: Content) -> None:
     if content.references and not may_read_references(call, [content]):
         raise RegistryError(
             Code.FORBIDDEN,
@@ -196,7 +206,7 @@ def require_references(call: Call, content: Content) -> None:
         )
 
 
-def _holders(call: Call) -> list[Version]:
+def _versions_with_id(call: Call) -> list[Version]:
     """Return the versions that the user may read, and that have the id or GUID in the path."""
     name = call.path.get("guid") or call.path["id"]
     if "guid" in call.path:
@@ -207,7 +217,7 @@ def _holders(call: Call) -> list[Version]:
         versions = [] if number is None else call.state.with_id(number, context)
     if not versions:
         raise RegistryError(Code.SCHEMA_NOT_FOUND, f"Schema {name} not found")
-    if readable := visible(call, Operation.READ, versions):
+    if readable := permitted_versions(call, Operation.READ, versions):
         return readable
     try:
         call.rights.require(Operation.READ, versions[0].subject)  # for the audit log
@@ -217,11 +227,15 @@ def _holders(call: Call) -> list[Version]:
     return versions[:1]
 
 
-def _listed_holders(call: Call) -> list[Version]:
-    return [version for version in _holders(call) if call.flag("deleted") or not version.deleted]
+def _listed_versions_with_id(call: Call) -> list[Version]:
+    return [
+        version
+        for version in _versions_with_id(call)
+        if call.flag("deleted") or not version.deleted
+    ]
 
 
-def _with_prefix(call: Call, names: Iterable[str]) -> list[str]:
+def _filter_by_prefix(call: Call, names: Iterable[str]) -> list[str]:
     """Return the names that have the query's `subjectPrefix`, sorted.
 
     `:*:` matches any context. Without a prefix, the names of all contexts are returned.
@@ -240,5 +254,5 @@ def _deleted_only(call: Call) -> bool:
     return call.flag("deletedOnly") or call.flag("deleted_only")  # confluent-kafka-python's name
 
 
-def _only_text(outcome: Outcome) -> Outcome:
-    return Outcome(outcome.response["schema"].encode(errors="backslashreplace"))
+def _schema_text_only(outcome: HandlerResult) -> HandlerResult:
+    return HandlerResult(outcome.response["schema"].encode(errors="backslashreplace"))

@@ -9,14 +9,20 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from broker.web.registry import contracts
-from broker.web.registry.call import Call, Outcome
+from broker.web.registry.call import Call, HandlerResult
 from broker.web.registry.contracts import properties_of
-from broker.web.registry.errors import NO_VERDICT, Code, RegistryError, invalid_schema, unsupported
-from broker.web.registry.parsing import Source, source_of
+from broker.web.registry.errors import (
+    INCONCLUSIVE_ERRORS,
+    Code,
+    RegistryError,
+    invalid_schema,
+    unsupported,
+)
+from broker.web.registry.parsing import SchemaSourceText, source_of
 from broker.web.registry.reading import (
-    described,
+    describe_version,
     may_read_references,
-    require_references,
+    require_read_on_references,
 )
 from broker.web.registry.settings import check_writable, config_of, mode_of
 from ottla.core.security.acls import Operation
@@ -40,7 +46,7 @@ IMPORTED_ID_MAX: Final = 2_100_000_000
 so an import must leave some free.
 """
 
-_UNLESS_STRICT: Final = ' (the config "validateNewSchemas": false accepts this)'
+_RELAX_VALIDATION_HINT: Final = ' (the config "validateNewSchemas": false accepts this)'
 _Number = Annotated[int, msgspec.Meta(le=ID_MAX)]
 
 
@@ -65,17 +71,17 @@ class _Body(msgspec.Struct, rename="camel"):
     version: _Number | None = None
 
 
-_FIELDS: Final = {
+_FIELD_NAMES_BY_LOWERCASE: Final = {
     field.encode_name.lower(): field.encode_name for field in msgspec.structs.fields(_Body)
 }
 
 
 @dataclass(frozen=True, slots=True)
-class _Offer:
+class _SubmittedSchema:
     """The schema of a request. `content` has the text that the registry would store."""
 
     content: Content
-    source: Source
+    source: SchemaSourceText
     """The parser's input, with the text as it was sent."""
     parsed: Schema | RegistryError
     """The parsed schema, or the parser's error. A text that no parser accepts can still be found,
@@ -90,19 +96,19 @@ class _Offer:
         return self.parsed
 
 
-def register(call: Call) -> Outcome:
-    subject, state, body = call.subject(Operation.WRITE), call.state, _body(call)
+def register(call: Call) -> HandlerResult:
+    subject, state, body = call.subject(Operation.WRITE), call.state, _decode_body(call)
     if call.flag("force"):
         raise unsupported("the parameter 'force'", "set the subject's compatibility to NONE")
     if (is_context(subject) or is_context(subject + ":")) and subject not in state.subjects:
         raise RegistryError(Code.INVALID_SUBJECT, f"'{subject}' is a context; use :.CONTEXT:NAME.")
-    offer = _offer(call, subject, body)
+    offer = _parse_submitted_schema(call, subject, body)
     schema_id, number = max(body.id or 0, 0), max(body.version or 0, 0)
     earlier = state.versions(subject)
     candidates = earlier[-1:] if body.version == -1 and not schema_id else earlier
     candidates = [v for v in candidates if schema_id in (0, v.id) and number in (0, v.version)]
-    if known := _find(call, offer, candidates):
-        return Outcome(described(call, known))
+    if known := _find_matching_version(call, offer, candidates):
+        return HandlerResult(describe_version(call, known))
     offer.schema()
     check_writable(state, subject)
     if mode_of(state, subject) == "IMPORT":
@@ -117,7 +123,7 @@ def register(call: Call) -> Outcome:
             raise invalid_schema(f"the next version is {state.next_version(subject)}, not {number}")
         offer = _as_next_version(call, subject, offer)
         content = offer.content
-        _check_new(call, offer)
+        _validate_new_schema(call, offer)
         if reasons := _incompatibilities(call, subject, offer, earlier):
             raise RegistryError(
                 Code.INCOMPATIBLE,
@@ -134,22 +140,24 @@ def register(call: Call) -> Outcome:
         raise RegistryError(Code.NOT_PERMITTED, message)
     guid = state.guid_for(content)
     version = Version(subject, number, schema_id, guid, content, timestamp_ms=call.timestamp_ms)
-    return Outcome(described(call, version), state.version_records(version))
+    return HandlerResult(describe_version(call, version), state.version_records(version))
 
 
-def look_up(call: Call) -> Outcome:
-    subject, body = call.subject(Operation.READ), _body(call)
+def look_up(call: Call) -> HandlerResult:
+    subject, body = call.subject(Operation.READ), _decode_body(call)
     versions = call.versions(subject, deleted=call.flag("deleted"))
     versions.sort(key=lambda version: not version.deleted)
     body.metadata, body.rule_set = body.metadata or None, body.rule_set or None
-    offer = _offer(call, subject, body)
-    if known := _find(call, offer, versions) or _find(call, offer, versions, any_references=True):
-        return Outcome(described(call, known))
+    offer = _parse_submitted_schema(call, subject, body)
+    if known := _find_matching_version(call, offer, versions) or _find_matching_version(
+        call, offer, versions, any_references=True
+    ):
+        return HandlerResult(describe_version(call, known))
     offer.schema()
     raise RegistryError(Code.SCHEMA_NOT_FOUND, "Schema not found")
 
 
-def check_compatibility(call: Call) -> Outcome:
+def check_compatibility(call: Call) -> HandlerResult:
     """Check whether a schema is compatible with the version in the path.
 
     Without a version in the path, check it against the versions that a registration would use. A
@@ -159,18 +167,18 @@ def check_compatibility(call: Call) -> Outcome:
     earlier = call.state.versions(subject)
     if "version" in call.path and (earlier or call.version_number() != -1):
         earlier = [call.version(subject)]
-    offer = _offer(call, subject, _body(call))
-    known = _find(call, offer, earlier)
+    offer = _parse_submitted_schema(call, subject, _decode_body(call))
+    known = _find_matching_version(call, offer, earlier)
     offer = _as_next_version(call, subject, offer)
     if known is None:
-        _check_new(call, offer)
+        _validate_new_schema(call, offer)
     is_only_text = known is not None and isinstance(offer.parsed, Exception)
     reasons = [] if is_only_text else _incompatibilities(call, subject, offer, earlier)
     details = {"messages": reasons} if call.flag("verbose") else {}
-    return Outcome({"is_compatible": not reasons, **details})
+    return HandlerResult({"is_compatible": not reasons, **details})
 
 
-def _body(call: Call) -> _Body:
+def _decode_body(call: Call) -> _Body:
     """Decode the body, and refuse unsupported and misspelled fields.
 
     Other unknown fields are ignored, since programs send back the responses of any registry.
@@ -179,12 +187,14 @@ def _body(call: Call) -> _Body:
     for name in (name for name, value in sent.items() if value):
         if name in ("schemaTagsToAdd", "schemaTagsToRemove", "propagateSchemaTags"):
             raise unsupported(f"'{name}'", "write the tags into the schema or its metadata")
-        if (meant := _FIELDS.get(name.lower().replace("_", ""), name)) not in sent:
+        if (
+            meant := _FIELD_NAMES_BY_LOWERCASE.get(name.lower().replace("_", ""), name)
+        ) not in sent:
             raise unsupported(f"the field '{name[:100]}'", f"write '{meant}'")
     return body
 
 
-def _offer(call: Call, subject: str, body: _Body) -> _Offer:
+def _parse_submitted_schema(call: Call, subject: str, body: _Body) -> _SubmittedSchema:
     state = call.state
     if (
         not body.schema
@@ -199,17 +209,19 @@ def _offer(call: Call, subject: str, body: _Body) -> _Offer:
         )
     else:
         kind = (body.schema_type or "AVRO").upper()
-        content = Content(kind, body.schema, _references(call, subject, body.references or []))
+        content = Content(
+            kind, body.schema, _resolve_references(call, subject, body.references or [])
+        )
     config = config_of(state, subject)
     normalize = call.flag("normalize") or config.get("normalize") is True
     source = source_of(state, content)
-    require_references(call, content)
+    require_read_on_references(call, content)
     parsed: Schema | RegistryError
     try:
-        with call.slowly():
+        with call.unlocked():
             parsed = call.parser.parse(source)
             text = parsed.text(normalize)
-    except NO_VERDICT as error:
+    except INCONCLUSIVE_ERRORS as error:
         raise invalid_schema(error) from None
     except InvalidSchema as error:
         hint = "" if body.schema_type or not body.schema else " (without schemaType, it is AVRO)"
@@ -221,15 +233,17 @@ def _offer(call: Call, subject: str, body: _Body) -> _Offer:
         metadata=content.metadata if body.metadata is None else body.metadata,
         rule_set=content.rule_set if body.rule_set is None else body.rule_set,
     )
-    return _Offer(content, source, parsed, normalize, config)
+    return _SubmittedSchema(content, source, parsed, normalize, config)
 
 
-def _as_next_version(call: Call, subject: str, offer: _Offer) -> _Offer:
+def _as_next_version(call: Call, subject: str, offer: _SubmittedSchema) -> _SubmittedSchema:
     latest, number = call.state.version(subject, -1), call.state.next_version(subject)
-    return replace(offer, content=contracts.completed(offer.content, latest, offer.config, number))
+    return replace(
+        offer, content=contracts.complete_contract(offer.content, latest, offer.config, number)
+    )
 
 
-def _references(call: Call, parent: str, given: list[_Reference]) -> tuple[Reference, ...]:
+def _resolve_references(call: Call, parent: str, given: list[_Reference]) -> tuple[Reference, ...]:
     """Resolve the contexts, aliases and version -1 in references, so that the schema
     never changes.
     """
@@ -253,8 +267,8 @@ def _references(call: Call, parent: str, given: list[_Reference]) -> tuple[Refer
     return tuple(found.values())
 
 
-def _find(
-    call: Call, offer: _Offer, versions: list[Version], *, any_references: bool = False
+def _find_matching_version(
+    call: Call, offer: _SubmittedSchema, versions: list[Version], *, any_references: bool = False
 ) -> Version | None:
     """Return the last version that has the offered text, or else that resolves to the same schema.
 
@@ -272,7 +286,7 @@ def _find(
             if has_same_references or any_references or (is_avro and not new.references):
                 candidates.append((version, source_of(call.state, version.content)))
     try:
-        with call.slowly():
+        with call.unlocked():
             for version, source in candidates:
                 stored = call.parser.identity(source)
                 is_foreign = version.timestamp_ms is None or not stored.is_canonical
@@ -280,12 +294,12 @@ def _find(
                     is_avro or offer.normalize or is_foreign or source.text == new.text
                 ) and stored.digest == call.parser.identity(offer.source).digest:
                     return version
-    except NO_VERDICT as error:
+    except INCONCLUSIVE_ERRORS as error:
         raise invalid_schema(error) from None
     return None
 
 
-def _check_new(call: Call, offer: _Offer) -> None:
+def _validate_new_schema(call: Call, offer: _SubmittedSchema) -> None:
     """Validate a schema that is new. Stored and imported schemas skip these checks."""
     schema, is_strict = offer.schema(), offer.config.get("validateNewSchemas") is not False
     texts = dict(source_of(call.state, offer.content).references)
@@ -300,16 +314,16 @@ def _check_new(call: Call, offer: _Offer) -> None:
             raise invalid_schema(
                 f"the reference '{reference.name}' has no effect, because an earlier reference "
                 "uses another schema under that name; refer to the same version in both",
-                _UNLESS_STRICT,
+                _RELAX_VALIDATION_HINT,
             )
     if offer.config.get("validateRules") is True:
         contracts.check_rules(offer.content.rule_set)
     hint = ""
     try:
-        with call.slowly():
+        with call.unlocked():
             schema.check(defaults=False)
             if is_strict:
-                hint = _UNLESS_STRICT
+                hint = _RELAX_VALIDATION_HINT
                 schema.check()
                 if schema.kind != "PROTOBUF":
                     refuse_repeated_keys(offer.source.text)
@@ -317,7 +331,9 @@ def _check_new(call: Call, offer: _Offer) -> None:
         raise invalid_schema(error, hint) from None
 
 
-def _check_import(call: Call, subject: str, offer: _Offer, schema_id: int, number: int) -> Content:
+def _check_import(
+    call: Call, subject: str, offer: _SubmittedSchema, schema_id: int, number: int
+) -> Content:
     """Check an import, and return the content to store. An id or a version never changes its
     meaning.
     """
@@ -344,7 +360,7 @@ def _check_import(call: Call, subject: str, offer: _Offer, schema_id: int, numbe
     if not versions_with_id or context_of(versions_with_id[0].subject) != context:
         given = offer.content
         return replace(given, metadata=given.metadata or None, rule_set=given.rule_set or None)
-    if _find(call, offer, versions_with_id[:1]) is None:
+    if _find_matching_version(call, offer, versions_with_id[:1]) is None:
         raise RegistryError(
             Code.NOT_PERMITTED,
             f"Overwrite new schema with id {schema_id} is not permitted: it names another schema.",
@@ -353,7 +369,7 @@ def _check_import(call: Call, subject: str, offer: _Offer, schema_id: int, numbe
 
 
 def _incompatibilities(
-    call: Call, subject: str, offer: _Offer, earlier: list[Version]
+    call: Call, subject: str, offer: _SubmittedSchema, earlier: list[Version]
 ) -> list[str]:
     """Return why the subject's compatibility level refuses the schema, latest version first."""
     config, schema = offer.config, offer.schema()
@@ -371,7 +387,7 @@ def _incompatibilities(
     sources = [source_of(call.state, version.content) for version in compared]
     reasons: list[str] = []
     compare = partial(_compare, lenient=str(config.get("compatibilityPolicy")).upper() == "LENIENT")
-    with call.slowly():
+    with call.unlocked():
         if config.get("validateFields") is True:
             reasons += contracts.reserved_field_faults(schema, offer.content, latest)
         for version, source in zip(compared, sources, strict=True):
@@ -383,7 +399,7 @@ def _incompatibilities(
                 if direction != "BACKWARD":
                     found = compare(old, schema)
                     reasons += (x.describe(name, forward=True) for x in found)
-            except NO_VERDICT as error:
+            except INCONCLUSIVE_ERRORS as error:
                 if reasons:  # they are enough for a verdict
                     break
                 raise invalid_schema(error) from None

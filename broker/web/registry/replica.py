@@ -17,7 +17,7 @@ Position = tuple[bytes, int]
 """The id of a log, and the offset of its next record."""
 
 
-class Replica:
+class RegistryReplica:
     """The web process's copy of the registry's state.
 
     A thread reads `state` only while it holds `lock`, and makes no call to the node meanwhile.
@@ -27,11 +27,11 @@ class Replica:
         self.lock = threading.Lock()
         self.state = RegistryState()
         self.position: Position = (b"", 0)
-        self._filling, self._filled = self.state, self.position
+        self._loading_state, self._loading_position = self.state, self.position
         """The state that is being loaded, and its position. The state of another log replaces
         `state` only when that log is read to its end.
         """
-        self._loading = threading.Lock()
+        self._load_lock = threading.Lock()
 
     @contextlib.contextmanager
     def unlocked(self) -> Iterator[None]:
@@ -51,9 +51,9 @@ class Replica:
         end = node.request.schemas_end
         # Requests that arrive together would each receive the whole log.
         is_new_log = end is not None and end[0] != self.position[0]
-        with self._loading if is_new_log else contextlib.nullcontext():
+        with self._load_lock if is_new_log else contextlib.nullcontext():
             while True:
-                requested = self._filled
+                requested = self._loading_position
                 if self._replay(requested, node.call(ReadSchemas(*requested))):
                     return
 
@@ -73,7 +73,7 @@ class Replica:
         Returns whether the state is at least as new as the log was during the call.
         """
         with self.lock:
-            state, (log_id, next_offset) = self._filling, self._filled
+            state, (log_id, next_offset) = self._loading_state, self._loading_position
             if log_id != result.log_id:
                 if log_id != requested[0]:
                     return False  # another thread has found another log; either may be newer
@@ -85,8 +85,8 @@ class Replica:
                     fault = state.replay(offset, key, value)
                     if fault and state.skipped_count <= SKIPPED_KEPT_MAX:
                         logger.warning("skipped the schema record at offset %d: %s", offset, fault)
-            self._filling = state
-            self._filled = (result.log_id, max(next_offset, result.next_offset))
+            self._loading_state = state
+            self._loading_position = (result.log_id, max(next_offset, result.next_offset))
             if state is self.state or not result.has_more:
-                self.state, self.position = state, self._filled
+                self.state, self.position = state, self._loading_position
         return not result.has_more

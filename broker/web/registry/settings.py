@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
-from broker.web.registry.call import Call, Outcome
+from broker.web.registry.call import Call, HandlerResult
 from broker.web.registry.errors import Code, RegistryError, subject_not_found, unsupported
 from ottla.core.security.acls import Operation
 from ottla.schemas.state import (
@@ -19,7 +19,7 @@ from ottla.schemas.state import (
     scopes_of,
 )
 
-LEVELS: Final = (
+COMPATIBILITY_LEVELS: Final = (
     "NONE",
     *(
         f"{direction}{end}"
@@ -28,9 +28,9 @@ LEVELS: Final = (
     ),
 )
 MODES: Final = ("READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT")
-POLICIES: Final = ("STRICT", "LENIENT")
+COMPATIBILITY_POLICIES: Final = ("STRICT", "LENIENT")
 _DEFAULTS: Final = {"compatibilityLevel": "BACKWARD"}
-_INHERITED: Final = "levelIsInherited"
+_INHERITED_LEVEL_KEY: Final = "levelIsInherited"
 """The field that marks a config's level as a copy of the registry's. Karapace fails on a config
 without a level, so such a config gets a copy.
 """
@@ -68,7 +68,7 @@ def config_of(state: RegistryState, subject: str | None) -> dict[str, Any]:
 
 def _own_config(state: RegistryState, subject: str | None) -> dict[str, Any]:
     config = dict(state.configs.get(subject, {}))
-    if config.pop(_INHERITED, False):
+    if config.pop(_INHERITED_LEVEL_KEY, False):
         config.pop("compatibilityLevel", None)
     return config
 
@@ -94,10 +94,10 @@ def check_writable(state: RegistryState, subject: str | None) -> None:
         )
 
 
-def get_config(call: Call) -> Outcome:
-    subject = _readable(call)
+def get_config(call: Call) -> HandlerResult:
+    subject = _scope_for_read(call)
     if subject is None or subject in call.state.configs or call.flag("defaultToGlobal"):
-        return Outcome(config_of(call.state, subject))
+        return HandlerResult(config_of(call.state, subject))
     raise RegistryError(
         Code.NO_SUBJECT_CONFIG,
         f"Subject '{subject}' does not have subject-level compatibility configured; "
@@ -105,11 +105,11 @@ def get_config(call: Call) -> Outcome:
     )
 
 
-def put_config(call: Call) -> Outcome:
+def put_config(call: Call) -> HandlerResult:
     """Change a config. A field that is left out keeps its value. A null removes any field but the
     level.
     """
-    subject = _changeable(call)
+    subject = _scope_for_change(call)
     given = msgspec.to_builtins(call.body(_Config))
     sent = call.body(dict[str, Any])
     nulls = {name for name, value in sent.items() if value is None}
@@ -118,14 +118,18 @@ def put_config(call: Call) -> Outcome:
     removed = nulls - {"compatibility", "compatibilityLevel"}
     level = given.pop("compatibility", given.pop("compatibilityLevel", None))
     if (level is None and not given and not removed) or (
-        level is not None and level.upper() not in LEVELS
+        level is not None and level.upper() not in COMPATIBILITY_LEVELS
     ):
         raise RegistryError(
             Code.INVALID_LEVEL,
-            f"Invalid compatibility level. Set 'compatibility' to one of {', '.join(LEVELS)}.",
+            f"Invalid compatibility level. Set 'compatibility' to one of {', '.join(COMPATIBILITY_LEVELS)}.",
         )
-    if (policy := given.get("compatibilityPolicy")) is not None and policy.upper() not in POLICIES:
-        raise unsupported(f"the policy '{policy[:50]}'", f"use {' or '.join(POLICIES)}")
+    if (
+        policy := given.get("compatibilityPolicy")
+    ) is not None and policy.upper() not in COMPATIBILITY_POLICIES:
+        raise unsupported(
+            f"the policy '{policy[:50]}'", f"use {' or '.join(COMPATIBILITY_POLICIES)}"
+        )
     if given.get("alias"):
         _check_alias(call, subject, given["alias"])
     check_writable(call.state, subject)
@@ -135,10 +139,10 @@ def put_config(call: Call) -> Outcome:
         config["compatibilityLevel"] = given["compatibility"] = level.upper()
     elif "compatibilityLevel" not in config:
         inherited = config_of(call.state, subject)["compatibilityLevel"]
-        config |= {"compatibilityLevel": inherited, _INHERITED: True}
+        config |= {"compatibilityLevel": inherited, _INHERITED_LEVEL_KEY: True}
     if config == call.state.configs.get(subject):
-        return Outcome(given)
-    return Outcome(given, call.state.config_records(subject, config))
+        return HandlerResult(given)
+    return HandlerResult(given, call.state.config_records(subject, config))
 
 
 def _check_alias(call: Call, subject: str | None, alias: str) -> None:
@@ -169,20 +173,20 @@ def _check_alias(call: Call, subject: str | None, alias: str) -> None:
             )
 
 
-def delete_config(call: Call) -> Outcome:
-    subject, state = _changeable(call), call.state
+def delete_config(call: Call) -> HandlerResult:
+    subject, state = _scope_for_change(call), call.state
     check_writable(state, subject)
     if subject in state.configs:
-        return Outcome(config_of(state, subject), state.config_records(subject, None))
+        return HandlerResult(config_of(state, subject), state.config_records(subject, None))
     if subject is not None:
         raise subject_not_found(subject)
-    return Outcome(_DEFAULTS)
+    return HandlerResult(_DEFAULTS)
 
 
-def get_mode(call: Call) -> Outcome:
-    subject = _readable(call)
+def get_mode(call: Call) -> HandlerResult:
+    subject = _scope_for_read(call)
     if subject is None or subject in call.state.modes or call.flag("defaultToGlobal"):
-        return Outcome({"mode": mode_of(call.state, subject)})
+        return HandlerResult({"mode": mode_of(call.state, subject)})
     raise RegistryError(
         Code.NO_SUBJECT_MODE,
         f"Subject '{subject}' does not have subject-level mode configured; "
@@ -190,8 +194,8 @@ def get_mode(call: Call) -> Outcome:
     )
 
 
-def put_mode(call: Call) -> Outcome:
-    subject, state = _changeable(call), call.state
+def put_mode(call: Call) -> HandlerResult:
+    subject, state = _scope_for_change(call), call.state
     mode = (call.body(_Mode).mode or "").upper()
     if mode not in MODES:
         raise RegistryError(Code.INVALID_MODE, f"Invalid mode. Use one of {', '.join(MODES)}.")
@@ -205,12 +209,12 @@ def put_mode(call: Call) -> Outcome:
                 "Cannot import since found existing subjects; add ?force=true to import anyway.",
             )
     is_set = state.modes.get(subject) == mode
-    return Outcome({"mode": mode}, () if is_set else state.mode_records(subject, mode))
+    return HandlerResult({"mode": mode}, () if is_set else state.mode_records(subject, mode))
 
 
-def delete_mode(call: Call) -> Outcome:
+def delete_mode(call: Call) -> HandlerResult:
     """Delete a mode. With `recursive`, the subjects of a context lose their modes too."""
-    subject, state = _changeable(call), call.state
+    subject, state = _scope_for_change(call), call.state
     names = [subject] if subject in state.modes else []
     mode = state.modes.get(subject) or mode_of(state, subject)
     if call.flag("recursive") and (subject is None or is_context(subject)):
@@ -221,7 +225,7 @@ def delete_mode(call: Call) -> Outcome:
     for name in names:
         call.rights.require(Operation.ALTER_CONFIGS, name)
     records = [record for name in names for record in state.mode_records(name, None)]
-    return Outcome({"mode": mode}, records)
+    return HandlerResult({"mode": mode}, records)
 
 
 def _scope(call: Call) -> str | None:
@@ -234,14 +238,14 @@ def _scope(call: Call) -> str | None:
     return f"{name}:" if not is_known and is_context(f"{name}:") else name
 
 
-def _readable(call: Call) -> str | None:
+def _scope_for_read(call: Call) -> str | None:
     subject = _scope(call)
     if subject is not None and not call.rights.permitted(Operation.DESCRIBE, [subject]):
         call.rights.require(Operation.DESCRIBE_CONFIGS, subject)
     return subject
 
 
-def _changeable(call: Call) -> str | None:
+def _scope_for_change(call: Call) -> str | None:
     subject = _scope(call)
     if subject == ALL_CONTEXTS:
         call.rights.require(Operation.ALTER_CONFIGS, None)

@@ -45,7 +45,7 @@ class Admission:
         """Ends the runs in progress after their current call. The workers set this callback."""
         self._listener = listener
         self._observers = observers
-        self._shadows = {
+        self._test_breakers = {
             handler: Breaker()
             for handler, options in enumerate(listener.handlers)
             if options.warns_of_outage
@@ -58,10 +58,10 @@ class Admission:
         self._retry_seconds = math.inf if isinstance(retry, Endless) else sum(retry)
         self._metrics = [observer for observer in observers if isinstance(observer, Metrics)]
         self._next_start_at = -math.inf
-        self._is_released = False
-        self._reported: list[int] = []
+        self._is_outage_reset_requested = False
+        self._reported_outages: list[int] = []
         self._last_errors: dict[int, str] = {}
-        self._publish()
+        self._update_metrics()
 
     @property
     def has_outage(self) -> bool:
@@ -70,16 +70,20 @@ class Admission:
     def pause(self) -> None:
         self.is_paused = True
         self.interrupt()
-        self._publish()
+        self._update_metrics()
 
     def resume(self) -> None:
         """End the pause. If the listener is not paused, end its outage instead."""
-        self._is_released = self.has_outage and not self.is_paused
+        self._is_outage_reset_requested = self.has_outage and not self.is_paused
         self.is_paused = False
-        self._publish()
+        self._update_metrics()
 
     def problem(self) -> str | None:
-        return None if self.is_paused else "; ".join(map(self._describe, self._reported)) or None
+        return (
+            None
+            if self.is_paused
+            else "; ".join(map(self._describe_outage, self._reported_outages)) or None
+        )
 
     def halt(self) -> None:
         self.is_halted = True
@@ -110,7 +114,7 @@ class Admission:
 
         `succeeded` has the indexes of the handlers that had a success.
         """
-        for handler, breaker in (*enumerate(self.breakers), *self._shadows.items()):
+        for handler, breaker in (*enumerate(self.breakers), *self._test_breakers.items()):
             breaker.on_end(started_at, now, is_success=handler in succeeded)
 
     def on_failure(
@@ -144,9 +148,9 @@ class Admission:
                 if history.failures <= len(options.retry):
                     return math.inf
                 if blocks_others:
-                    breaker.on_unblocked(history, now)
+                    breaker.on_blocker_abandoned(history, now)
                 return None
-        if handler in self._shadows and not history.counted:
+        if handler in self._test_breakers and not history.counted:
             self._warn_of_pause(handler, key, error, started_at, now)
         history.counted += 1
         delay = retry_delay(options, error, history.counted)
@@ -173,47 +177,47 @@ class Admission:
 
     def refresh(self, now: float) -> None:
         """Apply `resume`, and report the beginning or the end of an outage."""
-        if self._is_released:
-            self._is_released = False
+        if self._is_outage_reset_requested:
+            self._is_outage_reset_requested = False
             self.on_end(range(len(self.breakers)), now, now)
-        before, self._reported = (
-            self._reported,
+        before, self._reported_outages = (
+            self._reported_outages,
             [
                 handler
                 for handler, breaker in enumerate(self.breakers)
                 if breaker.is_open and now >= breaker.opened_at + _REPORT_SECONDS
             ],
         )
-        for handler in {*before} ^ {*self._reported}:
-            self._publish()
+        for handler in {*before} ^ {*self._reported_outages}:
+            self._update_metrics()
             if handler in before:
                 logger.info("%s continues after an outage", self._listener.handlers[handler].name)
             else:
-                logger.error("listener %s: %s", self._listener.name, self._describe(handler))
+                logger.error("listener %s: %s", self._listener.name, self._describe_outage(handler))
 
     def _warn_of_pause(
         self, handler: int, key: Hashable, error: BaseException, started_at: float, now: float
     ) -> None:
-        options, shadow = self._listener.handlers[handler], self._shadows[handler]
+        options, shadow = self._listener.handlers[handler], self._test_breakers[handler]
         if (cause := cause_of(error, options.outage_on)) is not Cause.RECORD:
             shadow.on_failure(
                 FailureHistory(), key, started_at, now, is_outage_error=cause is Cause.OUTAGE
             )
         if shadow.is_open:
-            del self._shadows[handler]
+            del self._test_breakers[handler]
             for observer in self._observers:
                 if isinstance(observer, PauseObserver):
                     observer.would_pause(options, error)
 
-    def _describe(self, handler: int) -> str:
+    def _describe_outage(self, handler: int) -> str:
         return (
             f"{self._listener.handlers[handler].name} waits for the end of an outage, after "
             f"{self._last_errors[handler]}; it continues when a probe succeeds; if the records are "
             "at fault, app.resume() lets them use up their attempts"
         )
 
-    def _publish(self) -> None:
+    def _update_metrics(self) -> None:
         for metrics in self._metrics:
             metrics.admission(
-                self._listener, is_paused=self.is_paused, is_outage=bool(self._reported)
+                self._listener, is_paused=self.is_paused, is_outage=bool(self._reported_outages)
             )

@@ -41,11 +41,11 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("ottla.app")
 
-_NOTICE_SECONDS: Final = 0.05
+_STOP_NOTICE_SECONDS: Final = 0.05
 """A handler that stops the app waits this long, so that its worker starts no further call."""
 _LOGIN_SECONDS: Final = 2.0
 """An app with only an outbox waits this long for the cluster, to report a wrong login at once."""
-_MOVE_SECONDS: Final = 5.0
+_CLUSTER_SWITCH_SECONDS: Final = 5.0
 """How long calls may take to finish when a running app moves to a test's cluster."""
 
 
@@ -95,7 +95,7 @@ class App(Router, Template):
         A host is a process, an ``async with`` block or a test. The first host exits the lifespan,
         and a test can take over from that host.
         """
-        self._blocks: list[Host | None] = []
+        self._context_hosts: list[Host | None] = []
         """The host of each open ``async with`` block, or None if the block has joined a test."""
 
     async def start(self, timeout: float = 10.0) -> None:
@@ -135,11 +135,11 @@ class App(Router, Template):
         factories = [
             (
                 f"listener {listener.name}",
-                partial(_runner, listener, replace(services, admission=admission)),
+                partial(_create_runner, listener, replace(services, admission=admission)),
             )
             for listener, admission in self._admissions.items()
         ]
-        with runners.marking():
+        with runners.marking_handler_tasks():
             runners.listeners = [(name, make()) for name, make in factories]
             runners.others = [
                 (name, make(services)) for name, make in self._background_runners.items()
@@ -186,9 +186,9 @@ class App(Router, Template):
         returns False, since the stop waits for that handler.
         """
         runners = self._runners
-        if runners is not None and runners.is_calling:
+        if runners is not None and runners.is_inside_handler:
             self._stop_from_inside(runners, timeout)
-            await asyncio.sleep(_NOTICE_SECONDS)
+            await asyncio.sleep(_STOP_NOTICE_SECONDS)
             return False
         is_owner = not self._hosts or self._hosts[0].task is asyncio.current_task()
         try:
@@ -267,7 +267,7 @@ class App(Router, Template):
             if self._destination.redirect is not None:
                 logger.warning("%s stays on the cluster of a test until it stops", self.name)
         elif redirect.bootstrap != link[0].bootstrap:
-            has_moved = run_on(runners.loop, partial(self._move, runners))
+            has_moved = run_on(runners.loop, partial(self._switch_to_test_cluster, runners))
             if not has_moved:
                 raise OttlaError(
                     f"the app {self.name!r} runs on {link[0].bootstrap}, and cannot move to the "
@@ -275,14 +275,14 @@ class App(Router, Template):
                     "or start the app inside the block"
                 )
 
-    async def _move(self, runners: Runners) -> None:
+    async def _switch_to_test_cluster(self, runners: Runners) -> None:
         """Restart the listeners and relays on the test's cluster.
 
         The host and the lifespan continue.
         """
         while not (runners.has_started or runners.is_stopping):  # noqa: ASYNC110
-            await asyncio.sleep(_NOTICE_SECONDS)
-        was_running = runners.begin_stop(_MOVE_SECONDS)
+            await asyncio.sleep(_STOP_NOTICE_SECONDS)
+        was_running = runners.begin_stop(_CLUSTER_SWITCH_SECONDS)
         await runners.wait()
         await asyncio.to_thread(self._unlink)
         if was_running and self._runners is runners:
@@ -292,13 +292,13 @@ class App(Router, Template):
         if self._runners is None:  # handlers may use the threads of a pool that a test has filled
             super()._check_caller()
 
-    def _is_tested(self) -> bool:
+    def _is_run_by_test(self) -> bool:
         return bool(self._hosts) and isinstance(self._hosts[-1], TestHost)
 
     def _joins_test(self) -> bool:
         """Return whether `on` already runs the app, so the code under test need not start it."""
         loop = self._loop()
-        if loop is None or not self._is_tested():
+        if loop is None or not self._is_run_by_test():
             return False
         if loop is not asyncio.get_running_loop():
             logger.warning(
@@ -316,10 +316,10 @@ class App(Router, Template):
     async def __aenter__(self) -> Self:
         check_can_listen()
         if self._joins_test():
-            self._blocks.append(None)
+            self._context_hosts.append(None)
             return self
         self._check_stopped("start it")
-        self._blocks.append(host := block_host())
+        self._context_hosts.append(host := block_host())
         self._enter(host)
         try:
             await self.start()
@@ -329,7 +329,7 @@ class App(Router, Template):
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        if self._blocks and (host := self._blocks.pop()) is not None:
+        if self._context_hosts and (host := self._context_hosts.pop()) is not None:
             await self._leave(host)
             if host.exit is not None and isinstance(host, Block):
                 raise host.exit from None
@@ -454,7 +454,7 @@ class App(Router, Template):
             raise OttlaError(f"the app {self.name!r} runs already; stop it before you {action}")
 
 
-def _runner(listener: Listener, services: Services) -> Runner:
+def _create_runner(listener: Listener, services: Services) -> Runner:
     if listener.queue:
         return QueueRunner(listener, services)
     return GroupRunner(listener, services)

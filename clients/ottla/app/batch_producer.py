@@ -26,7 +26,7 @@ No handler runs inside a transaction.
 """
 _TRANSACTION_LOG: Final = "__transaction_state"
 _WAIT_SECONDS: Final = 0.1
-_STEP_SECONDS: Final = 2.0
+_CALL_TIMEOUT_SECONDS: Final = 2.0
 _STALL_SECONDS: Final = 1.0
 """How long librdkafka may exceed a time-out before its producer is replaced."""
 
@@ -71,14 +71,14 @@ class BatchProducer:
         # If a record expired, later records with the same key would overtake it.
         for name in ("message.timeout.ms", "delivery.timeout.ms"):
             settings.pop(name, None)
-        self._offsets_seconds = TRANSACTION_TIMEOUT_MS / 1000
+        self._offsets_timeout_seconds = TRANSACTION_TIMEOUT_MS / 1000
         if transactional_id is None:
             settings["message.timeout.ms"] = 0
         else:
             settings["transactional.id"] = transactional_id
             timeout_ms = int(settings.setdefault("transaction.timeout.ms", TRANSACTION_TIMEOUT_MS))
             settings["socket.timeout.ms"] = min(int(settings["socket.timeout.ms"]), timeout_ms)
-            self._offsets_seconds = min(self._offsets_seconds, timeout_ms / 1000)
+            self._offsets_timeout_seconds = min(self._offsets_timeout_seconds, timeout_ms / 1000)
         failures: list[tuple[KafkaError, Message]] = []
         settings["on_delivery"] = lambda error, message: failures.append((error, message))
         self._failures = failures
@@ -90,7 +90,7 @@ class BatchProducer:
         """Write the records, and wait until all are acknowledged. Raises Undelivered."""
         self._failures.clear()
         try:
-            self._queue(outputs)
+            self._enqueue(outputs)
         finally:
             self._flush()
         if self._failures:
@@ -114,12 +114,12 @@ class BatchProducer:
 
         After a time-out, the call may be repeated.
         """
-        self._repeat(lambda seconds: self._producer.init_transactions(seconds), seconds_max)
+        self._retry_step(lambda seconds: self._producer.init_transactions(seconds), seconds_max)
 
     def may_have_coordinator(self) -> bool:
         """Return False if the cluster responds and lists no transaction log, and True otherwise."""
         try:
-            metadata = self._producer.list_topics(_TRANSACTION_LOG, _STEP_SECONDS)
+            metadata = self._producer.list_topics(_TRANSACTION_LOG, _CALL_TIMEOUT_SECONDS)
         except KafkaException:
             return True
         return any(topic.partitions for topic in metadata.topics.values())
@@ -130,16 +130,16 @@ class BatchProducer:
 
     def commit(self, offsets: list[TopicPartition], group_metadata: object) -> None:
         """Add the offsets to the transaction, and commit it. Raises KafkaException or Stalled."""
-        self._repeat(lambda _: self._send_offsets(offsets, group_metadata))
+        self._retry_step(lambda _: self._send_offsets(offsets, group_metadata))
         self.commit_records()
 
     def commit_records(self) -> None:
         """Commit a transaction without adding offsets. Raises KafkaException."""
-        self._repeat(lambda seconds: self._producer.commit_transaction(seconds))
+        self._retry_step(lambda seconds: self._producer.commit_transaction(seconds))
         self._is_in_transaction = False
 
     def abort(self) -> None:
-        self._repeat(lambda seconds: self._producer.abort_transaction(seconds))
+        self._retry_step(lambda seconds: self._producer.abort_transaction(seconds))
         self._is_in_transaction = False
 
     def serve_callbacks(self) -> None:
@@ -152,11 +152,11 @@ class BatchProducer:
             self._producer.purge()
             self._producer.poll(0)
             if self._is_in_transaction:  # otherwise readers wait for the transaction's time-out
-                self._producer.abort_transaction(_STEP_SECONDS)
+                self._producer.abort_transaction(_CALL_TIMEOUT_SECONDS)
         del self._producer  # disconnects here, and not in a thread that collects garbage
 
-    def _queue(self, outputs: Sequence[Output]) -> None:
-        queued = self._queue_plain(outputs) if isinstance(outputs, Outputs) else 0
+    def _enqueue(self, outputs: Sequence[Output]) -> None:
+        queued = self._enqueue_plain(outputs) if isinstance(outputs, Outputs) else 0
         if queued == len(outputs):
             return
         for _, topic, value, key, headers, partition in outputs[queued:]:
@@ -181,8 +181,8 @@ class BatchProducer:
                     errors = [*(failure for failure, _ in self._failures), error.args[0]]
                     raise Undelivered(topic, errors, outputs) from None
 
-    def _queue_plain(self, outputs: Outputs) -> int:
-        """Queue outputs on the fast path of `_queue`.
+    def _enqueue_plain(self, outputs: Outputs) -> int:
+        """Queue outputs on the fast path of `_enqueue`.
 
         Stops at the first error, and returns the number of queued outputs.
         """
@@ -205,12 +205,12 @@ class BatchProducer:
         """
         result: Future[None] = Future()
         threading.Thread(
-            target=_send,
-            args=(result, self._producer, offsets, group_metadata, self._offsets_seconds),
+            target=_send_offsets_into_future,
+            args=(result, self._producer, offsets, group_metadata, self._offsets_timeout_seconds),
             name="ottla-offsets",
             daemon=True,
         ).start()
-        deadline = time.monotonic() + self._offsets_seconds + _STALL_SECONDS
+        deadline = time.monotonic() + self._offsets_timeout_seconds + _STALL_SECONDS
         has_stalled = False
         while not wait([result], _STALL_SECONDS).done:
             has_stalled = True
@@ -225,11 +225,11 @@ class BatchProducer:
         while self._producer.flush(_WAIT_SECONDS):
             self._check_not_abandoned()
 
-    def _repeat(self, step: Callable[[float], None], seconds_max: float = 60.0) -> None:
+    def _retry_step(self, step: Callable[[float], None], seconds_max: float = 60.0) -> None:
         deadline = time.monotonic() + seconds_max
         while True:
             try:
-                return step(_STEP_SECONDS)
+                return step(_CALL_TIMEOUT_SECONDS)
             except KafkaException as error:
                 if not error.args[0].retriable() or time.monotonic() > deadline:
                     raise
@@ -245,7 +245,7 @@ def _is_fenced(error: BaseException | None) -> bool:
     return isinstance(error, KafkaException) and error.args[0].code() == KafkaError._FENCED
 
 
-def _send(result: Future[None], producer: Producer, *arguments: Any) -> None:
+def _send_offsets_into_future(result: Future[None], producer: Producer, *arguments: Any) -> None:
     try:
         producer.send_offsets_to_transaction(*arguments)
     except Exception as error:

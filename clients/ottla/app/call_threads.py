@@ -42,7 +42,7 @@ class CallThread:
         """
         self._steps: _Steps = SimpleQueue()
         self.end = weakref.finalize(self, self._steps.put, None)
-        self.thread = Context().run(_started, self._steps)
+        self.thread = Context().run(_start_thread, self._steps)
 
     async def run(self, function: Callable[[], Any], *, is_clean_up: bool = False) -> Any:
         """Run `function` on the thread, and return its result.
@@ -63,7 +63,7 @@ class CallThread:
         def step() -> None:
             nonlocal result, error
             try:
-                call_context.run(_adopt, caller_context)
+                call_context.run(_apply_context, caller_context)
                 result = call_context.run(function)
             except BaseException as raised:
                 error = raised
@@ -78,7 +78,7 @@ class CallThread:
         except asyncio.CancelledError:
             self.is_abandoned = True
             raise
-        _adopt(call_context)
+        _apply_context(call_context)
         if error is not None:
             raise error
         return result
@@ -132,19 +132,19 @@ class CallThreads:
             await asyncio.sleep(_POLL_SECONDS)
 
 
-def _started(steps: _Steps) -> threading.Thread:
-    thread = threading.Thread(target=_serve, args=(steps,), name="ottla-worker", daemon=True)
+def _start_thread(steps: _Steps) -> threading.Thread:
+    thread = threading.Thread(target=_run_steps, args=(steps,), name="ottla-worker", daemon=True)
     thread.start()
     return thread
 
 
-def _serve(steps: _Steps) -> None:
+def _run_steps(steps: _Steps) -> None:
     while (step := steps.get()) is not None:
         step()
         del step
 
 
-def _adopt(context: Context) -> None:
+def _apply_context(context: Context) -> None:
     for variable, value in context.items():
         if variable.get(_UNSET) is not value:
             variable.set(value)

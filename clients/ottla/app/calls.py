@@ -51,7 +51,7 @@ class Work:
     """
 
     def __init__(self, records: list[Message], attempt: int) -> None:
-        self.todo = iter(records)
+        self.unstarted = iter(records)
         self.attempt = attempt
         self.outputs = Outputs()
         """The answers and sends of the calls that succeeded."""
@@ -73,7 +73,7 @@ class Work:
 
         This is atomic under the GIL.
         """
-        return len(list(self.todo))
+        return len(list(self.unstarted))
 
 
 class Caller:
@@ -96,14 +96,14 @@ class Caller:
         self._tracer = services.tracer
         self._halt = services.halt
         self._tasks = Tasks(RUN_SECONDS)
-        self._is_plain = (
+        self._uses_fast_path = (
             self._handlers[0].chain.is_bare and self._dispatch is None and self._tracer is None
         )
 
     def handler_of(self, message: Message) -> int | None:
         """Return the index of the record's handler, or None if no handler accepts the record."""
         with suppress(UndecodableError):
-            return self._choose(message)
+            return self._choose_handler(message)
         return None
 
     def hanging(self, work: Work, message: Message, now: float) -> str | None:
@@ -121,7 +121,7 @@ class Caller:
     def _call_seconds_max(self) -> float:
         return float(self._services.connection.common().get("max.poll.interval.ms", 300_000)) / 1000
 
-    def _choose(self, source: Source) -> int | None:
+    def _choose_handler(self, source: Source) -> int | None:
         if (dispatch := self._dispatch) is None or isinstance(source, list):
             return 0
         headers = dict(headers_of(source)) if dispatch.reads_headers else {}
@@ -133,28 +133,32 @@ class Caller:
         Use this only if `is_async` is False, in which case no coroutine here suspends.
         """
         began_at, base = monotonic(), copy_context()
-        while length_hint(work.todo) and work.error is None:
+        while length_hint(work.unstarted) and work.error is None:
             context = base.copy()
             with suppress(StopIteration):
-                context.run(self._call_some(work, context, base, math.inf).send, None)
+                context.run(self._call_in_context(work, context, base, math.inf).send, None)
         work.seconds = monotonic() - began_at
 
     async def call_async(self, work: Work) -> None:
         """Call the handlers on the event loop.
 
         Use this only if `is_async` is True. Records that do not fit into the time slice stay in
-        `work.todo`.
+        `work.unstarted`.
         """
         began_at, base = monotonic(), copy_context()
         ends_at = began_at + 2 * RUN_SECONDS
-        while length_hint(work.todo) and work.error is None:
+        while length_hint(work.unstarted) and work.error is None:
             context = base.copy()
-            await self._tasks.run(partial(self._call_some, work, context, base, ends_at), context)
+            await self._tasks.run(
+                partial(self._call_in_context, work, context, base, ends_at), context
+            )
             if monotonic() > ends_at:
                 break
         work.seconds = monotonic() - began_at
 
-    async def _call_some(self, work: Work, context: Context, base: Context, ends_at: float) -> None:
+    async def _call_in_context(
+        self, work: Work, context: Context, base: Context, ends_at: float
+    ) -> None:
         """Call the handler for one record after another inside `context`, the current context.
 
         The calls stop when one changes a context variable or leaves a cancellation on the task.
@@ -163,19 +167,19 @@ class Caller:
         cancelling: Callable[[], int] = int if task is None else task.cancelling
         try:
             if self._listener.batch is not None:
-                if messages := list(work.todo):
+                if messages := list(work.unstarted):
                     await self._call(work, messages)
-            elif self._is_plain:
+            elif self._uses_fast_path:
                 await self._call_each(work, context, base, cancelling, ends_at)
             else:
-                for message in work.todo:
+                for message in work.unstarted:
                     await self._call(work, message)
-                    if _differ(context, base) or cancelling() or monotonic() > ends_at:
+                    if _contexts_differ(context, base) or cancelling() or monotonic() > ends_at:
                         break
         except (KeyboardInterrupt, GeneratorExit):
             raise
         except BaseException as error:  # also a CancelledError of a task that the handler awaited
-            work.error = _exit_in(error) or error
+            work.error = _find_system_exit(error) or error
             if isinstance(work.error, SystemExit):
                 self._halt(work.error)
 
@@ -191,17 +195,17 @@ class Caller:
         listener, handler, is_async = self._listener, self._handlers[0], self.is_async
         function, exactly_once = listener.function, listener.exactly_once
         parse, wants_record = handler.parse, handler.chain.wants_record
-        outputs, envelope = work.outputs, handler.usual_envelope
-        kind, dump = handler.usual_answer
+        outputs, envelope = work.outputs, handler.default_envelope
+        kind, dump = handler.last_answer_encoder
         staged: list[Output] = []
-        while length_hint(work.todo):
-            for message in islice(work.todo, _CALLS_PER_CLOCK_READING):
+        while length_hint(work.unstarted):
+            for message in islice(work.unstarted, _CALLS_PER_CLOCK_READING):
                 try:
                     value = parse(message.value())
                 except Exception:  # `value` tries again, and explains the error
-                    value = await self._with_schema(work, handler.value, message)
+                    value = await self._retry_until_schema_arrives(work, handler.value, message)
                 if wants_record:
-                    value = _record(message, value, work.attempt, dict(headers_of(message)))
+                    value = _make_record(message, value, work.attempt, dict(headers_of(message)))
                 if exactly_once:
                     token = current_stage.set(stage := Stage(listener, message))
                     try:
@@ -221,22 +225,27 @@ class Caller:
                         outputs.envelopes.append(envelope)
                         outputs.sources.append(message)
                 elif result is not None:
-                    answers = await self._with_schema(work, handler.answers, message, result)
+                    answers = await self._retry_until_schema_arrives(
+                        work, handler.answers, message, result
+                    )
                     outputs.add(staged + answers)
                     if handler.has_plain_answers and type(result) not in (kind, Answer):
-                        kind, dump = handler.usual_answer = type(result), bare_encoder(type(result))
+                        kind, dump = handler.last_answer_encoder = (
+                            type(result),
+                            bare_encoder(type(result)),
+                        )
                 elif staged:
                     outputs.add(staged)
                 try:
                     if context != base or cancelling():
                         return
-                except Exception:  # see `_differ`
+                except Exception:  # see `_contexts_differ`
                     return
             if monotonic() > ends_at:
                 return
 
     async def _call(self, work: Work, source: Source) -> None:
-        if (index := self._choose(source)) is None:
+        if (index := self._choose_handler(source)) is None:
             return
         listener, tracer, handler = self._listener, self._tracer, self._handlers[index]
         messages = source if isinstance(source, list) else [source]
@@ -246,7 +255,9 @@ class Caller:
             if tracer is None
             else tracer.handling(chain.listener, messages, work.attempt)
         ):
-            values = await self._with_schema(work, handler.values, messages, work.attempt)
+            values = await self._retry_until_schema_arrives(
+                work, handler.values, messages, work.attempt
+            )
             value = values if source is messages else values[0]
             stage = Stage(listener, source)
             token = current_stage.set(stage) if listener.exactly_once else None
@@ -259,11 +270,15 @@ class Caller:
             if token is not None:
                 current_stage.reset(token)
             if result is not None:
-                outputs += await self._with_schema(work, handler.answers, source, result)
+                outputs += await self._retry_until_schema_arrives(
+                    work, handler.answers, source, result
+                )
         work.outputs.add(outputs)
         work.succeeded.add(index)
 
-    async def _with_schema(self, work: Work, function: Callable[..., Any], *arguments: Any) -> Any:
+    async def _retry_until_schema_arrives(
+        self, work: Work, function: Callable[..., Any], *arguments: Any
+    ) -> Any:
         while True:
             try:
                 result = function(*arguments)
@@ -293,9 +308,9 @@ class _Handler:
         self._reads_schemas = value_codec.format is not None
         self.parse = value_codec.parse or value_codec.decode
         self.has_plain_answers = listener.to is not None and answer_codec.format is None
-        self.usual_answer: tuple[type | None, Callable[[Any], bytes | None]] = None, bytes
+        self.last_answer_encoder: tuple[type | None, Callable[[Any], bytes | None]] = None, bytes
         """The type of the latest answer, and its encoder."""
-        self.usual_envelope = listener.to or "", None, ANY_PARTITION
+        self.default_envelope = listener.to or "", None, ANY_PARTITION
         self._listener = listener
         self._tracer = services.tracer
         self._has_warned = False
@@ -318,23 +333,23 @@ class _Handler:
         `Record` objects.
         """
         try:
-            return self._values(messages, attempt)
+            return self._decode_values(messages, attempt)
         except UndecodableError:
             if self._reads_schemas:
                 for message in messages:
                     self.value(message)  # explains the error
             raise
 
-    def _values(self, messages: list[Message], attempt: int) -> list[Any]:
+    def _decode_values(self, messages: list[Message], attempt: int) -> list[Any]:
         chain, decode = self.chain, self._decode
-        if chain.wants_record or chain.has_additions:
+        if chain.wants_record or chain.has_record_readers:
             return [
-                _record(message, decode(message.value()), attempt, dict(headers_of(message)))
+                _make_record(message, decode(message.value()), attempt, dict(headers_of(message)))
                 for message in messages
             ]
         if chain.is_bare:
             return [decode(message.value()) for message in messages]
-        return [_record(message, decode(message.value()), attempt, {}) for message in messages]
+        return [_make_record(message, decode(message.value()), attempt, {}) for message in messages]
 
     def answers(self, source: Source, result: Any) -> list[Output]:
         if inspect.iscoroutine(result):
@@ -349,15 +364,15 @@ class _Handler:
                 )
             return []
         if not isinstance(source, list):
-            return [self._answer(source, to, result)]
+            return [self._encode_answer(source, to, result)]
         if isinstance(result, list | tuple):
             # Such answers may be in any order, so they belong to the whole batch.
             if all(type(answer) is Answer and answer.key is not None for answer in result):
-                return [self._answer(source, to, answer) for answer in result]
+                return [self._encode_answer(source, to, answer) for answer in result]
             if len(result) == len(source):
                 pairs = zip(source, result, strict=True)
                 return [
-                    self._answer(message, to, answer)
+                    self._encode_answer(message, to, answer)
                     for message, answer in pairs
                     if answer is not None
                 ]
@@ -366,7 +381,7 @@ class _Handler:
             "Answer(value, key=…)"
         )
 
-    def _answer(self, source: Source, to: str, value: Any) -> Output:
+    def _encode_answer(self, source: Source, to: str, value: Any) -> Output:
         key = None if isinstance(source, list) else source.key()
         headers = None
         if type(value) is Answer:
@@ -379,7 +394,7 @@ class _Handler:
             return source, to, data, key, headers, ANY_PARTITION
 
 
-def _differ(first: Context, second: Context) -> bool:
+def _contexts_differ(first: Context, second: Context) -> bool:
     """Return whether two contexts differ.
 
     This costs one pointer comparison if no variable was set.
@@ -390,13 +405,13 @@ def _differ(first: Context, second: Context) -> bool:
         return True
 
 
-def _exit_in(error: BaseException) -> SystemExit | None:
+def _find_system_exit(error: BaseException) -> SystemExit | None:
     if isinstance(error, BaseExceptionGroup):
-        return next(filter(None, map(_exit_in, error.exceptions)), None)
+        return next(filter(None, map(_find_system_exit, error.exceptions)), None)
     return error if isinstance(error, SystemExit) else None
 
 
-def _record(
+def _make_record(
     message: Any, value: object, attempt: int, headers: dict[str, bytes | None]
 ) -> Record[object]:
     key = message.key()

@@ -24,17 +24,22 @@ class Cause(Enum):
 
 
 _DEPTH_MAX: Final = 50
-_OF_A_DRIVER: Final = {"OperationalError", "InterfaceError"}
-_OF_A_CONNECTION: Final = {
-    *_OF_A_DRIVER,
+_DRIVER_ERRORS: Final = {"OperationalError", "InterfaceError"}
+_CONNECTION_ERRORS: Final = {
+    *_DRIVER_ERRORS,
     *("ConnectionError", "TimeoutError", "gaierror", "SSLError"),  # Python, redis, requests
     *("TransportError", "Timeout", "ClientConnectionError"),  # httpx, requests, aiohttp
     *("DisconnectionError", "ReadOnlyError", "ClusterDownError"),  # SQLAlchemy, redis
     *("ConnectionFailure", "AMQPConnectionError"),  # pymongo, pika
 }
-_OF_A_REQUEST: Final = {"DataError", "InvalidURL", "UnsupportedProtocol", "LocalProtocolError"}
+_BAD_REQUEST_ERRORS: Final = {
+    "DataError",
+    "InvalidURL",
+    "UnsupportedProtocol",
+    "LocalProtocolError",
+}
 """These are data errors, although asyncpg and httpx derive them from connection errors."""
-_OF_DATA: Final = {
+_DATA_ERRORS: Final = {
     *("LookupError", "ValueError", "TypeError", "AttributeError", "ArithmeticError"),
     *("IntegrityError", "ValidationError", "ObjectDoesNotExist", "NoResultFound"),
 }
@@ -88,14 +93,16 @@ def cause_of(error: BaseException, outage_on: Errors | None) -> Cause:
         if isinstance(exception, BaseExceptionGroup):
             causes = {visit(member, depth) for member in exception.exceptions}
             return next(c for c in (Cause.OUTAGE, Cause.UNKNOWN, Cause.RECORD) if c in causes)
-        direct_cause = _by_code(exception) or _by_class(exception)
+        direct_cause = _classify_by_code(exception) or _classify_by_class(exception)
         if (inner := exception.__cause__) is None:
             hides_context = direct_cause is Cause.RECORD and exception.__suppress_context__
             is_outage = not hides_context and visit(exception.__context__, depth) is Cause.OUTAGE
             return Cause.OUTAGE if is_outage else direct_cause
         cause = visit(inner, depth)
         # Django and SQLAlchemy wrap the driver's error, which is more exact.
-        is_wrapper = _names(exception) & _OF_A_DRIVER and _names(inner) & _OF_A_DRIVER
+        is_wrapper = (
+            _class_names(exception) & _DRIVER_ERRORS and _class_names(inner) & _DRIVER_ERRORS
+        )
         return (
             cause
             if cause is Cause.OUTAGE or direct_cause is Cause.UNKNOWN or is_wrapper
@@ -106,7 +113,7 @@ def cause_of(error: BaseException, outage_on: Errors | None) -> Cause:
     return Cause.RECORD if cause is Cause.UNKNOWN and outage_on is not None else cause
 
 
-def _by_code(error: BaseException) -> Cause | None:
+def _classify_by_code(error: BaseException) -> Cause | None:
     with suppress(Exception):  # the attributes can be properties that raise
         if state := getattr(error, "sqlstate", None) or getattr(error, "pgcode", None):
             return next(
@@ -118,18 +125,18 @@ def _by_code(error: BaseException) -> Cause | None:
     return None
 
 
-def _by_class(error: BaseException) -> Cause:
-    if (names := _names(error)) & _OF_A_REQUEST:
+def _classify_by_class(error: BaseException) -> Cause:
+    if (names := _class_names(error)) & _BAD_REQUEST_ERRORS:
         return Cause.RECORD
     if (
-        names & _OF_A_CONNECTION
+        names & _CONNECTION_ERRORS
         or (isinstance(error, SendError) and error.code == KafkaError._MSG_TIMED_OUT)
         or (isinstance(error, OSError) and error.errno in _NETWORK_ERRNOS)
         or (type(error) is OSError and "Connect call failed" in str(error))  # asyncio, 2 addresses
     ):
         return Cause.OUTAGE
-    return Cause.RECORD if names & _OF_DATA else Cause.UNKNOWN
+    return Cause.RECORD if names & _DATA_ERRORS else Cause.UNKNOWN
 
 
-def _names(error: BaseException) -> set[str]:
+def _class_names(error: BaseException) -> set[str]:
     return {kind.__name__ for kind in type(error).__mro__}

@@ -54,10 +54,10 @@ class Chain:
             for kind in kinds
             for function in implicit_dependencies(listener, kind)
         ]
-        self.has_additions = bool(others or self.middlewares or needs.records)
+        self.has_record_readers = bool(others or self.middlewares or needs.records)
         """Whether middleware, a dependency or a further parameter may read the `Record`."""
         self.is_bare = (
-            not (self.has_additions or self.implicit)
+            not (self.has_record_readers or self.implicit)
             and listener.timeout is None
             and not needs.is_value_named
             and needs.is_async == (threads is not None)
@@ -77,32 +77,36 @@ class _Call:
         self._chain = chain
         self._thread: CallThread | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._is_late = False
+        self._has_timed_out = False
 
     async def run(self, record: Any) -> Any:
         listener, threads = self._chain.listener, self._chain.threads
         if threads is not None and threads.abandoned:
             seconds = listener.timeout or _CLEAN_UP_SECONDS
-            await threads.wait_for_abandoned(_keys(listener, record), seconds, listener.name)
+            await threads.wait_for_abandoned(
+                _ordering_keys(listener, record), seconds, listener.name
+            )
         if listener.timeout is not None:
             self._cancel_after(listener.timeout, asyncio.current_task())
         try:
-            return await self._in_time(self._with_connections, record)
+            return await self._await_with_timeout_error(self._call_with_connections, record)
         finally:
             if self._timer is not None:
                 self._timer.cancel()
             if threads is not None and self._thread is not None:
-                threads.release(self._thread, lambda: _keys(listener, record))
+                threads.release(self._thread, lambda: _ordering_keys(listener, record))
 
     def _cancel_after(self, seconds: float, task: Any) -> None:
         def cancel() -> None:
-            self._is_late = True
+            self._has_timed_out = True
             task.cancel()
             self._cancel_after(_CLEAN_UP_SECONDS, task)
 
         self._timer = asyncio.get_running_loop().call_later(seconds, cancel)
 
-    async def _in_time(self, step: Callable[..., Awaitable[Any]], *arguments: Any) -> Any:
+    async def _await_with_timeout_error(
+        self, step: Callable[..., Awaitable[Any]], *arguments: Any
+    ) -> Any:
         """Await `step`, and convert a cancellation by the time limit into CallTimeoutError.
 
         Clean-up code and middleware must see an Exception, or they would not roll back.
@@ -110,36 +114,36 @@ class _Call:
         try:
             return await step(*arguments)
         except asyncio.CancelledError as error:
-            if not self._is_late:
+            if not self._has_timed_out:
                 raise
             listener = self._chain.listener
             raise CallTimeoutError(
                 f"listener {listener.name} has exceeded timeout={listener.timeout:g}"
             ) from error
 
-    async def _with_connections(self, record: Any) -> Any:
+    async def _call_with_connections(self, record: Any) -> Any:
         if not self._chain.implicit:
-            return await self._from_middleware(0, record)
+            return await self._call_middleware(0, record)
         async with AsyncExitStack() as stack:
             for mark in self._chain.implicit:
-                await self._provide(mark, record, stack, {})
-            return await self._from_middleware(0, record)
+                await self._resolve_dependency(mark, record, stack, {})
+            return await self._call_middleware(0, record)
 
-    async def _from_middleware(self, index: int, record: Any) -> Any:
+    async def _call_middleware(self, index: int, record: Any) -> Any:
         chain = self._chain
         if index == len(chain.middlewares):
             async with AsyncExitStack() as stack:
-                return await self._in_time(self._handle, record, stack)
+                return await self._await_with_timeout_error(self._call_handler, record, stack)
         answer = None
         calls: list[Coroutine[Any, Any, Any]] = []
-        received = passed = _offsets(record)
+        received = passed = _batch_offsets(record)
 
         async def call_inner(record: Any) -> Any:
             nonlocal answer, passed
             if not isinstance(record, Record if chain.listener.batch is None else list):
                 raise TypeError("pass the middleware's first argument to call_next")
-            offsets = _offsets(record)
-            answer, passed = await self._from_middleware(index + 1, record), offsets
+            offsets = _batch_offsets(record)
+            answer, passed = await self._call_middleware(index + 1, record), offsets
             return answer
 
         def call_next(record: Any) -> Coroutine[Any, Any, Any]:
@@ -157,14 +161,14 @@ class _Call:
                 )
         if result is not None and result is not answer:
             return result
-        return _in_order(answer, passed, received)  # a forgotten `return` loses no answer
+        return _align_answers(answer, passed, received)  # a forgotten `return` loses no answer
 
-    async def _handle(self, record: Any, stack: AsyncExitStack) -> Any:
+    async def _call_handler(self, record: Any, stack: AsyncExitStack) -> Any:
         chain = self._chain
         cache: dict[Function, Any] = {}
         for mark in chain.dependencies:
-            await self._provide(mark, record, stack, cache)
-        arguments = await self._arguments(chain.needs, record, stack, cache)
+            await self._resolve_dependency(mark, record, stack, cache)
+        arguments = await self._resolve_arguments(chain.needs, record, stack, cache)
         value = record
         if not chain.wants_record:
             value = [item.value for item in record] if isinstance(record, list) else record.value
@@ -173,17 +177,17 @@ class _Call:
             call = partial(function, **arguments, **{parameter.name: value})
         else:
             call = partial(function, value, **arguments)
-        return await (call() if chain.needs.is_async else self._blocking(call))
+        return await (call() if chain.needs.is_async else self._run_blocking(call))
 
-    async def _arguments(
+    async def _resolve_arguments(
         self, needs: Needs, record: Any, stack: AsyncExitStack, cache: dict[Function, Any]
     ) -> dict[str, Any]:
         arguments = dict.fromkeys(needs.records, record)
         for name, mark in needs.dependencies.items():
-            arguments[name] = await self._provide(mark, record, stack, cache)
+            arguments[name] = await self._resolve_dependency(mark, record, stack, cache)
         return arguments
 
-    async def _provide(
+    async def _resolve_dependency(
         self, mark: Dependency, record: Any, stack: AsyncExitStack, cache: dict[Function, Any]
     ) -> Any:
         if mark.use_cache and mark.dependency in cache:
@@ -192,17 +196,17 @@ class _Call:
         needs = dependency_needs(function)
         if needs.is_async and self._chain.threads is None:
             raise TypeError(f"set the async override {name_of(function)} before the app starts")
-        call = partial(function, **await self._arguments(needs, record, stack, cache))
+        call = partial(function, **await self._resolve_arguments(needs, record, stack, cache))
         if needs.yields:
-            value = await self._enter(call(), stack)
+            value = await self._enter_dependency(call(), stack)
         elif needs.is_async:
             value = await call()
         else:
-            value = await self._blocking(call)
+            value = await self._run_blocking(call)
         cache.setdefault(mark.dependency, value)
         return value
 
-    async def _enter(self, result: Any, stack: AsyncExitStack) -> Any:
+    async def _enter_dependency(self, result: Any, stack: AsyncExitStack) -> Any:
         """Enter a dependency that yields, and return its value.
 
         If the generator swallows the handler's error, the attempt still fails.
@@ -224,7 +228,9 @@ class _Call:
             if is_async:
                 await manager.__aexit__(*error)
             else:
-                await self._blocking(lambda: is_open and manager.__exit__(*error), is_clean_up=True)
+                await self._run_blocking(
+                    lambda: is_open and manager.__exit__(*error), is_clean_up=True
+                )
 
         if is_async:
             value = await manager.__aenter__()
@@ -232,16 +238,16 @@ class _Call:
             return value
         # registered first, since an abandoned thread may still enter the manager
         stack.push_async_exit(close)
-        return await self._blocking(open_plain)
+        return await self._run_blocking(open_plain)
 
-    async def _blocking(self, function: Callable[[], Any], *, is_clean_up: bool = False) -> Any:
+    async def _run_blocking(self, function: Callable[[], Any], *, is_clean_up: bool = False) -> Any:
         if (threads := self._chain.threads) is None:
             return function()
         self._thread = self._thread or threads.borrow()
         return await self._thread.run(function, is_clean_up=is_clean_up)
 
 
-def _offsets(record: Any) -> list[int]:
+def _batch_offsets(record: Any) -> list[int]:
     """Return the offsets of a batch, whose records are all from one partition.
 
     Returns an empty list for a single record.
@@ -249,7 +255,7 @@ def _offsets(record: Any) -> list[int]:
     return [record.offset for record in record] if isinstance(record, list) else []
 
 
-def _in_order(answers: Any, passed: list[int], received: list[int]) -> Any:
+def _align_answers(answers: Any, passed: list[int], received: list[int]) -> Any:
     """Align the answers with the `received` offsets.
 
     The two differ if a middleware has sorted or filtered the batch.
@@ -264,7 +270,7 @@ def _in_order(answers: Any, passed: list[int], received: list[int]) -> Any:
     return [by_offset.get(offset) for offset in received]
 
 
-def _keys(listener: Listener, record: Any) -> set[Hashable]:
+def _ordering_keys(listener: Listener, record: Any) -> set[Hashable]:
     """Return the ordering keys of a call. Two calls that share a key must not overlap."""
     records: list[Record[Any]] = record if isinstance(record, list) else [record]
     if listener.order == "partition":

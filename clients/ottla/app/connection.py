@@ -27,9 +27,9 @@ _library_logger = logging.getLogger("ottla.app.librdkafka")
 _library_logger.addFilter(lambda entry: "will be ignored by this" not in entry.getMessage())
 _library_logger.addFilter(RepeatFilter())
 
-_TOKEN_SECONDS: Final = 60
+_TOKEN_REFRESH_SECONDS: Final = 60
 """How long a token from a file is used before the file is read again."""
-_COMMON: Final = {
+_COMMON_DEFAULTS: Final = {
     "socket.timeout.ms": 10_000,
     "socket.connection.setup.timeout.ms": 10_000,
     "socket.nagle.disable": True,
@@ -37,11 +37,11 @@ _COMMON: Final = {
     "topic.metadata.refresh.interval.ms": 5_000,  # finds new topics, and abandons silent leaders
     "metadata.max.age.ms": 900_000,
 }
-_PRODUCER: Final = {
+_PRODUCER_DEFAULTS: Final = {
     "partitioner": "murmur2_random",  # the partitioner of the Java client
     "message.max.bytes": 64 * 2**20,  # the limit of the topic decides
 }
-_CONSUMER: Final = {
+_CONSUMER_DEFAULTS: Final = {
     "auto.offset.reset": "earliest",
     "isolation.level": "read_committed",
     "allow.auto.create.topics": True,  # only when a listener starts; the cluster decides
@@ -51,12 +51,12 @@ _CONSUMER: Final = {
     # A listener replaces its consumer instead.
     "metadata.recovery.strategy": "none",
 }
-_CLASSIC_GROUP: Final = {
+_CLASSIC_GROUP_DEFAULTS: Final = {
     "partition.assignment.strategy": "cooperative-sticky",
     "session.timeout.ms": 10_000,
     "heartbeat.interval.ms": 1_000,
 }
-_RESERVED: Final = {
+_RESERVED_SETTINGS: Final = {
     "group.id": "the group is the name of the app, or group= of a listener",
     "enable.auto.commit": "the app commits each offset after its record is finished",
     "enable.idempotence": "the order of records depends on it",
@@ -72,8 +72,8 @@ class Connection:
     """
 
     def __init__(self, name: str, bootstrap: str | None, config: Mapping[str, Any]) -> None:
-        for setting in sorted(config.keys() & _RESERVED):
-            raise ConfigError(f"remove '{setting}' from config: {_RESERVED[setting]}")
+        for setting in sorted(config.keys() & _RESERVED_SETTINGS):
+            raise ConfigError(f"remove '{setting}' from config: {_RESERVED_SETTINGS[setting]}")
         options = target.typed.copy()
         if chosen := bootstrap or config.get("bootstrap.servers"):
             options.pop("cluster", None)
@@ -84,7 +84,7 @@ class Connection:
         )
         if is_local and (conflict := target.address_conflict(target.data_folder())):
             logger.warning("the app may use the wrong cluster: %s", conflict)
-        security = {} if "security.protocol" in config else _security(cluster)
+        security = {} if "security.protocol" in config else _security_settings(cluster)
         if "bootstrap" in cluster:
             self.bootstrap = cluster["bootstrap"]
         elif config.get("security.protocol", "plaintext").lower() != "plaintext":
@@ -93,7 +93,7 @@ class Connection:
             identity = security_of(cluster, lambda _: "", logger.debug) if security else None
             self.bootstrap = target.default_bootstrap(identity)
         self._settings: dict[str, Any] = {
-            **_COMMON,
+            **_COMMON_DEFAULTS,
             "client.id": name,
             "logger": _library_logger,
             **security,
@@ -109,13 +109,13 @@ class Connection:
         return dict(self._settings)
 
     def producer(self) -> dict[str, Any]:
-        return {**_PRODUCER, **self._settings, "enable.idempotence": True}
+        return {**_PRODUCER_DEFAULTS, **self._settings, "enable.idempotence": True}
 
     def consumer(self, group: str) -> dict[str, Any]:
         is_classic = self._settings.get("group.protocol", "classic") == "classic"
         return {
-            **_CONSUMER,
-            **(_CLASSIC_GROUP if is_classic else {}),
+            **_CONSUMER_DEFAULTS,
+            **(_CLASSIC_GROUP_DEFAULTS if is_classic else {}),
             **self._settings,
             "group.id": group,
             "enable.auto.commit": False,
@@ -123,7 +123,7 @@ class Connection:
         }
 
 
-def _security(cluster: ClusterSettings) -> dict[str, Any]:
+def _security_settings(cluster: ClusterSettings) -> dict[str, Any]:
     files = {
         "ssl.ca.location": cluster.get("tls_ca"),
         "ssl.certificate.location": cluster.get("tls_cert"),
@@ -148,7 +148,7 @@ def _security(cluster: ClusterSettings) -> dict[str, Any]:
         settings["sasl.mechanism"] = TOKEN_MECHANISM
         settings["oauth_cb"] = lambda _: (
             read_secret(path, logger.debug),
-            time.time() + _TOKEN_SECONDS,
+            time.time() + _TOKEN_REFRESH_SECONDS,
         )
     prefix = "SASL_" if "sasl.mechanism" in settings else ""
     return {**settings, "security.protocol": prefix + transport}

@@ -29,7 +29,7 @@ _CHECK_SECONDS: Final = 1.0
 
 It is also tested after a failed call.
 """
-_REUSE_SECONDS: Final = 10.0
+_EXTRA_CONNECTION_AGE_SECONDS: Final = 10.0
 """This time is added to CONN_MAX_AGE, whose default of 0 would cost a new connection per record."""
 _CLOSE_SECONDS_MAX: Final = 2.0
 
@@ -49,10 +49,12 @@ def implicit_dependencies(
     dependencies: list[Callable[[], Any]] = []
     if (django := sys.modules.get("django.conf")) and django.settings.configured:
         _watch_connections()
-        dependencies.append(_django_async if is_async else _django)
+        dependencies.append(
+            _manage_django_connections_async if is_async else _manage_django_connections
+        )
     if "sqlalchemy.orm" in sys.modules:
         _watch_sessions()
-        dependencies.append(_sqlalchemy_async if is_async else _sqlalchemy)
+        dependencies.append(_roll_back_on_error_async if is_async else _roll_back_on_error)
     return dependencies
 
 
@@ -60,23 +62,23 @@ async def close_connections() -> None:
     """Close the connections of Django that calls have left open, unless a call uses them."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(_CLOSE_SECONDS_MAX):
-            if _idle:
+            if _idle_connections:
                 await asyncio.to_thread(_close_idle)
-            if _Shared.is_used and not _Shared.calls:
+            if _AsyncOrmThread.is_used and not _AsyncOrmThread.calls:
                 from asgiref.sync import sync_to_async
 
-                _Shared.is_used = False
-                await sync_to_async(_close_own)()
+                _AsyncOrmThread.is_used = False
+                await sync_to_async(_close_thread_connections)()
 
 
 # Django
 
 
-class _Worker(threading.local):
+class _WorkerThreadState(threading.local):
     check_at = 0.0
 
 
-class _Shared:
+class _AsyncOrmThread:
     """The one thread on which asgiref does the ORM work of all async handlers."""
 
     check_at = 0.0
@@ -84,11 +86,11 @@ class _Shared:
     is_used = False
 
 
-_worker: Final = _Worker()
-_idle: Final[dict[threading.Thread, list[Any]]] = {}
+_worker: Final = _WorkerThreadState()
+_idle_connections: Final[dict[threading.Thread, list[Any]]] = {}
 """The open connections of each thread that is between two calls."""
 _idle_lock: Final = threading.Lock()
-_known: Final[weakref.WeakValueDictionary[int, Any]] = weakref.WeakValueDictionary()
+_all_connections: Final[weakref.WeakValueDictionary[int, Any]] = weakref.WeakValueDictionary()
 """The connections of all threads, since a handler may pass its ORM work to any pool of threads."""
 
 
@@ -97,14 +99,14 @@ def _watch_connections() -> None:
     from django.db.backends.signals import connection_created
 
     def note(connection: Any, **_: object) -> None:
-        _known[id(connection)] = connection
+        _all_connections[id(connection)] = connection
 
     connection_created.connect(note, weak=False)
 
 
-def _distrust_failed() -> None:
+def _schedule_health_checks() -> None:
     """Make Django test each connection that had an error before its thread uses it again."""
-    for reference in _known.valuerefs():
+    for reference in _all_connections.valuerefs():
         if (
             (connection := reference()) is not None
             and connection.errors_occurred
@@ -113,57 +115,59 @@ def _distrust_failed() -> None:
             connection.health_check_enabled, connection.health_check_done = True, False
 
 
-def _django() -> Iterator[None]:
+def _manage_django_connections() -> Iterator[None]:
     thread = threading.current_thread()
     with _idle_lock:
-        _idle.pop(thread, None)
+        _idle_connections.pop(thread, None)
     try:
         if (now := time.monotonic()) >= _worker.check_at:
             _worker.check_at = now + _CHECK_SECONDS
             _close_idle(only_ended=True)
-            _repair(test=True)
+            _close_unusable_connections(test=True)
         yield
     except BaseException:
         _worker.check_at = 0.0
-        _distrust_failed()
+        _schedule_health_checks()
         raise
     finally:
-        if still_open := _repair(test=False):
+        if still_open := _close_unusable_connections(test=False):
             with _idle_lock:
-                _idle[thread] = still_open
+                _idle_connections[thread] = still_open
 
 
-async def _django_async() -> AsyncIterator[None]:
+async def _manage_django_connections_async() -> AsyncIterator[None]:
     """Repair Django's connections around an async call.
 
     A switch to asgiref's thread costs as much as a query, so most calls skip the repair.
     """
     from asgiref.sync import sync_to_async
 
-    _Shared.is_used = True
-    _Shared.calls += 1
+    _AsyncOrmThread.is_used = True
+    _AsyncOrmThread.calls += 1
     try:
-        if (now := time.monotonic()) >= _Shared.check_at:
-            _Shared.check_at = now + _CHECK_SECONDS
+        if (now := time.monotonic()) >= _AsyncOrmThread.check_at:
+            _AsyncOrmThread.check_at = now + _CHECK_SECONDS
             # Another call may be reading from a cursor of a connection that is merely old.
-            await sync_to_async(_repair)(test=True, may_expire=_Shared.calls == 1)
+            await sync_to_async(_close_unusable_connections)(
+                test=True, may_expire=_AsyncOrmThread.calls == 1
+            )
         yield
     except BaseException:
-        _Shared.check_at = 0.0
-        _distrust_failed()
+        _AsyncOrmThread.check_at = 0.0
+        _schedule_health_checks()
         raise
     finally:
-        _Shared.calls -= 1
+        _AsyncOrmThread.calls -= 1
 
 
-def _repair(*, test: bool, may_expire: bool = True) -> list[Any]:
+def _close_unusable_connections(*, test: bool, may_expire: bool = True) -> list[Any]:
     """Close this thread's broken and old connections, and return the others."""
     still_open = []
-    for connection in _own_connections():
+    for connection in _thread_connections():
         connection.queries_log.clear()
         is_old = (
             connection.close_at is not None
-            and time.monotonic() > connection.close_at + _REUSE_SECONDS
+            and time.monotonic() > connection.close_at + _EXTRA_CONNECTION_AGE_SECONDS
         )
         is_pooled = connection.settings_dict["OPTIONS"].get("pool")
         if (
@@ -178,7 +182,7 @@ def _repair(*, test: bool, may_expire: bool = True) -> list[Any]:
     return still_open
 
 
-def _own_connections() -> list[Any]:
+def _thread_connections() -> list[Any]:
     """Return this thread's open connections, except those inside an atomic block.
 
     An atomic block that is open between calls belongs to a test, and must stay open.
@@ -193,17 +197,19 @@ def _own_connections() -> list[Any]:
     ]
 
 
-def _close_own() -> None:
-    for connection in _own_connections():
+def _close_thread_connections() -> None:
+    for connection in _thread_connections():
         _close(connection)
 
 
 def _close_idle(*, only_ended: bool = False) -> None:
     with _idle_lock:
         for thread in [
-            candidate for candidate in _idle if not (only_ended and candidate.is_alive())
+            candidate
+            for candidate in _idle_connections
+            if not (only_ended and candidate.is_alive())
         ]:
-            for connection in _idle.pop(thread):
+            for connection in _idle_connections.pop(thread):
                 connection.inc_thread_sharing()
                 _close(connection)
                 connection.dec_thread_sharing()
@@ -234,7 +240,7 @@ def _watch_sessions() -> None:
     event.listen(Session, "do_orm_execute", lambda state: note(state.session))
 
 
-def _sqlalchemy() -> Iterator[None]:
+def _roll_back_on_error() -> Iterator[None]:
     used: set[Any] = set()
     _sessions.set(used)
     try:
@@ -246,7 +252,7 @@ def _sqlalchemy() -> Iterator[None]:
         raise
 
 
-async def _sqlalchemy_async() -> AsyncIterator[None]:
+async def _roll_back_on_error_async() -> AsyncIterator[None]:
     used: set[Any] = set()
     _sessions.set(used)
     try:

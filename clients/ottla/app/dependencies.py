@@ -23,7 +23,7 @@ CallNext: TypeAlias = Callable[[Any], Awaitable[Any]]
 
 _EMPTY: Final = inspect.Parameter.empty
 _VARIADIC: Final = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
-_ONE_PARAMETER: Final = (
+_ONE_PARAMETER_MESSAGE: Final = (
     "a handler has one parameter; annotate it as Record[T] for key and headers, and declare "
     "others with Depends(…)"
 )
@@ -76,7 +76,7 @@ class Needs:
 def checked_dependencies(marks: Sequence[Any]) -> tuple[Dependency, ...]:
     """Validate the option `dependencies`, and return it as a tuple. Raises ConfigError."""
     if not isinstance(marks, list | tuple) or not all(
-        _is_mark(mark) and callable(mark.dependency) for mark in marks
+        _is_depends_marker(mark) and callable(mark.dependency) for mark in marks
     ):
         raise ConfigError("dependencies is a list, as in dependencies=[Depends(function)]")
     return tuple(Dependency(mark.dependency, mark.use_cache) for mark in marks)
@@ -118,11 +118,11 @@ def dependency_needs(function: Function) -> Needs:
     for parameter in signatures.signature(function).parameters.values():
         if parameter.kind in _VARIADIC:
             continue
-        if (mark := _mark(function, parameter)) is not None:
+        if (mark := _find_depends_marker(function, parameter)) is not None:
             dependencies[parameter.name] = mark
         elif (is_list := _wants_records(function, parameter)) is not None:
             records[parameter.name] = is_list
-        elif parameter.default is _EMPTY or _reads_a_request(function, parameter):
+        elif parameter.default is _EMPTY or _has_fastapi_marker(function, parameter):
             raise ConfigError(
                 f"the dependency {name_of(function)} has the parameter '{parameter.name}', which a "
                 "listener cannot fill; annotate it as Record, or declare it with Depends(…)"
@@ -135,12 +135,12 @@ def handler_needs(function: Function) -> Needs:
     parameters = signatures.signature(function).parameters
     dependencies, plain = {}, []
     for parameter in parameters.values():
-        if (mark := _mark(function, parameter)) is not None:
+        if (mark := _find_depends_marker(function, parameter)) is not None:
             dependencies[parameter.name] = mark
         elif parameter.kind is not parameter.VAR_KEYWORD:
             plain.append(parameter)
     if not plain:
-        raise ConfigError(_ONE_PARAMETER)
+        raise ConfigError(_ONE_PARAMETER_MESSAGE)
     outer = signatures.signature(function, follow_wrapped=False)
     value = _value_parameter(function, plain, outer)
     records = {
@@ -164,7 +164,7 @@ def handler_needs(function: Function) -> Needs:
                 f"its decorator does not accept {', '.join(keywords)}; give the wrapper the "
                 "parameters (*args, **kwargs), and pass them on"
             ) from None
-        raise ConfigError(_ONE_PARAMETER) from None
+        raise ConfigError(_ONE_PARAMETER_MESSAGE) from None
     return Needs(signatures.is_async(function), False, dependencies, records, value, is_named)
 
 
@@ -208,8 +208,8 @@ def _is_decodable(function: Function, parameter: inspect.Parameter) -> bool:
     return parameter.annotation is not _EMPTY
 
 
-def _mark(function: Function, parameter: inspect.Parameter) -> Dependency | None:
-    mark = parameter.default if _is_mark(parameter.default) else None
+def _find_depends_marker(function: Function, parameter: inspect.Parameter) -> Dependency | None:
+    mark = parameter.default if _is_depends_marker(parameter.default) else None
     if mark is None or mark.dependency is None:
         try:
             kind = signatures.resolved(function, parameter.annotation)
@@ -221,7 +221,7 @@ def _mark(function: Function, parameter: inspect.Parameter) -> Dependency | None
         kind = getattr(kind, "__value__", kind)  # an alias from the `type` statement
         if get_origin(kind) is Annotated:
             kind, *notes = get_args(kind)
-            mark = next(filter(_is_mark, reversed(notes)), mark)
+            mark = next(filter(_is_depends_marker, reversed(notes)), mark)
         if mark is None:
             return None
     dependency = kind if mark.dependency is None else mark.dependency
@@ -233,7 +233,7 @@ def _mark(function: Function, parameter: inspect.Parameter) -> Dependency | None
     return Dependency(dependency, mark.use_cache)
 
 
-def _reads_a_request(function: Function, parameter: inspect.Parameter) -> bool:
+def _has_fastapi_marker(function: Function, parameter: inspect.Parameter) -> bool:
     """Return whether the parameter has a FastAPI marker such as `Header()`.
 
     The parameter's default would hide the fact that nothing fills it.
@@ -267,5 +267,5 @@ def _wants_records(function: Function, parameter: inspect.Parameter) -> bool | N
     return signatures.is_record(signatures.item_of(annotation)) or None
 
 
-def _is_mark(value: object) -> bool:
+def _is_depends_marker(value: object) -> bool:
     return hasattr(value, "dependency") and isinstance(getattr(value, "use_cache", None), bool)

@@ -17,7 +17,7 @@ from ottla.client.settings.redirects import Redirect
 
 logger = logging.getLogger("ottla.app")
 
-_OF_A_REGISTRY: Final = ("basic.auth.", "bearer.auth.", "ssl.", "proxy")
+_REGISTRY_ACCESS_PREFIXES: Final = ("basic.auth.", "bearer.auth.", "ssl.", "proxy")
 
 
 class _App(Protocol):
@@ -60,7 +60,9 @@ class Destination:
         redirect, settings = self.redirect, self._registry
         if redirect is not None and not settings.get("url"):
             settings = {
-                k: value for k, value in settings.items() if not k.startswith(_OF_A_REGISTRY)
+                k: value
+                for k, value in settings.items()
+                if not k.startswith(_REGISTRY_ACCESS_PREFIXES)
             }
         return SchemaRegistry(
             settings,

@@ -23,11 +23,11 @@ from ottla.app.errors import UndecodableError, reason
 from ottla.app.listener import Listener
 from ottla.core.errors import ConfigError
 
-_OF_A_HANDLER: Final = frozenset(
+_PER_HANDLER_OPTIONS: Final = frozenset(
     {"function", "topics", "patterns", "to", "timeout", "when", "dependencies", "scopes", "others"}
 ) | {"outage_on"}
 _ADVICE: Final = 'when={"type": "created"}, or types with a field such as type: Literal["created"]'
-_fields_of: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
+_decode_json_fields: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
 def merged(first: Listener, second: Listener) -> Listener:
@@ -46,7 +46,7 @@ def merged(first: Listener, second: Listener) -> Listener:
         ) from None
     options: dict[str, Any] = {}
     for field in fields(Listener):
-        if field.name in _OF_A_HANDLER:
+        if field.name in _PER_HANDLER_OPTIONS:
             continue
         first_value, second_value = getattr(first, field.name), getattr(second, field.name)
         is_same = first_value == second_value and isinstance(first_value, tuple) <= (
@@ -81,13 +81,13 @@ class Dispatch:
         if any(conditions.count(condition) > 1 for condition in conditions):
             raise ConfigError("give each handler a different when=")
         self._by_headers = [
-            (index, [(name, _bytes(value)) for name, value in handler.when.items()])
+            (index, [(name, _to_bytes(value)) for name, value in handler.when.items()])
             for index, handler in enumerate(handlers)
             if handler.when
         ]
         self._by_headers.sort(key=lambda pair: -len(pair[1]))
         self.reads_headers = bool(self._by_headers)
-        self._rest = next(
+        self._fallback_handler = next(
             (index for index, handler in enumerate(handlers) if handler.when == {}), None
         )
         self._ignores_unknown = handlers[0].ignore_unknown
@@ -108,14 +108,14 @@ class Dispatch:
         tag = None
         if self._field is not None:
             try:
-                tag = _tag(self._field, value)
+                tag = _read_tag(self._field, value)
             except UndecodableError:
-                if self._rest is None:
+                if self._fallback_handler is None:
                     raise
             if (found := self._by_tag.get(tag)) is not None:
                 return found
-        if self._rest is not None or self._ignores_unknown:
-            return self._rest
+        if self._fallback_handler is not None or self._ignores_unknown:
+            return self._fallback_handler
         names = sorted({name for _, wanted in self._by_headers for name, _ in wanted})
         seen = [f"the header {name} is {headers.get(name)!r:.100}" for name in names]
         if self._field is not None:
@@ -126,15 +126,15 @@ class Dispatch:
         )
 
 
-def _bytes(value: str | bytes) -> bytes:
+def _to_bytes(value: str | bytes) -> bytes:
     return value.encode() if isinstance(value, str) else value
 
 
-def _tag(field: str, value: bytes | None) -> object:
+def _read_tag(field: str, value: bytes | None) -> object:
     if value is None:
         return None
     try:
-        raw = _fields_of(value.removeprefix(BOM_UTF8)).get(field)
+        raw = _decode_json_fields(value.removeprefix(BOM_UTF8)).get(field)
         tag = None if raw is None else msgspec.json.decode(raw)
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
         raise UndecodableError(f"the value is not a JSON object: {reason(error)}") from None
@@ -146,7 +146,7 @@ def _tag_table(handlers: dict[int, Listener]) -> tuple[str, dict[object, int]]:
     members = [
         (index, tags)
         for index, handler in handlers.items()
-        for tags in _tags(handler.parameter()[0])
+        for tags in _literal_fields(handler.parameter()[0])
     ]
     shared = [name for name in members[0][1] if all(name in tags for _, tags in members)]
     for name in sorted(shared, key=lambda field: not field.lower().endswith(("type", "kind"))):
@@ -156,18 +156,23 @@ def _tag_table(handlers: dict[int, Listener]) -> tuple[str, dict[object, int]]:
     raise ConfigError(f"each handler needs {_ADVICE}")
 
 
-def _tags(kind: Any) -> list[dict[str, list[object]]]:
+def _literal_fields(kind: Any) -> list[dict[str, list[object]]]:
     """Return the JSON fields that have fixed values, for each member of a union."""
     origin, arguments = get_origin(kind), get_args(kind)
     if origin is None and hasattr(kind, "__value__"):  # an alias from the `type` statement
-        return _tags(kind.__value__)
+        return _literal_fields(kind.__value__)
     if origin in (Union, UnionType):
-        return [tags for member in arguments if member is not NoneType for tags in _tags(member)]
+        return [
+            tags
+            for member in arguments
+            if member is not NoneType
+            for tags in _literal_fields(member)
+        ]
     if origin is Annotated:
         marks = [mark if isinstance(mark, type) else type(mark) for mark in arguments[1:]]
         if any(issubclass(mark, Format) for mark in marks):
             raise ConfigError("values with a schema registry need when=, which reads a header")
-        return _tags(arguments[0])
+        return _literal_fields(arguments[0])
     values_by_field: dict[str, Sequence[object]] = {}
     if is_pydantic(kind):
         for name, field in getattr(kind, "__pydantic_fields__", {}).items():

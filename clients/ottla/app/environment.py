@@ -13,7 +13,7 @@ from ottla.core.errors import OttlaError
 from ottla.core.system.operating_system import after_fork_in_child
 
 SHUTTING_DOWN: Final = "the interpreter is shutting down; send earlier, for example with atexit"
-_NEED_REAL_TIME: Final = ("ottla.", "asyncio.", "concurrent.")
+_REAL_TIME_MODULE_PREFIXES: Final = ("ottla.", "asyncio.", "concurrent.")
 _RUN_SECONDS_MAX: Final = 60.0
 
 
@@ -117,7 +117,9 @@ def keep_clocks_running() -> None:
         caller = sys._getframe(2).f_globals.get("__name__", "")
         is_exempt = sys._getframe(1).f_code is api.fake_monotonic.__code__
         return (
-            api.real_monotonic() if is_exempt and caller.startswith(_NEED_REAL_TIME) else frozen()
+            api.real_monotonic()
+            if is_exempt and caller.startswith(_REAL_TIME_MODULE_PREFIXES)
+            else frozen()
         )
 
     api._get_fake_monotonic = monotonic
@@ -143,7 +145,7 @@ def watch_forks(owner: ForkAware) -> None:
     _fork_aware.add(owner)
 
 
-def _in_child() -> None:
+def _reset_in_forked_child() -> None:
     for owner in list(_fork_aware):
         import ctypes
 
@@ -151,4 +153,4 @@ def _in_child() -> None:
         owner._after_fork()
 
 
-after_fork_in_child(_in_child)
+after_fork_in_child(_reset_in_forked_child)

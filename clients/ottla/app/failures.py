@@ -21,7 +21,7 @@ from ottla.dead_letters.headers import OMITTED, TIMESTAMP_TYPES, dead_letter_hea
 
 logger = logging.getLogger("ottla.app")
 
-_OMITTED: Final = (OMITTED, b"value")
+_VALUE_OMITTED_HEADER: Final = (OMITTED, b"value")
 _SHORT_HEADER_BYTES_MAX: Final = 256
 
 
@@ -86,19 +86,24 @@ def smaller(letter: Output) -> Output | None:
     cannot shrink further.
     """
     source, topic, value, key, headers, partition = letter
-    if headers is None or _OMITTED in headers:
+    if headers is None or _VALUE_OMITTED_HEADER in headers:
         return None
     cut = [
-        (name, _cut(name, text) if isinstance(text, bytes) and "dlt-exception" in name else text)
+        (
+            name,
+            _truncate_header(name, text)
+            if isinstance(text, bytes) and "dlt-exception" in name
+            else text,
+        )
         for name, text in headers
     ]
     if cut != headers:
         return source, topic, value, key, cut, partition
     short = [header for header in cut if len(header[1] or b"") <= _SHORT_HEADER_BYTES_MAX]
-    return source, topic, b"", key, [*short, _OMITTED], partition
+    return source, topic, b"", key, [*short, _VALUE_OMITTED_HEADER], partition
 
 
-def _cut(name: str, text: bytes) -> bytes:
+def _truncate_header(name: str, text: bytes) -> bytes:
     """Shorten a header's text. A traceback keeps its end, which names the cause."""
     size = _SHORT_HEADER_BYTES_MAX
     part = text[-size:] if name.endswith("stacktrace") else text[:size]

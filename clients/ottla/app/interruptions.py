@@ -17,8 +17,8 @@ from itertools import pairwise
 from types import FrameType
 from typing import Final
 
-_FINALIZE: Final = weakref.finalize.__call__.__code__
-_COPIES_LOCALS: Final = sys.version_info < (3, 13)
+_WEAKREF_FINALIZE_CODE: Final = weakref.finalize.__call__.__code__
+_F_LOCALS_IS_COPY: Final = sys.version_info < (3, 13)
 _DELETED: Final = object()
 
 
@@ -48,7 +48,7 @@ def callers(frame: FrameType | None) -> Iterator[FrameType]:
 
 def _is_finalizer(frame: FrameType) -> bool:
     code = frame.f_code
-    if code is _FINALIZE:  # a direct call passes no dead reference
+    if code is _WEAKREF_FINALIZE_CODE:  # a direct call passes no dead reference
         return frame.f_locals[code.co_varnames[1]] is not None
     return code.co_name == "__del__"
 
@@ -58,8 +58,10 @@ def _is_signal_handler(frame: FrameType) -> bool:
     code = frame.f_code
     if code.co_argcount < 2 and not code.co_flags & CO_VARARGS:
         return False
-    if _COPIES_LOCALS and ("locals" in code.co_names or "vars" in code.co_names):
-        return _is_registered(frame)  # `f_locals` would change the function's own dictionary
+    if _F_LOCALS_IS_COPY and ("locals" in code.co_names or "vars" in code.co_names):
+        return _is_registered_signal_handler(
+            frame
+        )  # `f_locals` would change the function's own dictionary
     variables, interrupted = frame.f_locals, frame.f_back
     arguments = [variables.get(name, _DELETED) for name in code.co_varnames[: code.co_argcount]]
     if code.co_flags & CO_VARARGS:
@@ -68,10 +70,10 @@ def _is_signal_handler(frame: FrameType) -> bool:
     for number, argument in pairwise(arguments):
         if argument is interrupted and interrupted is not None:
             return type(number) in (int, signal.Signals) or number is _DELETED
-    return id(_DELETED) in map(id, arguments) and _is_registered(frame)
+    return id(_DELETED) in map(id, arguments) and _is_registered_signal_handler(frame)
 
 
-def _is_registered(frame: FrameType) -> bool:
+def _is_registered_signal_handler(frame: FrameType) -> bool:
     """Return whether the frame runs the current handler of any signal."""
     handlers = map(signal.getsignal, signal.valid_signals())
     functions = (handler.func if type(handler) is partial else handler for handler in handlers)

@@ -23,7 +23,7 @@ class Tasks:
     """
 
     def __init__(self, turn_seconds: float) -> None:
-        self._turn_seconds = turn_seconds
+        self._slice_seconds = turn_seconds
         self._turn_ends_at: float | None = None
 
     async def run(self, calls: Callable[[], Coroutine[Any, Any, None]], context: Context) -> None:
@@ -36,7 +36,7 @@ class Tasks:
         if sys.version_info >= (3, 12):
             task = asyncio.Task(calls(), loop=loop, context=context, eager_start=True)
         else:
-            task = loop.create_task(self._in_turn(calls), context=context)
+            task = loop.create_task(self._run_within_time_slice(calls), context=context)
         try:
             await task
         except asyncio.CancelledError:
@@ -45,7 +45,7 @@ class Tasks:
         if (worker := asyncio.current_task()) is not None and worker.cancelling():
             raise asyncio.CancelledError
 
-    async def _in_turn(self, calls: Callable[[], Coroutine[Any, Any, None]]) -> None:
+    async def _run_within_time_slice(self, calls: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Run `calls` in a loop iteration that has time left.
 
         Without an eager start, the tasks of all workers would otherwise run in the same iteration.
@@ -53,9 +53,9 @@ class Tasks:
         while self._turn_ends_at is not None and monotonic() > self._turn_ends_at:  # noqa: ASYNC110
             await asyncio.sleep(0)
         if self._turn_ends_at is None:
-            self._turn_ends_at = monotonic() + self._turn_seconds
-            asyncio.get_running_loop().call_soon(self._end_turn)
+            self._turn_ends_at = monotonic() + self._slice_seconds
+            asyncio.get_running_loop().call_soon(self._end_time_slice)
         await calls()
 
-    def _end_turn(self) -> None:
+    def _end_time_slice(self) -> None:
         self._turn_ends_at = None

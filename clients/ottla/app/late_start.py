@@ -42,15 +42,15 @@ class LateRunner:
     def __init__(
         self, make: Callable[[], Runner], services: Services, checking: asyncio.Lock, fault: str
     ) -> None:
-        self._make = make
+        self._create_runner = make
         self._services = services
-        self._checking = checking
-        self._fault: str | None = fault
+        self._check_lock = checking
+        self._start_error: str | None = fault
         self._runner: Runner | None = None
         self._task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        self._task = asyncio.create_task(self._keep_starting())
+        self._task = asyncio.create_task(self._retry_start())
 
     async def stop(self, timeout: float) -> bool:
         if self._task is not None and self._task.cancel():
@@ -58,25 +58,27 @@ class LateRunner:
         return self._runner is None or await self._runner.stop(timeout)
 
     def problem(self) -> str | None:
-        fault, runner = self._fault, self._runner
+        fault, runner = self._start_error, self._runner
         if fault is None and runner is not None:
             return runner.problem()
         return f"it has not started yet: {fault}"
 
-    async def _keep_starting(self) -> None:
-        while self._fault is not None:
+    async def _retry_start(self) -> None:
+        while self._start_error is not None:
             try:
-                async with self._checking:
+                async with self._check_lock:
                     await reach_cluster(self._services.connection, _CHECK_SECONDS)
                     await asyncio.to_thread(self._services.registry.check_offered)
-                self._runner = self._make()
+                self._runner = self._create_runner()
                 await self._runner.start()
-                self._fault = None
+                self._start_error = None
             except Exception as error:
-                earlier, self._fault = self._fault, reason(error)
+                earlier, self._start_error = self._start_error, reason(error)
                 failed, self._runner = self._runner, None
                 if failed is not None:
-                    if self._fault != earlier:
-                        logger.error("a listener cannot start, and tries again: %s", self._fault)
+                    if self._start_error != earlier:
+                        logger.error(
+                            "a listener cannot start, and tries again: %s", self._start_error
+                        )
                     await failed.stop(_CHECK_SECONDS)
                 await asyncio.sleep(_RETRY_SECONDS)

@@ -61,7 +61,7 @@ class Listener:
     """Whether a test has switched `pause_on_outage` off."""
 
     def __post_init__(self) -> None:
-        if (fault := self._fault()) is not None:
+        if (fault := self._option_error()) is not None:
             raise ConfigError(f"listener {self.name}: {fault}")
 
     @property
@@ -185,13 +185,13 @@ class Listener:
             return Any
         annotation = signatures.resolved(self.function, annotation)
         if self.batch is not None:
-            annotation = _inside(annotation, (list, Sequence))
-        return _inside(annotation, (Answer,))
+            annotation = _unwrap_annotation(annotation, (list, Sequence))
+        return _unwrap_annotation(annotation, (Answer,))
 
-    def _fault(self) -> str | None:
-        return self._topic_fault() or self._value_fault() or self._combination_fault()
+    def _option_error(self) -> str | None:
+        return self._topic_error() or self._value_error() or self._combination_error()
 
-    def _topic_fault(self) -> str | None:
+    def _topic_error(self) -> str | None:
         if not isinstance(self.dead_letters, str | None):
             return (
                 f"dead_letters is the name of a topic, not {self.dead_letters!r}. To drop a "
@@ -211,7 +211,7 @@ class Listener:
             return "it would read its own dead letters; choose another topic for dead_letters"
         return None
 
-    def _value_fault(self) -> str | None:
+    def _value_error(self) -> str | None:
         if not callable(self.function):
             return "a handler is a function"
         if inspect.isgeneratorfunction(self.function) or inspect.isasyncgenfunction(self.function):
@@ -224,9 +224,9 @@ class Listener:
                 self.batch is None or _is_count(self.batch, BATCH_MAX),
                 f"between 1 and {BATCH_MAX}",
             ),
-            "retry_on": (_are_errors(self.retry_on), errors),
-            "give_up_on": (_are_errors(self.give_up_on), errors),
-            "outage_on": (self.outage_on is None or _are_errors(self.outage_on), errors),
+            "retry_on": (_are_exception_classes(self.retry_on), errors),
+            "give_up_on": (_are_exception_classes(self.give_up_on), errors),
+            "outage_on": (self.outage_on is None or _are_exception_classes(self.outage_on), errors),
             "pause_on_outage": (isinstance(self.pause_on_outage, bool), "True or False"),
             "ignore_unknown": (isinstance(self.ignore_unknown, bool), "True or False"),
             "timeout": (self.timeout is None or _is_positive(self.timeout), "seconds above 0"),
@@ -240,7 +240,7 @@ class Listener:
                 return f"{name} must be {wanted}, not {getattr(self, name)!r}"
         return None
 
-    def _combination_fault(self) -> str | None:
+    def _combination_error(self) -> str | None:
         if self.batch_wait and self.batch is None:
             return "batch_wait is the time to fill a batch; pass batch= too"
         if not self.queue:
@@ -261,11 +261,11 @@ def is_topic_name(name: object) -> bool:
     return isinstance(name, str) and name not in (".", "..") and bool(_TOPIC.fullmatch(name))
 
 
-def _inside(annotation: Any, wrappers: tuple[type, ...]) -> Any:
+def _unwrap_annotation(annotation: Any, wrappers: tuple[type, ...]) -> Any:
     """Return the annotation with each Wrapper[T] replaced by T."""
     origin, arguments = get_origin(annotation), get_args(annotation)
     if origin in (Union, UnionType):
-        return Union[tuple(_inside(member, wrappers) for member in arguments)]  # noqa: UP007
+        return Union[tuple(_unwrap_annotation(member, wrappers) for member in arguments)]  # noqa: UP007
     return arguments[0] if origin in wrappers and arguments else annotation
 
 
@@ -284,7 +284,7 @@ def _is_positive(value: object) -> bool:
     return isinstance(value, int | float) and not isinstance(value, bool) and 0 < value < math.inf
 
 
-def _are_errors(value: object) -> bool:
+def _are_exception_classes(value: object) -> bool:
     kinds = value if isinstance(value, tuple) else (value,)
     return all(isinstance(kind, type) and issubclass(kind, BaseException) for kind in kinds)
 

@@ -16,7 +16,7 @@ LogFormat: TypeAlias = Literal["text", "json"]
 _REPEAT_SECONDS: Final = 30.0
 _EVENTS_MAX: Final = 1_000
 _TRACEBACK_CHARACTERS_MAX: Final = 64_000
-_VARYING: Final = re.compile(r"#(producer|consumer)-\d+|\(after \d+ms.*")
+_VARIABLE_PARTS_PATTERN: Final = re.compile(r"#(producer|consumer)-\d+|\(after \d+ms.*")
 
 
 class RepeatFilter(logging.Filter):
@@ -27,17 +27,17 @@ class RepeatFilter(logging.Filter):
 
     def __init__(self) -> None:
         super().__init__()
-        self._passed_at: dict[str, float] = {}
+        self._last_logged_at: dict[str, float] = {}
 
     def filter(self, record: logging.LogRecord) -> bool:
         if record.levelno < logging.WARNING:
             return True
-        event = _VARYING.sub("", record.getMessage())
-        if abs(record.created - self._passed_at.get(event, 0.0)) < _REPEAT_SECONDS:
+        event = _VARIABLE_PARTS_PATTERN.sub("", record.getMessage())
+        if abs(record.created - self._last_logged_at.get(event, 0.0)) < _REPEAT_SECONDS:
             return False
-        if len(self._passed_at) >= _EVENTS_MAX:
-            self._passed_at.clear()
-        self._passed_at[event] = record.created
+        if len(self._last_logged_at) >= _EVENTS_MAX:
+            self._last_logged_at.clear()
+        self._last_logged_at[event] = record.created
         return True
 
 

@@ -35,7 +35,7 @@ A share group needs more, since it probes in delivery order and cannot jump to i
 _QUICK_PROBES_MAX: Final = 1_000
 _HANGING_PROBE_SECONDS: Final = 60.0
 """If a probe lasts this long, the next probe starts beside it."""
-_STUCK_SECONDS: Final = (1.0, 10.0, 40.0, 160.0, 300.0)
+_BLOCKING_RECORD_WAIT_SECONDS: Final = (1.0, 10.0, 40.0, 160.0, 300.0)
 """The wait until a record that blocks others may be given up during an outage.
 
 The index is the number of records that were given up without ending the outage.
@@ -69,13 +69,13 @@ class Breaker:
         self.probes = 0
         self.quick_probes = 0
         """This many new records are tried without a delay, to get past a series of bad records."""
-        self.unblocked = 0
+        self.abandoned_blockers = 0
         """How many records that blocked others were given up in this outage."""
         self._opening_histories: tuple[FailureHistory, ...] = ()
         """The records whose unknown errors began the outage."""
         self._probe_started_at: float | None = None
         self._backoff = Backoff(first_ms=100, max_ms=1000 * PROBE_SECONDS_MAX)
-        self._stuck_at = math.inf
+        self._blockers_expendable_at = math.inf
         self._succeeded_at = -math.inf
         """The latest start time of a call that succeeded."""
         self._suspect: tuple[Hashable, FailureHistory] | None = None
@@ -140,15 +140,21 @@ class Breaker:
                 # otherwise an outage would turn every record of a quiet topic into a dead letter
                 self._open(now)
             elif is_outage_error or other_key != key:
-                other.counted = self.unblocked = 0
-                self._opening_histories, self._stuck_at = (other, history), now + _STUCK_SECONDS[0]
+                other.counted = self.abandoned_blockers = 0
+                self._opening_histories, self._blockers_expendable_at = (
+                    (other, history),
+                    now + _BLOCKING_RECORD_WAIT_SECONDS[0],
+                )
                 self._open(now)
         elif started_at == self._probe_started_at and not (
             is_new and self.probes < self.quick_probes
         ):
             self.probe_at = now + self._backoff.next_seconds()
         if is_outage_error:
-            self._opening_histories, self._stuck_at = (), now + _STUCK_SECONDS[-1]
+            self._opening_histories, self._blockers_expendable_at = (
+                (),
+                now + _BLOCKING_RECORD_WAIT_SECONDS[-1],
+            )
         return not (self.is_open or is_late)
 
     def expendable_since(self, history: FailureHistory | None, *, blocks_others: bool) -> float:
@@ -160,7 +166,11 @@ class Breaker:
             return history.first_failed_at
         if not blocks_others:
             return math.inf
-        return self._stuck_at if history is None else max(self._stuck_at, history.first_failed_at)
+        return (
+            self._blockers_expendable_at
+            if history is None
+            else max(self._blockers_expendable_at, history.first_failed_at)
+        )
 
     def on_overdue(self, started_at: float, now: float) -> None:
         """Note that an expendable record failed after its retry time.
@@ -170,15 +180,22 @@ class Breaker:
         if started_at == self._probe_started_at:
             self.probe_at = now
 
-    def on_unblocked(self, history: FailureHistory, now: float) -> None:
+    def on_blocker_abandoned(self, history: FailureHistory, now: float) -> None:
         """Note that a record that blocked others is given up.
 
         The two records that began the outage count as one.
         """
-        self.unblocked = (
-            max(self.unblocked, 1) if history in self._opening_histories else self.unblocked + 1
+        self.abandoned_blockers = (
+            max(self.abandoned_blockers, 1)
+            if history in self._opening_histories
+            else self.abandoned_blockers + 1
         )
-        self._stuck_at = now + _STUCK_SECONDS[min(self.unblocked, len(_STUCK_SECONDS) - 1)]
+        self._blockers_expendable_at = (
+            now
+            + _BLOCKING_RECORD_WAIT_SECONDS[
+                min(self.abandoned_blockers, len(_BLOCKING_RECORD_WAIT_SECONDS) - 1)
+            ]
+        )
 
     def _open(self, now: float) -> None:
         wanted = 4 * self.probes if now < self._closed_at + PROBE_SECONDS_MAX else 0

@@ -27,7 +27,7 @@ from ottla.app.environment import check_can_import
 from ottla.app.staging import OTHER_PROCESS, Stage, current_stage, stage_at
 
 
-class _Job:
+class _StagedFunction:
     """A function that runs in the transaction (`Stage`) of the code that submitted it."""
 
     def __init__(self, function: Callable[..., Any], stage: Stage | None = OTHER_PROCESS) -> None:
@@ -42,10 +42,10 @@ class _Job:
             current_stage.reset(token)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _Job, (self._function,)
+        return _StagedFunction, (self._function,)
 
 
-class _ChildMark:
+class _ChildProcessMarker:
     """Travels with a spawned process, and forbids the child's sends when it is unpickled."""
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -69,17 +69,17 @@ def install() -> None:
 
     _wrap(threading.Thread, "start", _start_thread)
     _wrap(BaseProcess, "start", _start_process)
-    _wrap(ThreadPoolExecutor, "submit", _passing(fn=0))
+    _wrap(ThreadPoolExecutor, "submit", _make_stage_wrapper(fn=0))
     with suppress(RuntimeError):  # this import fails once the main thread has ended
         from concurrent.futures import ProcessPoolExecutor
 
-        _wrap(ProcessPoolExecutor, "submit", _passing(fn=0))
-    _wrap(Future, "add_done_callback", _passing(fn=0))
-    _wrap(Pool, "__init__", _passing())  # ThreadPool inherits from Pool
+        _wrap(ProcessPoolExecutor, "submit", _make_stage_wrapper(fn=0))
+    _wrap(Future, "add_done_callback", _make_stage_wrapper(fn=0))
+    _wrap(Pool, "__init__", _make_stage_wrapper())  # ThreadPool inherits from Pool
     for name in ("map", "starmap", "imap", "imap_unordered"):
-        _wrap(Pool, name, _passing(func=0))
+        _wrap(Pool, name, _make_stage_wrapper(func=0))
     for name in ("apply_async", "map_async", "starmap_async"):
-        _wrap(Pool, name, _passing(func=0, callback=3, error_callback=4))
+        _wrap(Pool, name, _make_stage_wrapper(func=0, callback=3, error_callback=4))
     # These methods copy the context themselves, so only an interruption needs the wrapper.
     for name in ("__enter__", "run"):
         _wrap(asyncio.Runner, name)
@@ -99,7 +99,7 @@ def _wrap(owner: type, name: str, inside_stage: Callable[..., Any] | None = None
         if current_stage.get() is None:
             return original(self, *arguments, **options)
         if (stage := stage_at(sys._getframe().f_back)) is None:
-            return _Job(original, None)(self, *arguments, **options)
+            return _StagedFunction(original, None)(self, *arguments, **options)
         if inside_stage is None:
             return original(self, *arguments, **options)
         return inside_stage(stage, functools.partial(original, self), self, arguments, options)
@@ -107,7 +107,7 @@ def _wrap(owner: type, name: str, inside_stage: Callable[..., Any] | None = None
     setattr(owner, name, method)
 
 
-def _passing(**positions: int) -> Callable[..., Any]:
+def _make_stage_wrapper(**positions: int) -> Callable[..., Any]:
     """Return a wrapper that passes the stage to the functions among a method's arguments.
 
     `positions` maps the name of each such parameter to its position.
@@ -118,14 +118,14 @@ def _passing(**positions: int) -> Callable[..., Any]:
         for name, position in positions.items():
             holder, at = (arguments, position) if position < len(arguments) else (options, name)
             if (holder is arguments or name in options) and holder[at] is not None:
-                holder[at] = _Job(holder[at], stage)
-        return _Job(method, None)(*arguments, **options)  # new workers inherit no stage
+                holder[at] = _StagedFunction(holder[at], stage)
+        return _StagedFunction(method, None)(*arguments, **options)  # new workers inherit no stage
 
     return call
 
 
 def _start_thread(stage: Stage, start: Any, thread: Any, arguments: Any, options: Any) -> Any:
-    job = _Job(thread.run, stage)
+    job = _StagedFunction(thread.run, stage)
 
     def run() -> None:
         vars(thread).pop("run", None)  # breaks a reference cycle
@@ -136,5 +136,5 @@ def _start_thread(stage: Stage, start: Any, thread: Any, arguments: Any, options
 
 
 def _start_process(_: Stage, start: Any, process: Any, arguments: Any, options: Any) -> Any:
-    process._ottla_mark = _ChildMark()
+    process._ottla_mark = _ChildProcessMarker()
     return start(*arguments, **options)

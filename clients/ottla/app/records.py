@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 Headers: TypeAlias = Mapping[str, str | bytes | None] | Sequence[tuple[str, str | bytes | None]]
 HeaderList: TypeAlias = list[tuple[str, str | bytes | None]]
-_UNREADABLE: Final[HeaderList] = []
+_UNREADABLE_HEADERS: Final[HeaderList] = []
 
 
 @dataclass(slots=True)
@@ -79,7 +79,7 @@ def headers_of(message: Any) -> list[tuple[str, bytes | None]]:
         headers = message.headers()
     except (UnicodeDecodeError, SystemError):
         # confluent-kafka keeps the half-built list, and reading that would crash the process.
-        message.set_headers(headers := _UNREADABLE)
-    if headers is _UNREADABLE:
+        message.set_headers(headers := _UNREADABLE_HEADERS)
+    if headers is _UNREADABLE_HEADERS:
         raise UndecodableError("the name of a header is not UTF-8")
     return headers or []

@@ -17,7 +17,7 @@ _UNSIZED_DELAYS_MAX: Final = 10_000
 """An iterator of unknown length counts as endless if it yields more delays than this."""
 _DELAYS_MAX: Final = 1_000_000
 _FOREVER_SECONDS: Final = 1e9
-_SHORT_SECONDS: Final = 0.01
+_TEST_RETRY_DELAY_SECONDS: Final = 0.01
 _ADVICE: Final = (
     "retry lists the seconds before each further attempt, as in retry=[1, 10, 60]; "
     "retry=[1, 10, 60, ...] repeats the last delay for ever"
@@ -74,7 +74,9 @@ def without_delays(retry: tuple[float, ...]) -> tuple[float, ...]:
 
     Endless retries keep a short delay, which spares the CPU.
     """
-    return Endless([_SHORT_SECONDS]) if isinstance(retry, Endless) else (0.0,) * len(retry)
+    return (
+        Endless([_TEST_RETRY_DELAY_SECONDS]) if isinstance(retry, Endless) else (0.0,) * len(retry)
+    )
 
 
 def _is_delay(value: object) -> bool:

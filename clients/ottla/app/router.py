@@ -138,10 +138,10 @@ class Router:
                     patterns=tuple(
                         pattern for pattern in topics if isinstance(pattern, re.Pattern)
                     ),
-                    retry_on=_errors(retry_on),
-                    give_up_on=_errors(give_up_on),
+                    retry_on=_to_exception_tuple(retry_on),
+                    give_up_on=_to_exception_tuple(give_up_on),
                     pause_on_outage=pause_on_outage,
-                    outage_on=_errors(outage_on),
+                    outage_on=_to_exception_tuple(outage_on),
                     timeout=timeout,
                     rate=rate,
                     order=order,
@@ -159,7 +159,9 @@ class Router:
         scopes = (self, *listener.scopes)
         listener = replace(listener, group=listener.group or self.name, scopes=scopes)
         _check_types(listener)
-        peer = next((other for other in self.listeners if _read_the_same(other, listener)), None)
+        peer = next(
+            (other for other in self.listeners if _have_same_subscription(other, listener)), None
+        )
         self._add(listener if peer is None else merged(peer, listener))
         self._declared.append(listener)
         for parent in self._parents:
@@ -167,7 +169,7 @@ class Router:
 
     def _add(self, listener: Listener) -> None:
         """Add a listener. A listener that has gained a handler replaces its earlier version."""
-        kept = [other for other in self.listeners if not _read_the_same(other, listener)]
+        kept = [other for other in self.listeners if not _have_same_subscription(other, listener)]
         for other in kept:
             if other.group != listener.group:
                 continue
@@ -194,7 +196,7 @@ def _is_router(value: object) -> bool:
     return isinstance(value, Router)
 
 
-def _read_the_same(first: Listener, second: Listener) -> bool:
+def _have_same_subscription(first: Listener, second: Listener) -> bool:
     first_topics, second_topics = (
         {*listener.topics, *listener.patterns} for listener in (first, second)
     )
@@ -212,7 +214,7 @@ def _shared_topics(first: Listener, second: Listener) -> set[str]:
     return names | {pattern.pattern for pattern in first.patterns if pattern in second.patterns}
 
 
-def _errors(errors: Any) -> Any:
+def _to_exception_tuple(errors: Any) -> Any:
     return tuple(errors) if isinstance(errors, list | set | frozenset) else errors
 
 

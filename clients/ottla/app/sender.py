@@ -110,7 +110,7 @@ class Sender:
         timestamp = timestamp_ms or timestamp_of(headers)
         with self._lock:
             try:
-                self._connected().produce(
+                self._ensure_producer().produce(
                     topic, value, key, index, report, timestamp=timestamp, headers=headers
                 )
             except BufferError:
@@ -170,7 +170,7 @@ class Sender:
         self._lock = threading.RLock()
         self._producer = self._thread = self._wake = None
 
-    def _connected(self) -> Producer:
+    def _ensure_producer(self) -> Producer:
         if self._producer is not None and self._wake is None and green_threads():
             # Threads were patched after the first send, and a real thread cannot wake a green
             # thread.
@@ -183,7 +183,7 @@ class Sender:
                 raise ConfigError(f"config is wrong: {error.args[0].str()}") from None
             self._wake = threading.Event() if green_threads() else None
             self._thread = threading.Thread(
-                target=self._report,
+                target=self._poll_delivery_reports,
                 args=(self._producer, self._wake, os.getpid()),
                 name="ottla-send",
                 daemon=True,
@@ -211,7 +211,9 @@ class Sender:
             finally:
                 self._lock.release()
 
-    def _report(self, producer: Producer, wake: threading.Event | None, process_id: int) -> None:
+    def _poll_delivery_reports(
+        self, producer: Producer, wake: threading.Event | None, process_id: int
+    ) -> None:
         while self._producer is producer:
             try:
                 if wake is None:

@@ -78,7 +78,9 @@ class Template:
             running_loop()
             await data.wait()
         stage = stage_at(None)
-        with self._sending(topic, data, key, headers, partition, timestamp_ms, stage) as record:
+        with self._prepare_send(
+            topic, data, key, headers, partition, timestamp_ms, stage
+        ) as record:
             if record is None:
                 return Sent(topic, None, None)
             running_loop()
@@ -87,7 +89,7 @@ class Template:
                 async with asyncio.timeout(sender.wait_seconds_max):
                     return await sender.deliver(*record)
             except TimeoutError:
-                raise _no_report(topic) from None
+                raise _no_report_error(topic) from None
 
     def send_sync(
         self,
@@ -108,7 +110,9 @@ class Template:
         while isinstance(data := self._encode(value, topic, format, began_at), SchemaPending):
             data.wait_sync()
         stage = stage_at(sys._getframe().f_back)
-        with self._sending(topic, data, key, headers, partition, timestamp_ms, stage) as record:
+        with self._prepare_send(
+            topic, data, key, headers, partition, timestamp_ms, stage
+        ) as record:
             if record is None:
                 return Sent(topic, None, None)
             sender = self._linked()[1]
@@ -117,7 +121,7 @@ class Template:
             pending.acquire()
             sent = sender.send(*record, on_done=lambda _: pending.release())
             if not pending.acquire(timeout=sender.wait_seconds_max or -1):
-                raise _no_report(topic)
+                raise _no_report_error(topic)
             return sent.result()
 
     def transaction(self) -> Transaction:
@@ -147,7 +151,7 @@ class Template:
     def _check_caller(self) -> None:
         self._destination.check_caller()
 
-    def _committing(self) -> Committer:
+    def _ensure_committer(self) -> Committer:
         with self._lock:
             connection, _ = self._linked()
             self._committer = self._committer or Committer(self.name, connection)
@@ -188,7 +192,7 @@ class Template:
             return pending
 
     @contextmanager
-    def _sending(
+    def _prepare_send(
         self,
         topic: str,
         value: bytes | None,
@@ -221,7 +225,7 @@ class Template:
             observer.sent(topic, 1)
 
 
-def _no_report(topic: str) -> SendError:
+def _no_report_error(topic: str) -> SendError:
     return SendError(
         f"cannot send to topic {topic}: the producer reported no result in time; the cluster may "
         "have the record"

@@ -12,7 +12,7 @@ from typing import Any, Final, get_args, get_origin, get_type_hints
 from ottla.app.records import Record
 from ottla.core.errors import ConfigError
 
-_LAYERS_MAX: Final = 100
+_WRAPPER_DEPTH_MAX: Final = 100
 
 
 class UnresolvedError(ConfigError):
@@ -38,7 +38,7 @@ def signature(function: Callable[..., Any], *, follow_wrapped: bool = True) -> i
 
 def resolved(function: Callable[..., Any], annotation: object) -> Any:
     """Resolve one annotation of the function to a type. Raises UnresolvedError."""
-    *_, inner = _layers(function)
+    *_, inner = _unwrap_layers(function)
     module = getattr(sys.modules.get(getattr(inner, "__module__", "")), "__dict__", {})
     names = getattr(inner, "__globals__", module)
     holder = SimpleNamespace(__annotations__={"value": annotation})
@@ -56,7 +56,7 @@ def is_async(function: Callable[..., Any]) -> bool:
 
     A plain wrapper of an async function counts as async, unless the wrapper runs a loop itself.
     """
-    for layer in _layers(function):
+    for layer in _unwrap_layers(function):
         if inspect.iscoroutinefunction(layer) or inspect.isasyncgenfunction(layer):
             return True
         names = set(getattr(getattr(layer, "__code__", None), "co_names", ()))
@@ -69,7 +69,7 @@ def yields(function: Callable[..., Any]) -> bool:
     """Return whether the function, or a function that it wraps, is a generator."""
     return any(
         inspect.isgeneratorfunction(layer) or inspect.isasyncgenfunction(layer)
-        for layer in _layers(function)
+        for layer in _unwrap_layers(function)
     )
 
 
@@ -84,9 +84,9 @@ def item_of(annotation: object) -> Any:
     return (get_args(annotation) or (bytes,))[0]
 
 
-def _layers(function: Any) -> Iterator[Any]:
+def _unwrap_layers(function: Any) -> Iterator[Any]:
     """Yield each layer, from the outermost wrapper to the function that does the work."""
-    for _ in range(_LAYERS_MAX):
+    for _ in range(_WRAPPER_DEPTH_MAX):
         yield function
         if isinstance(function, partial):
             function = function.func

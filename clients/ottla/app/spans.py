@@ -42,11 +42,11 @@ class Spans:
             "ottla.listener": listener.name,
             "ottla.attempt": attempt,
         }
-        origins = [_origin(listener, message) for message in messages[:_LINKS_MAX]]
+        origins = [_extract_trace_context(listener, message) for message in messages[:_LINKS_MAX]]
         senders = [trace.get_current_span(origin).get_span_context() for origin in origins]
         links = [trace.Link(sender) for sender in senders if sender.is_valid]
         if listener.batch is None:
-            attributes |= _place(messages[0])
+            attributes |= _record_attributes(messages[0])
         else:
             attributes["messaging.batch.message_count"] = len(messages)
         topics = {message.topic() for message in messages}
@@ -96,7 +96,7 @@ class Spans:
                 raise
 
 
-def _origin(listener: Listener, message: Message) -> context.Context:
+def _extract_trace_context(listener: Listener, message: Message) -> context.Context:
     """Return the sender's trace context.
 
     The context is empty if the headers lack it or it is damaged.
@@ -117,7 +117,7 @@ def _origin(listener: Listener, message: Message) -> context.Context:
         return context.Context()
 
 
-def _place(message: Message) -> dict[str, str | int]:
+def _record_attributes(message: Message) -> dict[str, str | int]:
     attributes: dict[str, str | int] = {
         "messaging.destination.partition.id": str(message.partition()),
         "kafka.offset": message.offset() or 0,

@@ -55,7 +55,7 @@ class Outbox:
         self._database = ":".join(map(str, place))
         self._name = name or app.name
         title = "outbox" if self._name == app.name else f"outbox {name}"
-        app._add_runner(f"{title} of {self._database}", self._relay)
+        app._add_runner(f"{title} of {self._database}", self._create_relay)
 
     @overload
     def send(
@@ -119,11 +119,11 @@ class Outbox:
             await session.flush()
         await session.execute(self._table.insert(), row)
 
-    def _relay(self, services: Services) -> Relay:
-        execute, binds = self._executor(), self._app._destination.redirect is None
+    def _create_relay(self, services: Services) -> Relay:
+        execute, binds = self._make_execute_function(), self._app._destination.redirect is None
         return Relay(self._name, services, execute, database=self._database, binds=binds)
 
-    def _executor(self) -> Execute:
+    def _make_execute_function(self) -> Execute:
         engine = self.engine
         if isinstance(engine, sql.Engine):
             return functools.partial(_execute_sync, engine)

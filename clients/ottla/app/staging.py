@@ -44,7 +44,7 @@ class Stage:
         """Buffer all the sends, or raise SendError. Any thread may call this."""
         with _lock:
             if (source := self.source) is None:
-                raise SendError(f"the send to topic {sends[0][0]} {self._refusal()}")
+                raise SendError(f"the send to topic {sends[0][0]} {self._rejection_reason()}")
             self.outputs += [(source, *send) for send in sends]
 
     def end(self) -> list[Output]:
@@ -53,7 +53,7 @@ class Stage:
             self.source = None
         return self.outputs
 
-    def _refusal(self) -> str:
+    def _rejection_reason(self) -> str:
         if self.listener is None:
             return (
                 "cannot join its transaction from another process; return the value to the handler "
@@ -94,7 +94,7 @@ class Block(Stage):
         self.origin = frozenset()  # the frames keep their variables alive
         return outputs
 
-    def _refusal(self) -> str:
+    def _rejection_reason(self) -> str:
         return (
             "is too late for app.transaction(); await it before the block ends, or start a "
             "long-lived task or thread outside the block"
@@ -141,11 +141,11 @@ def _size(send: Send) -> int:
     return len(value or b"") + len(key or b"") + in_headers
 
 
-def _in_child() -> None:
+def _reset_in_forked_child() -> None:
     global _lock
     _lock = threading.RLock()
     if current_stage.get() is not None:
         current_stage.set(OTHER_PROCESS)
 
 
-after_fork_in_child(_in_child)
+after_fork_in_child(_reset_in_forked_child)

@@ -18,7 +18,7 @@ STALL_SECONDS: Final = 30.0
 FROZEN_SECONDS: Final = 300.0
 """A loop or a consumer that is blocked for this long needs a restart of the process."""
 STATISTICS_SECONDS: Final = 3.0
-_FORGET_SECONDS: Final = 15.0
+_STALL_EXPIRY_SECONDS: Final = 15.0
 """A stall has ended if it is not seen again within this time.
 
 The time is longer than a request's time-out.
@@ -73,12 +73,18 @@ class Stalls:
         self._group = settings["group.id"]
         self._stalls: dict[Hashable, tuple[float, float, str]] = {}
         """For each stall, when it was first and last seen, and its description."""
-        self._users_callback = settings.get("stats_cb")
+        self._user_stats_callback = settings.get("stats_cb")
         users_ms = int(settings.get("statistics.interval.ms", 0))
-        self._every = math.ceil(users_ms / (1000 * STATISTICS_SECONDS))
-        self._count = 0
-        interval_ms = users_ms / self._every if self._every else 1000 * STATISTICS_SECONDS
-        settings.update({"statistics.interval.ms": int(interval_ms), "stats_cb": self._read})
+        self._reports_per_user_callback = math.ceil(users_ms / (1000 * STATISTICS_SECONDS))
+        self._report_count = 0
+        interval_ms = (
+            users_ms / self._reports_per_user_callback
+            if self._reports_per_user_callback
+            else 1000 * STATISTICS_SECONDS
+        )
+        settings.update(
+            {"statistics.interval.ms": int(interval_ms), "stats_cb": self._on_statistics}
+        )
 
     def note(self, subject: Hashable, text: str | None) -> None:
         """Note that `subject` has stalled, or that it has made progress if `text` is None.
@@ -90,19 +96,23 @@ class Stalls:
             self._stalls.pop(subject, None)
         else:
             first, last, _ = self._stalls.get(subject, (now, now, ""))
-            self._stalls[subject] = first if now - last < _FORGET_SECONDS else now, now, text
+            self._stalls[subject] = first if now - last < _STALL_EXPIRY_SECONDS else now, now, text
 
     def problem(self) -> str | None:
         for first, last, text in self._stalls.copy().values():
-            if last - first > STALL_SECONDS and time.monotonic() - last < _FORGET_SECONDS:
+            if last - first > STALL_SECONDS and time.monotonic() - last < _STALL_EXPIRY_SECONDS:
                 return f"for over {STALL_SECONDS:g} s, {text}"
         return None
 
-    def _read(self, text: str) -> None:
+    def _on_statistics(self, text: str) -> None:
         self.active_at = time.monotonic()
-        self._count += 1
-        if self._users_callback and self._every and self._count % self._every == 0:
-            self._users_callback(text)
+        self._report_count += 1
+        if (
+            self._user_stats_callback
+            and self._reports_per_user_callback
+            and self._report_count % self._reports_per_user_callback == 0
+        ):
+            self._user_stats_callback(text)
         try:
             statistics = msgspec.json.decode(text, type=_Statistics)
         except msgspec.DecodeError:  # librdkafka does not escape the client id

@@ -26,16 +26,24 @@ sends.
 OTHER_TOPICS: Final = "(other)"
 
 _LABELS: Final = ("app", "listener")
-_HANDLED = Counter("ottla_app_handled_records", "Records for which the handler succeeded.", _LABELS)
-_SECONDS = Counter("ottla_app_handler_seconds", "Time in handlers that succeeded.", _LABELS)
-_FAILED = Counter("ottla_app_failed_attempts", "Failed attempts at a record.", _LABELS)
-_DEAD = Counter("ottla_app_dead_letter_records", "Acknowledged dead letters.", _LABELS)
-_SENT = Counter("ottla_app_sent_records", "Acknowledged answers and sends.", ("app", "topic"))
-_OUTAGE = Gauge("ottla_app_outage", "1 while the listener waits for the end of an outage.", _LABELS)
-_PAUSED = Gauge("ottla_app_paused", "1 while the program has paused the listener.", _LABELS)
+_HANDLED_RECORDS = Counter(
+    "ottla_app_handled_records", "Records for which the handler succeeded.", _LABELS
+)
+_HANDLER_SECONDS = Counter("ottla_app_handler_seconds", "Time in handlers that succeeded.", _LABELS)
+_FAILED_ATTEMPTS = Counter("ottla_app_failed_attempts", "Failed attempts at a record.", _LABELS)
+_DEAD_LETTER_RECORDS = Counter(
+    "ottla_app_dead_letter_records", "Acknowledged dead letters.", _LABELS
+)
+_SENT_RECORDS = Counter(
+    "ottla_app_sent_records", "Acknowledged answers and sends.", ("app", "topic")
+)
+_OUTAGE_GAUGE = Gauge(
+    "ottla_app_outage", "1 while the listener waits for the end of an outage.", _LABELS
+)
+_PAUSED_GAUGE = Gauge("ottla_app_paused", "1 while the program has paused the listener.", _LABELS)
 
 
-class _Updates(threading.local):
+class _MetricUpdateQueue(threading.local):
     """Defers a metric update that interrupts another update on the same thread.
 
     A signal handler may send, and the locks of prometheus-client are not reentrant.
@@ -57,7 +65,7 @@ class _Updates(threading.local):
                 self._is_running = False
 
 
-_updates: Final = _Updates()
+_updates: Final = _MetricUpdateQueue()
 
 
 class Metrics(Observer):
@@ -72,22 +80,29 @@ class Metrics(Observer):
 
         Otherwise Prometheus would miss the first increase of each series.
         """
-        for metric in (_HANDLED, _SECONDS, _FAILED, _DEAD, _OUTAGE, _PAUSED):
+        for metric in (
+            _HANDLED_RECORDS,
+            _HANDLER_SECONDS,
+            _FAILED_ATTEMPTS,
+            _DEAD_LETTER_RECORDS,
+            _OUTAGE_GAUGE,
+            _PAUSED_GAUGE,
+        ):
             metric.labels(self._app, listener.name)
 
     def admission(self, listener: Listener, *, is_paused: bool, is_outage: bool) -> None:
-        _PAUSED.labels(self._app, listener.name).set(is_paused)
-        _OUTAGE.labels(self._app, listener.name).set(is_outage)
+        _PAUSED_GAUGE.labels(self._app, listener.name).set(is_paused)
+        _OUTAGE_GAUGE.labels(self._app, listener.name).set(is_outage)
 
     def handled(self, listener: Listener, records: int, seconds: float) -> None:
-        _HANDLED.labels(self._app, listener.name).inc(records)
-        _SECONDS.labels(self._app, listener.name).inc(seconds)
+        _HANDLED_RECORDS.labels(self._app, listener.name).inc(records)
+        _HANDLER_SECONDS.labels(self._app, listener.name).inc(seconds)
 
     def failed(self, listener: Listener, error: BaseException, will_retry: bool) -> None:
-        _FAILED.labels(self._app, listener.name).inc()
+        _FAILED_ATTEMPTS.labels(self._app, listener.name).inc()
 
     def dead_lettered(self, listener: Listener, records: int) -> None:
-        _DEAD.labels(self._app, listener.name).inc(records)
+        _DEAD_LETTER_RECORDS.labels(self._app, listener.name).inc(records)
 
     def sent(self, topic: str, records: int) -> None:
         _updates.run(lambda: self._count_sent(topic, records))
@@ -96,7 +111,7 @@ class Metrics(Observer):
         counter = self._sent.get(topic)
         if counter is None:
             label = topic if len(self._sent) < TOPICS_MAX else OTHER_TOPICS
-            counter = self._sent[label] = _SENT.labels(self._app, label)
+            counter = self._sent[label] = _SENT_RECORDS.labels(self._app, label)
         counter.inc(records)
 
 

@@ -26,7 +26,7 @@ A consumer that subscribes before its topic exists finds the topic only seconds 
 """
 _HEADER_BYTES: Final = 128 * 1024
 """Space for the headers that make a dead letter larger than its record."""
-_SIZE: Final = "max.message.bytes"
+_MAX_MESSAGE_BYTES_SETTING: Final = "max.message.bytes"
 
 
 def check_cluster(connection: Connection, timeout: float, cancelled: threading.Event) -> None:
@@ -83,8 +83,11 @@ def create_dead_letter_topic(connection: Connection, topic: str, source: str) ->
             response = admin.describe_configs([resource], request_timeout=_REQUEST_SECONDS)[
                 resource
             ]
-            settings[_SIZE] = str(
-                min(int(response.result()[_SIZE].value) + _HEADER_BYTES, 2**31 - 1)
+            settings[_MAX_MESSAGE_BYTES_SETTING] = str(
+                min(
+                    int(response.result()[_MAX_MESSAGE_BYTES_SETTING].value) + _HEADER_BYTES,
+                    2**31 - 1,
+                )
             )
         wanted = NewTopic(topic, len(metadata.partitions) or -1, -1, config=settings)
         admin.create_topics([wanted], request_timeout=_REQUEST_SECONDS)[topic].result()

@@ -35,7 +35,7 @@ _PRODUCERS_MAX: Final = 4
 _COMMIT_SECONDS: Final = 30.0
 """The time limit of a commit if `message.timeout.ms` is unlimited."""
 
-_Idle = tuple[BatchProducer, "_Deadline"]
+_IdleProducer = tuple[BatchProducer, "_Deadline"]
 
 
 class CommitUnknown(SendError):
@@ -49,7 +49,7 @@ class _App(Protocol):
     listeners: list[Listener]
     observers: list[Observer]
 
-    def _committing(self) -> Committer: ...
+    def _ensure_committer(self) -> Committer: ...
 
 
 class Transaction:
@@ -73,7 +73,7 @@ class Transaction:
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if outputs := self._end(has_failed=kind is not None):
-            self._commit(self._app._committing(), outputs, time.monotonic())
+            self._commit(self._app._ensure_committer(), outputs, time.monotonic())
 
     async def __aenter__(self) -> None:
         running_loop()
@@ -81,7 +81,7 @@ class Transaction:
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if outputs := self._end(has_failed=kind is not None):
-            committer = self._app._committing()
+            committer = self._app._ensure_committer()
             await running_loop().run_in_executor(
                 committer.threads, self._commit, committer, outputs, time.monotonic()
             )
@@ -123,9 +123,9 @@ class Committer:
         """
         self._name = name
         self._connection = connection
-        self._seconds = delivery_seconds(connection.producer()) or _COMMIT_SECONDS
+        self._timeout_seconds = delivery_seconds(connection.producer()) or _COMMIT_SECONDS
         self._slots = threading.Semaphore(_PRODUCERS_MAX)
-        self._idle: list[_Idle] = []
+        self._idle: list[_IdleProducer] = []
         self._is_closed = False
         watch_forks(self)
         self._finalizer = weakref.finalize(self, _close_idle, self._idle)  # also runs at exit
@@ -135,10 +135,10 @@ class Committer:
 
         If this raises SendError, nothing is committed, unless the error is a CommitUnknown.
         """
-        ends_at = began_at + self._seconds
+        ends_at = began_at + self._timeout_seconds
         left = ends_at - time.monotonic()
         if left <= 0 or not self._slots.acquire(timeout=left):
-            raise self._not_committed("earlier transactions still wait for the cluster")
+            raise self._not_committed_error("earlier transactions still wait for the cluster")
         errors: list[SendError | None] = []
         try:
             call_blocking(lambda: errors.append(self._write(outputs, ends_at)))
@@ -160,7 +160,7 @@ class Committer:
 
     def _write(self, outputs: Sequence[Output], ends_at: float) -> SendError | None:
         # The cluster may have expired the id of an idle producer, so a new producer tries again.
-        if (idle := _take_idle(self._idle)) is not None:
+        if (idle := _pop_idle_producer(self._idle)) is not None:
             error = self._attempt(*idle, outputs, ends_at, is_new=False)
             if error is None or isinstance(error, CommitUnknown) or time.monotonic() > ends_at:
                 return error
@@ -168,7 +168,7 @@ class Committer:
         try:
             producer = BatchProducer(self._connection.producer(), deadline, transactional_id)
         except KafkaException as config_error:
-            return self._not_committed(f"config is wrong: {config_error.args[0].str()}")
+            return self._not_committed_error(f"config is wrong: {config_error.args[0].str()}")
         return self._attempt(producer, deadline, outputs, ends_at, is_new=True)
 
     def _attempt(
@@ -184,7 +184,7 @@ class Committer:
         try:
             producer.serve_callbacks()
             if is_new:
-                producer.init_transactions(self._seconds)
+                producer.init_transactions(self._timeout_seconds)
             producer.begin()
             has_begun = True
             producer.write(outputs)
@@ -193,7 +193,7 @@ class Committer:
             is_committed = True
             return None
         except Undelivered as error:
-            return self._not_committed(str(error), min(error.codes))
+            return self._not_committed_error(str(error), min(error.codes))
         except Abandoned:
             reason, code = "no response in time", None
         except KafkaException as error:
@@ -216,22 +216,22 @@ class Committer:
                 "; check that the cluster runs, and allows transactional ids that begin with "
                 f"{self._name + '-'!r}"
             )
-        return self._not_committed(reason, code)
+        return self._not_committed_error(reason, code)
 
-    def _not_committed(self, reason: str, code: int | None = None) -> SendError:
+    def _not_committed_error(self, reason: str, code: int | None = None) -> SendError:
         place = f"the cluster at {self._connection.bootstrap}"
         return SendError(f"{place} has not committed the transaction: {reason}", code)
 
 
-def _take_idle(idle: list[_Idle]) -> _Idle | None:
+def _pop_idle_producer(idle: list[_IdleProducer]) -> _IdleProducer | None:
     try:
         return idle.pop()
     except IndexError:
         return None
 
 
-def _close_idle(idle: list[_Idle]) -> None:
-    while (taken := _take_idle(idle)) is not None:
+def _close_idle(idle: list[_IdleProducer]) -> None:
+    while (taken := _pop_idle_producer(idle)) is not None:
         producer, _ = taken
         producer.close()
 

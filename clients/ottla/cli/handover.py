@@ -30,7 +30,7 @@ def use_server_code() -> None:
 
     require_posix()
     if (python := server_python()) and server_folder() is None:
-        _hand_over(python)
+        _exec_ottla_with(python)
 
 
 def use_server_libraries() -> None:
@@ -41,10 +41,10 @@ def use_server_libraries() -> None:
     from ottla.core.system.separate_server import python_with_libraries
 
     if python := python_with_libraries():
-        _hand_over(python)
+        _exec_ottla_with(python)
 
 
-def _hand_over(python: str) -> NoReturn:
+def _exec_ottla_with(python: str) -> NoReturn:
     program = "from ottla.cli.main import main; main()"
     os.execv(python, [python, "-I", "-c", program, *sys.argv[1:]])
 

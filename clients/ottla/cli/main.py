@@ -17,7 +17,7 @@ from typing import Annotated
 
 import typer
 
-from ottla.cli.habits.response import own_arguments
+from ottla.cli.habits.response import resolve_arguments
 from ottla.cli.options import connection_options
 from ottla.cli.plugins import PluginGroup
 from ottla.cli.terminal.help import with_plain_help
@@ -80,7 +80,7 @@ def run(arguments: Sequence[str]) -> int:
             if warning := invisible_warning(f"argument {number}", argument):
                 note(f"warning: {warning}.")
         tree = cache(lambda name: typer.main.get_command(build_app(only=name)))
-        resolved = own_arguments(arguments, tree)
+        resolved = resolve_arguments(arguments, tree)
         if resolved is None:
             return USAGE
         tree(resolved[0] if resolved else "")(args=resolved, prog_name="ottla")
@@ -92,7 +92,7 @@ def run(arguments: Sequence[str]) -> int:
         return exit_request.code if isinstance(exit_request.code, int) else FAILED
     except OttlaError as error:
         _show_traceback()
-        fail(_sentence(error))
+        fail(_error_text(error))
         return FAILED
     except Exception as error:
         _show_traceback()
@@ -118,7 +118,7 @@ def build_app(only: str = "") -> typer.Typer:
         pretty_exceptions_enable=False,
         context_settings={"help_option_names": ["-h", "--help"]},
     )
-    app.callback()(_options)
+    app.callback()(_global_options)
     if only not in _COMMANDS:
         from ottla.cli.nodes import local
 
@@ -146,7 +146,7 @@ def _show_version(is_requested: bool) -> None:
         raise typer.Exit
 
 
-def _options(
+def _global_options(
     version: Annotated[
         bool,
         typer.Option("--version", is_eager=True, callback=_show_version, help="Print the version."),
@@ -190,7 +190,7 @@ def _show_traceback() -> None:
         note(traceback.format_exc().rstrip())
 
 
-def _sentence(error: OttlaError) -> str:
+def _error_text(error: OttlaError) -> str:
     if isinstance(error, ProtocolError) and error.message:
         # A broker quotes names that clients chose. None may begin a line of its own.
         return f"{visible(error.message)} ({error.code.name})"

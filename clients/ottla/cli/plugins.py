@@ -55,7 +55,7 @@ class PluginGroup(Group):
         if command is not None:
             return command
         if entry := installed().get(cmd_name):
-            return _load(entry)
+            return _load_plugin(entry)
         return server_command(cmd_name) if cmd_name in SERVER_COMMANDS else None
 
 
@@ -70,26 +70,28 @@ def _warn_of_unit(error: Any) -> None:
         error.message = f"{error.message.rstrip('.')}. A unit belongs to the value, as in 24{unit}."
 
 
-def _load(entry: EntryPoint) -> Any:
+def _load_plugin(entry: EntryPoint) -> Any:
     try:
         app = entry.load()
     except Exception as error:  # A foreign module can raise any exception at its import.
-        return _broken(entry.name, f"'ottla {entry.name}' cannot be loaded: {error}")
+        return _failing_command(entry.name, f"'ottla {entry.name}' cannot be loaded: {error}")
     if not isinstance(app, typer.Typer):
-        return _broken(entry.name, f"'ottla {entry.name}' is not a command: {entry.value} is wrong")
+        return _failing_command(
+            entry.name, f"'ottla {entry.name}' is not a command: {entry.value} is wrong"
+        )
     # A callback keeps a plugin with a single command a group: `ottla log dump`.
     if app.registered_callback is None:
-        app.callback()(_nothing)
+        app.callback()(_empty_callback)
     command = typer.main.get_command(with_plain_help(app))
     command.name = entry.name
     return command
 
 
-def _nothing() -> None:
+def _empty_callback() -> None:
     """Further commands."""
 
 
-def _broken(name: str, message: str) -> Any:
+def _failing_command(name: str, message: str) -> Any:
     app = typer.Typer()
 
     @app.command(

@@ -76,7 +76,7 @@ def run(
         from ottla.app.log import printable
         from ottla.app.serving import process, reloading
     except ModuleNotFoundError as error:
-        advice = _tool_advice() if is_tool() else install_command("app")
+        advice = _tool_install_advice() if is_tool() else install_command("app")
         raise OttlaError(f"'ottla run' needs {error.name}: {advice}") from None
 
     if bootstrap is not None:
@@ -112,7 +112,7 @@ def run(
         raise typer.Exit(process.NOT_STARTED) from None
 
 
-def _tool_advice() -> str:
+def _tool_install_advice() -> str:
     return (
         "this ottla is installed as a tool, apart from your project's packages; activate the "
         f"project's environment, and install Ottla there too: {install_elsewhere_command('app')}"
@@ -145,7 +145,7 @@ def load_app(reference: str) -> App:
     from ottla.app import App
 
     location, _, name = reference.partition(":")
-    module = _import(location)
+    module = _import_module(location)
     apps = {key: value for key, value in vars(module).items() if isinstance(value, App)}
     if name in apps:
         return apps[name]
@@ -159,7 +159,7 @@ def load_app(reference: str) -> App:
     raise ConfigError(f"{location} has {fault}; run {choices}")
 
 
-def _import(location: str) -> ModuleType:
+def _import_module(location: str) -> ModuleType:
     folder, name = Path.cwd(), location
     if location.endswith(".py"):
         file = Path(os.path.abspath(location))
@@ -180,15 +180,15 @@ def _import(location: str) -> ModuleType:
                 f"there is no module {name!r} in {folder} or among the installed packages; "
                 "for app in billing.py, use 'ottla run billing:app'"
             ) from None
-        _print_from_the_module_on(error)
+        _print_user_traceback(error)
         if isinstance(error, ModuleNotFoundError) and is_tool():
-            raise OttlaError(f"{location} needs {error.name}: {_tool_advice()}") from None
+            raise OttlaError(f"{location} needs {error.name}: {_tool_install_advice()}") from None
         raise OttlaError(
             f"cannot import {location}; see the {type(error).__name__} above"
         ) from None
 
 
-def _print_from_the_module_on(error: Exception) -> None:
+def _print_user_traceback(error: Exception) -> None:
     trace = error.__traceback__
     while trace is not None and trace.tb_frame.f_code.co_name != "<module>":
         trace = trace.tb_next

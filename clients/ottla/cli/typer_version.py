@@ -18,13 +18,13 @@ def check_typer() -> None:
     Before 0.16, typer crashes with click 8.2. Before 0.18, it runs a command without its required
     options with click 8.3.
     """
-    release = _release(typer.__version__)
+    release = _major_minor(typer.__version__)
     if release >= (0, 18):
         return
     from importlib.metadata import version
 
     too_new = (8, 2) if release < (0, 16) else (8, 3)
-    if _release(version("click")) < too_new:
+    if _major_minor(version("click")) < too_new:
         return
     raise ConfigError(
         f"typer {typer.__version__} does not work with click {version('click')}; install "
@@ -32,5 +32,5 @@ def check_typer() -> None:
     )
 
 
-def _release(version: str) -> tuple[int, ...]:
+def _major_minor(version: str) -> tuple[int, ...]:
     return tuple(map(int, version.split(".")[:2]))

@@ -249,7 +249,9 @@ class Admin(ClientContext):
 
         def attempt() -> None:
             request = CreateTopicsRequest(
-                topics=[_creatable(topic) for topic in topics if topic.name not in created],
+                topics=[
+                    _to_creatable_topic(topic) for topic in topics if topic.name not in created
+                ],
                 timeout_ms=self._server_timeout_ms(),
                 validate_only=validate_only,
             )
@@ -979,7 +981,7 @@ class Admin(ClientContext):
         return max(1, self._options.request_timeout_ms - _DEADLINE_MARGIN_MS)
 
 
-def _creatable(topic: NewTopic) -> CreatableTopic:
+def _to_creatable_topic(topic: NewTopic) -> CreatableTopic:
     return CreatableTopic(
         name=topic.name,
         num_partitions=topic.partitions,

@@ -38,7 +38,7 @@ __all__ = [
     "describe_own_configs",
 ]
 
-_SOURCES: Final = {
+_SOURCE_NAMES: Final = {
     1: "topic",
     2: "broker (dynamic)",
     3: "cluster (dynamic)",
@@ -48,9 +48,12 @@ _SOURCES: Final = {
     8: "group",
 }
 _DEFAULT_SOURCE: Final = 5
-_OWN_SOURCES: Final = (1, 7, 8)
+_RESOURCE_LEVEL_SOURCES: Final = (1, 7, 8)
 _RESOURCES_PER_REQUEST: Final = 200
-_FORBIDDEN: Final = (ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.GROUP_AUTHORIZATION_FAILED)
+_AUTHORIZATION_ERRORS: Final = (
+    ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+    ErrorCode.GROUP_AUTHORIZATION_FAILED,
+)
 
 
 class ResourceKind(IntEnum):
@@ -119,7 +122,7 @@ def describe_configs(
             if result.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION and broker_id is None:
                 return protocol_error(result.error_code, str(resource))
             check_code(result.error_code, str(resource), result.error_message)
-            entries += [_entry(config) for config in result.configs]
+            entries += [_to_config_entry(config) for config in result.configs]
         return sorted(entries, key=lambda entry: entry.name)
 
     outcome = cluster.retry(f"describing the settings of {resource}", attempt)
@@ -145,12 +148,14 @@ def describe_own_configs(
             ApiKey.DESCRIBE_CONFIGS, request, DescribeConfigsResponse
         ).results:
             name = result.resource_name
-            if result.error_code in _FORBIDDEN:
+            if result.error_code in _AUTHORIZATION_ERRORS:
                 settings[name] = None
             elif result.error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 check_code(result.error_code, str(ConfigResource(kind, name)), result.error_message)
                 own_entries = (
-                    entry for entry in result.configs if entry.config_source in _OWN_SOURCES
+                    entry
+                    for entry in result.configs
+                    if entry.config_source in _RESOURCE_LEVEL_SOURCES
                 )
                 settings[name] = {entry.name: entry.value or "" for entry in own_entries}
 
@@ -201,18 +206,18 @@ def alter_configs(
         raise failure
 
 
-def _entry(config: DescribeConfigsResourceResult) -> ConfigEntry:
+def _to_config_entry(config: DescribeConfigsResourceResult) -> ConfigEntry:
     return ConfigEntry(
         name=config.name,
         value=config.value,
-        source=_source(config.config_source),
+        source=_source_name(config.config_source),
         is_default=config.config_source == _DEFAULT_SOURCE,
         read_only=config.read_only,
         sensitive=config.is_sensitive,
         documentation=config.documentation or None,
-        synonyms=tuple((s.name, s.value, _source(s.source)) for s in config.synonyms),
+        synonyms=tuple((s.name, s.value, _source_name(s.source)) for s in config.synonyms),
     )
 
 
-def _source(number: int) -> str:
-    return _SOURCES.get(number, "unknown")
+def _source_name(number: int) -> str:
+    return _SOURCE_NAMES.get(number, "unknown")

@@ -29,7 +29,10 @@ Start = Literal["earliest", "latest"]
 
 MAX_RECORDS = 500
 AUTO_COMMIT_MS = 5_000
-_STARTS: dict[str, OffsetSpec] = {"earliest": OffsetSpec.EARLIEST, "latest": OffsetSpec.LATEST}
+_START_OFFSET_SPECS: dict[str, OffsetSpec] = {
+    "earliest": OffsetSpec.EARLIEST,
+    "latest": OffsetSpec.LATEST,
+}
 
 
 class Consumer(ClientContext):
@@ -65,7 +68,7 @@ class Consumer(ClientContext):
         )
         self._cluster = Cluster(bootstrap, self._options)
         self._group = group
-        self._reset = None if offset_reset is None else _STARTS[offset_reset]
+        self._reset = None if offset_reset is None else _START_OFFSET_SPECS[offset_reset]
         self._auto_commit = auto_commit
         self._session_timeout_ms = round(session_timeout_seconds * 1000)
         self._heartbeat_ms = min(HEARTBEAT_MS, self._session_timeout_ms // 3)
@@ -89,7 +92,7 @@ class Consumer(ClientContext):
     def assign_topic(self, topic: str, start: Start | int = "latest") -> None:
         """Read all partitions of a topic. Raises ProtocolError if the topic does not exist."""
         known = self._cluster.topic(topic, wait_ms=0)
-        spec = _STARTS[start] if isinstance(start, str) else start
+        spec = _START_OFFSET_SPECS[start] if isinstance(start, str) else start
         self.assign({(topic, partition.index): spec for partition in known.partitions})
 
     def subscribe(self, topics: Iterable[str]) -> None:
@@ -127,7 +130,7 @@ class Consumer(ClientContext):
         """
         deadline_ms = self._cluster.now_ms() + round(timeout_seconds * 1000)
         while True:
-            self._keep_membership()
+            self._maintain_membership()
             left_ms = max(0, deadline_ms - self._cluster.now_ms())
             records = self._fetcher.poll(max_records, min(left_ms, self._heartbeat_ms))
             if records or self._cluster.now_ms() >= deadline_ms:
@@ -202,7 +205,7 @@ class Consumer(ClientContext):
         connections."""
         self._close(commit=True)
 
-    def _keep_membership(self) -> None:
+    def _maintain_membership(self) -> None:
         membership = self._membership
         if membership is None:
             return

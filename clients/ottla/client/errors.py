@@ -54,7 +54,7 @@ class ProducerFencedError(FatalTransactionError):
     """Another producer has taken over the transactional id."""
 
 
-_PHRASES: dict[ErrorCode, str] = {
+_ERROR_PHRASES: dict[ErrorCode, str] = {
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: "does not exist; 'ottla topic list' shows what does",
     ErrorCode.TOPIC_ALREADY_EXISTS: "already exists",
     ErrorCode.LEADER_NOT_AVAILABLE: "has no leader at the moment",
@@ -114,7 +114,7 @@ def protocol_error(code: int, subject: str, message: str | None = None) -> Proto
         )
     if message:
         return ProtocolError(known, message if subject in message else f"{subject}: {message}")
-    phrase = _PHRASES.get(known)
+    phrase = _ERROR_PHRASES.get(known)
     if phrase is None:
         return ProtocolError(known, f"{subject}: the cluster returned {known.name}")
     return ProtocolError(known, f"{subject} {phrase}")

@@ -117,7 +117,7 @@ class SocketNetwork:
             # request.
             connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if self._ssl_context is not None:
-                connected = _encrypted(self._ssl_context, connected, host)
+                connected = _wrap_in_tls(self._ssl_context, connected, host)
         except OSError:
             connected.close()
             raise
@@ -142,7 +142,7 @@ class SocketNetwork:
             return [key.data for key, _ in selector.select(max(0, timeout_ms) / 1000)]
 
 
-def _encrypted(context: ssl.SSLContext, connected: socket.socket, host: str) -> ssl.SSLSocket:
+def _wrap_in_tls(context: ssl.SSLContext, connected: socket.socket, host: str) -> ssl.SSLSocket:
     try:
         return context.wrap_socket(connected, server_hostname=host)
     # Python 3.11.2 raises SSLZeroReturnError here.

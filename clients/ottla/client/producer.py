@@ -255,7 +255,7 @@ class Producer(ClientContext):
             if not self._cluster.may_retry(error):
                 raise
             for batch in ready:
-                self._again(batch, error)
+                self._schedule_retry(batch, error)
             return
         by_leader: dict[int, list[Batch]] = defaultdict(list)
         for batch in ready:
@@ -273,7 +273,7 @@ class Producer(ClientContext):
 
     def _send(self, leader_id: int, batches: list[Batch]) -> None:
         for batch in batches:
-            self._number(batch)
+            self._assign_sequence(batch)
         request, included = produce_request(
             batches,
             self._acks,
@@ -291,11 +291,11 @@ class Producer(ClientContext):
             )
         except ConnectionLostError as error:
             for batch in included.values():
-                self._again(batch, error)
+                self._schedule_retry(batch, error)
             return
         if self._acks == 0:
             for batch in included.values():
-                self._delivered(batch, None)
+                self._complete_batch(batch, None)
             return
         for batch in included.values():
             batch.in_flight = True
@@ -303,7 +303,7 @@ class Producer(ClientContext):
             connection, pending, included, self._cluster.now_ms()
         )
 
-    def _number(self, batch: Batch) -> None:
+    def _assign_sequence(self, batch: Batch) -> None:
         """Assign the producer id and the sequence number to a batch, once."""
         if self._producer is None or batch.producer_id != NO_PRODUCER_ID:
             return
@@ -318,7 +318,7 @@ class Producer(ClientContext):
         After a retriable error, the batches are retried.
         """
         if self._acks == -1 and self._producer is None:
-            self._producer = self._ask_producer_id()
+            self._producer = self._request_producer_id()
 
     def _produce_version(self, connection: Connection) -> int | None:
         """Return the version of Produce requests, or None for the highest that both sides
@@ -326,7 +326,7 @@ class Producer(ClientContext):
         """
         return None
 
-    def _ask_producer_id(self) -> tuple[int, int]:
+    def _request_producer_id(self) -> tuple[int, int]:
         response = self._cluster.ask(
             ApiKey.INIT_PRODUCER_ID,
             InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=60_000),
@@ -351,7 +351,7 @@ class Producer(ClientContext):
                 response = connection.receive(flight.pending, ProduceResponse)
             except ConnectionLostError as error:
                 for batch in flight.batches.values():
-                    self._again(batch, error)
+                    self._schedule_retry(batch, error)
                 continue
             self._on_response(response, flight.batches)
 
@@ -364,14 +364,16 @@ class Producer(ClientContext):
         for key, batch in batches.items():
             partition = results.get(key)
             if partition is None:
-                self._again(batch, ConnectionLostError("the broker's response lacks a partition"))
+                self._schedule_retry(
+                    batch, ConnectionLostError("the broker's response lacks a partition")
+                )
             else:
-                self._take_partition(batch, partition)
+                self._on_partition_response(batch, partition)
 
-    def _take_partition(self, batch: Batch, response: PartitionProduceResponse) -> None:
+    def _on_partition_response(self, batch: Batch, response: PartitionProduceResponse) -> None:
         code = response.error_code
         if code in (ErrorCode.NONE, ErrorCode.DUPLICATE_SEQUENCE_NUMBER):
-            self._delivered(batch, response.base_offset if response.base_offset >= 0 else None)
+            self._complete_batch(batch, response.base_offset if response.base_offset >= 0 else None)
             return
         if code == ErrorCode.MESSAGE_TOO_LARGE and batch.count > 1:
             self._accumulator.split(batch)
@@ -383,11 +385,11 @@ class Producer(ClientContext):
 
     def _retry_or_fail(self, batch: Batch, error: ProtocolError) -> None:
         if error.retriable:
-            self._again(batch, error)
+            self._schedule_retry(batch, error)
         else:
             self._fail(batch, error)
 
-    def _again(self, batch: Batch, error: OttlaError) -> None:
+    def _schedule_retry(self, batch: Batch, error: OttlaError) -> None:
         """Retry a batch a little later."""
         self._cluster.stale = True
         batch.error = error
@@ -405,7 +407,7 @@ class Producer(ClientContext):
             error = self._cluster.give_up(flight.connection)
             for batch in flight.batches.values():
                 batch.in_flight = False
-                self._again(batch, error)
+                self._schedule_retry(batch, error)
         for batch in self._accumulator.heads():
             if batch.in_flight or batch.first_try_ms is None:
                 continue
@@ -420,7 +422,7 @@ class Producer(ClientContext):
                 ),
             )
 
-    def _delivered(self, batch: Batch, base_offset: int | None) -> None:
+    def _complete_batch(self, batch: Batch, base_offset: int | None) -> None:
         self._accumulator.done(batch)
         self.delivered += batch.count
         for position, on_delivery in enumerate(batch.on_delivery):

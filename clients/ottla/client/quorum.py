@@ -18,7 +18,7 @@ from ottla.protocol.messages.describe_quorum_response import DescribeQuorumRespo
 from ottla.protocol.messages.remove_raft_voter_request import RemoveRaftVoterRequest
 from ottla.protocol.messages.remove_raft_voter_response import RemoveRaftVoterResponse
 
-_REQUEST = asked.DescribeQuorumRequest(
+_DESCRIBE_QUORUM_REQUEST = asked.DescribeQuorumRequest(
     [asked.TopicData("__cluster_metadata", [asked.PartitionData(0)])]
 )
 
@@ -27,7 +27,9 @@ def describe_quorum(cluster: Cluster) -> QuorumDescription:
     """Return the state of the quorum, as its leader knows it."""
 
     def attempt() -> QuorumDescription:
-        response = cluster.ask(ApiKey.DESCRIBE_QUORUM, _REQUEST, DescribeQuorumResponse)
+        response = cluster.ask(
+            ApiKey.DESCRIBE_QUORUM, _DESCRIBE_QUORUM_REQUEST, DescribeQuorumResponse
+        )
         check_code(response.error_code, "the quorum", response.error_message)
         partition = response.topics[0].partitions[0]
         check_code(partition.error_code, "the quorum", partition.error_message)
@@ -36,8 +38,8 @@ def describe_quorum(cluster: Cluster) -> QuorumDescription:
             leader_id=partition.leader_id,
             leader_epoch=partition.leader_epoch,
             high_watermark=partition.high_watermark,
-            voters=_replicas(partition.current_voters, max(ends, default=0)),
-            observers=_replicas(partition.observers, partition.high_watermark),
+            voters=_to_quorum_replicas(partition.current_voters, max(ends, default=0)),
+            observers=_to_quorum_replicas(partition.observers, partition.high_watermark),
             listeners={
                 node.node_id: {
                     listener.name: str(Address(listener.host, listener.port))
@@ -70,7 +72,7 @@ def add_voter(
         # The code is the same if the node is a voter with another directory.
         if not (
             change.was_made(response.error_code)
-            and _directories(cluster).get(node_id) == directory_id
+            and _voter_directory_ids(cluster).get(node_id) == directory_id
         ):
             check_code(response.error_code, f"node {node_id}", response.error_message)
 
@@ -87,18 +89,18 @@ def remove_voter(cluster: Cluster, node_id: int, directory_id: Uuid | None) -> N
 
     def attempt() -> None:
         response = change.ask(ApiKey.REMOVE_RAFT_VOTER, request, RemoveRaftVoterResponse)
-        if not change.was_made(response.error_code) or node_id in _directories(cluster):
+        if not change.was_made(response.error_code) or node_id in _voter_directory_ids(cluster):
             check_code(response.error_code, f"node {node_id}", response.error_message)
 
     cluster.retry("removing a voter", attempt)
 
 
-def _directories(cluster: Cluster) -> dict[int, Uuid | None]:
+def _voter_directory_ids(cluster: Cluster) -> dict[int, Uuid | None]:
     """Return the directory id of each voter. The right to change voters includes this read."""
     return {voter.node_id: voter.directory_id for voter in describe_quorum(cluster).voters}
 
 
-def _replicas(states: Sequence[ReplicaState], end: int) -> tuple[QuorumReplica, ...]:
+def _to_quorum_replicas(states: Sequence[ReplicaState], end: int) -> tuple[QuorumReplica, ...]:
     return tuple(
         QuorumReplica(
             node_id=state.replica_id,
@@ -107,12 +109,12 @@ def _replicas(states: Sequence[ReplicaState], end: int) -> tuple[QuorumReplica, 
             else state.replica_directory_id,
             log_end_offset=state.log_end_offset if state.log_end_offset >= 0 else None,
             lag=max(end - state.log_end_offset, 0) if state.log_end_offset >= 0 else None,
-            last_fetch_timestamp_ms=_known(state.last_fetch_timestamp),
-            last_caught_up_timestamp_ms=_known(state.last_caught_up_timestamp),
+            last_fetch_timestamp_ms=_none_if_negative(state.last_fetch_timestamp),
+            last_caught_up_timestamp_ms=_none_if_negative(state.last_caught_up_timestamp),
         )
         for state in sorted(states, key=lambda state: state.replica_id)
     )
 
 
-def _known(timestamp_ms: int) -> int | None:
+def _none_if_negative(timestamp_ms: int) -> int | None:
     return timestamp_ms if timestamp_ms >= 0 else None

@@ -20,9 +20,9 @@ from ottla.protocol.messages.describe_client_quotas_request import (
 )
 from ottla.protocol.messages.describe_client_quotas_response import DescribeClientQuotasResponse
 
-_SHOWN: Final = {CLIENT_ID: "client", IP: "address"}
-_EXACT: Final = 0
-_DEFAULT: Final = 1
+_ENTITY_TYPE_LABELS: Final = {CLIENT_ID: "client", IP: "address"}
+_MATCH_EXACT: Final = 0
+_MATCH_DEFAULT: Final = 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class QuotaEntity:
     def __str__(self) -> str:
         parts: list[str] = []
         for kind, name in self.names.items():
-            noun = _SHOWN.get(kind, kind)
+            noun = _ENTITY_TYPE_LABELS.get(kind, kind)
             parts.append(f"any {noun}" if name is None else f"{noun} '{name}'")
         return ", ".join(parts)
 
@@ -49,7 +49,7 @@ def describe_quotas(
     """
     request = DescribeClientQuotasRequest(
         [
-            ComponentData(kind, _DEFAULT if name is None else _EXACT, name)
+            ComponentData(kind, _MATCH_DEFAULT if name is None else _MATCH_EXACT, name)
             for kind, name in of.names.items()
         ]
     )

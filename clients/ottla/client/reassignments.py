@@ -31,7 +31,7 @@ from ottla.protocol.messages.list_partition_reassignments_response import (
 from ottla.protocol.messages.unregister_broker_request import UnregisterBrokerRequest
 from ottla.protocol.messages.unregister_broker_response import UnregisterBrokerResponse
 
-_FINAL = frozenset(
+_NON_RETRIABLE_ERRORS = frozenset(
     {
         ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
         ErrorCode.ELECTION_NOT_NEEDED,
@@ -83,7 +83,7 @@ def alter_reassignments(
     After trying all partitions, raise the ProtocolError of the first that was refused:
     UNKNOWN_TOPIC_OR_PARTITION, INVALID_REPLICA_ASSIGNMENT, NO_REASSIGNMENT_IN_PROGRESS.
     """
-    _raise(next(iter(_alter(cluster, targets, timeout_ms).values()), None))
+    _raise_if_error(next(iter(_alter(cluster, targets, timeout_ms).values()), None))
 
 
 def cancel_reassignments(
@@ -117,7 +117,7 @@ def _alter(
                 subject = partition_subject(topic.name, partition.partition_index)
                 if partition.error_code:
                     error = protocol_error(partition.error_code, subject, partition.error_message)
-                    if error.retriable and error.code not in _FINAL and not refused:
+                    if error.retriable and error.code not in _NON_RETRIABLE_ERRORS and not refused:
                         raise error
                     refused[topic.name, partition.partition_index] = error
         return refused
@@ -155,10 +155,13 @@ def describe_log_directories(
     cluster: Cluster, broker_ids: Iterable[int], timeout_ms: int | None = None
 ) -> dict[int, list[LogDirectoryDescription]]:
     """Return the log directories of each broker, with the size of every log."""
-    return {broker_id: _directories_of(cluster, broker_id, timeout_ms) for broker_id in broker_ids}
+    return {
+        broker_id: _describe_broker_directories(cluster, broker_id, timeout_ms)
+        for broker_id in broker_ids
+    }
 
 
-def _directories_of(
+def _describe_broker_directories(
     cluster: Cluster, broker_id: int, timeout_ms: int | None
 ) -> list[LogDirectoryDescription]:
     def attempt() -> list[LogDirectoryDescription]:
@@ -253,6 +256,6 @@ def unregister_broker(cluster: Cluster, broker_id: int) -> None:
     cluster.retry(f"unregistering broker {broker_id}", attempt)
 
 
-def _raise(failure: ProtocolError | None) -> None:
+def _raise_if_error(failure: ProtocolError | None) -> None:
     if failure is not None:
         raise failure

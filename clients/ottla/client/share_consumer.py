@@ -90,9 +90,9 @@ class ShareConsumer(ClientContext):
             raise ClientError("poll() needs topics; subscribe() first")
         if max_records < 1:
             raise ClientError(f"max_records must be at least 1, not {max_records}")
-        if self._delivery is not None and self._delivery.undecided:
+        if self._delivery is not None and self._delivery.unacknowledged:
             raise ClientError(
-                f"{len(self._delivery.undecided)} records of the last poll() are not acknowledged; "
+                f"{len(self._delivery.unacknowledged)} records of the last poll() are not acknowledged; "
                 "call accept(), release() or reject() for each"
             )
         self.commit()
@@ -102,7 +102,7 @@ class ShareConsumer(ClientContext):
             left_ms = max(0, deadline_ms - self._cluster.now_ms())
             self._delivery = self._fetcher.acquire(max_records, left_ms)
             if self._delivery is not None:
-                return [*self._delivery.undecided.values()]
+                return [*self._delivery.unacknowledged.values()]
             if self._cluster.now_ms() >= deadline_ms:
                 return []
 
@@ -121,15 +121,15 @@ class ShareConsumer(ClientContext):
 
     def accept(self, record: ShareRecord) -> None:
         """Acknowledge the record as processed."""
-        self._decide(record, AcknowledgeType.ACCEPT)
+        self._acknowledge(record, AcknowledgeType.ACCEPT)
 
     def release(self, record: ShareRecord) -> None:
         """Deliver the record again, to any member, unless it has reached the delivery limit."""
-        self._decide(record, AcknowledgeType.RELEASE)
+        self._acknowledge(record, AcknowledgeType.RELEASE)
 
     def reject(self, record: ShareRecord) -> None:
         """Reject a record that cannot be processed. It is not delivered again."""
-        self._decide(record, AcknowledgeType.REJECT)
+        self._acknowledge(record, AcknowledgeType.REJECT)
 
     def commit(self) -> list[ShareRecord]:
         """Send the acknowledgements at once, instead of with the next `poll` or `close`.
@@ -158,7 +158,7 @@ class ShareConsumer(ClientContext):
         finally:
             self._cluster.close()
 
-    def _decide(self, record: ShareRecord, kind: AcknowledgeType) -> None:
+    def _acknowledge(self, record: ShareRecord, kind: AcknowledgeType) -> None:
         if self._delivery is None:
             raise not_delivered(record)
         self._delivery.decide(record, kind)

@@ -97,16 +97,16 @@ class TransactionalProducer(Producer):
         self._requests = TransactionRequests(self._cluster, transactional_id, timeout_ms)
         self._state = TransactionState(self._requests.subject)
         self._identity: ProducerIdentity | None = None
-        self._added: set[TopicPartition] = set()
+        self._added_partitions: set[TopicPartition] = set()
         """Partitions that the coordinator has added to the transaction."""
         self._is_started = False
         """Whether brokers may know of the open transaction.
 
         If they do not, ending the transaction needs no request.
         """
-        self._must_renew = False
+        self._must_bump_epoch = False
         """Whether the epoch has to be raised before the next transaction."""
-        self._is_forgotten = False
+        self._has_invalid_id_mapping = False
         """Whether the coordinator maps the transactional id to another producer id.
 
         It would then refuse to end this producer's transaction.
@@ -130,7 +130,7 @@ class TransactionalProducer(Producer):
         end. After a DeadlineError, call this again.
         """
         self._state.require(Phase.UNINITIALIZED)
-        self._renew(None)
+        self._init_producer_id(None)
         self._state.enter(Phase.READY)
 
     def begin(self) -> None:
@@ -187,14 +187,14 @@ class TransactionalProducer(Producer):
         self._state.require(Phase.IN_TRANSACTION)
         if not offsets:
             return
-        identity = self._known_identity()
+        identity = self._require_identity()
         try:
             self._requests.add_group(identity, group.group_id)
             self._is_started = True
             self._requests.commit_offsets(identity, group, offsets, metadata)
         except OttlaError as error:
-            self._must_renew |= not self._is_started
-            raise self._refused(error) from error
+            self._must_bump_epoch |= not self._is_started
+            raise self._handle_coordinator_error(error) from error
 
     def commit(self) -> None:
         """Flush, and make the whole transaction visible to readers of committed records.
@@ -210,7 +210,7 @@ class TransactionalProducer(Producer):
                 self._state.fail(meaning_of_lost_records(error))
             self._state.require(Phase.IN_TRANSACTION)
             self._state.enter(Phase.COMMITTING)
-        self._end(is_commit=True)
+        self._end_transaction(is_commit=True)
 
     def abort(self) -> None:
         """Abort the transaction. Undelivered records fail. After a DeadlineError, call this
@@ -220,54 +220,56 @@ class TransactionalProducer(Producer):
         while self._in_flight:
             self._collect(WAIT_MS_MAX)
             self._expire()
-        self._drop(ClientError("the transaction was aborted before the record was delivered"))
+        self._fail_unsent_batches(
+            ClientError("the transaction was aborted before the record was delivered")
+        )
         self._failure, self._failed_unreported = None, 0
-        self._end(is_commit=False)
+        self._end_transaction(is_commit=False)
 
-    def _end(self, *, is_commit: bool) -> None:
-        identity = self._known_identity()
-        if self._is_started and not self._is_forgotten:
+    def _end_transaction(self, *, is_commit: bool) -> None:
+        identity = self._require_identity()
+        if self._is_started and not self._has_invalid_id_mapping:
             try:
                 ended = self._requests.end(identity, is_commit=is_commit)
             except DeadlineError:
                 raise
             except OttlaError as error:
-                raise self._refused(error) from error
+                raise self._handle_coordinator_error(error) from error
             self._is_started = False
-            self._adopt(ended)
-        if self._must_renew or self._is_forgotten:
-            self._renew(identity)
-        self._is_started = self._must_renew = self._is_forgotten = False
-        self._added.clear()
+            self._set_identity(ended)
+        if self._must_bump_epoch or self._has_invalid_id_mapping:
+            self._init_producer_id(identity)
+        self._is_started = self._must_bump_epoch = self._has_invalid_id_mapping = False
+        self._added_partitions.clear()
         self._state.enter(Phase.READY)
 
-    def _renew(self, former: ProducerIdentity | None) -> None:
+    def _init_producer_id(self, former: ProducerIdentity | None) -> None:
         try:
             identity = self._requests.init(former)
         except DeadlineError:
             raise
         except OttlaError as error:
-            raise self._refused(error) from error
-        self._adopt(identity)
+            raise self._handle_coordinator_error(error) from error
+        self._set_identity(identity)
 
-    def _adopt(self, identity: ProducerIdentity) -> None:
+    def _set_identity(self, identity: ProducerIdentity) -> None:
         """Continue as `identity`. With a new epoch, sequence numbers begin at 0 and no renewal is
         needed."""
         if identity != self._identity:
             self._sequences.clear()
-            self._must_renew = False
+            self._must_bump_epoch = False
         self._producer = self._identity = identity
 
-    def _known_identity(self) -> ProducerIdentity:
+    def _require_identity(self) -> ProducerIdentity:
         if self._identity is None:
             self._state.require(Phase.READY)  # raises: there was no init_transactions
             raise ClientError(f"{self._requests.subject} has no producer id")
         return self._identity
 
-    def _refused(self, error: OttlaError) -> ClientError:
+    def _handle_coordinator_error(self, error: OttlaError) -> ClientError:
         """Record a coordinator's error. Return the error to raise."""
         if isinstance(error, ProtocolError):
-            self._is_forgotten |= error.code is ErrorCode.INVALID_PRODUCER_ID_MAPPING
+            self._has_invalid_id_mapping |= error.code is ErrorCode.INVALID_PRODUCER_ID_MAPPING
         failure = meaning_of_refusal(error)
         self._state.fail(failure)
         return failure
@@ -277,27 +279,27 @@ class TransactionalProducer(Producer):
     def _dispatch(self, *, flushing: bool) -> None:
         if self._state.failure is not None:
             # Records that are still waiting would only be aborted.
-            self._drop(self._state.failure)
+            self._fail_unsent_batches(self._state.failure)
             return
         super()._dispatch(flushing=flushing)
 
     def _prepare(self, ready: list[Batch]) -> None:
         if self._requests.adds_partitions_implicitly:
             return
-        new = {batch.key for batch in ready} - self._added
+        new = {batch.key for batch in ready} - self._added_partitions
         if not new:
             return
         try:
-            self._requests.add_partitions(self._known_identity(), new)
+            self._requests.add_partitions(self._require_identity(), new)
         except OttlaError as error:
             # The coordinator may have added the partitions all the same, or there may be no
             # transaction to end.
-            self._must_renew = not self._is_started
+            self._must_bump_epoch = not self._is_started
             if self._cluster.may_retry(error):
                 raise
-            raise self._refused(error) from error
-        self._is_started, self._must_renew = True, False
-        self._added |= new
+            raise self._handle_coordinator_error(error) from error
+        self._is_started, self._must_bump_epoch = True, False
+        self._added_partitions |= new
 
     def _send(self, leader_id: int, batches: list[Batch]) -> None:
         self._is_started = True
@@ -310,10 +312,10 @@ class TransactionalProducer(Producer):
 
     def _after_failure(self, batch: Batch, error: OttlaError) -> None:
         # The broker may or may not have counted these sequence numbers.
-        self._must_renew |= batch.base_sequence != NO_SEQUENCE
+        self._must_bump_epoch |= batch.base_sequence != NO_SEQUENCE
         self._state.fail(meaning_of_lost_records(error))
 
-    def _drop(self, error: OttlaError) -> None:
+    def _fail_unsent_batches(self, error: OttlaError) -> None:
         """Fail every batch that is not in flight."""
         while waiting := [batch for batch in self._accumulator.heads() if not batch.in_flight]:
             for batch in waiting:

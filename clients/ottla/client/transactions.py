@@ -48,7 +48,7 @@ STATES = (
     "Dead",
 )
 """The states of a transactional id, with Kafka's names."""
-_NOT_OPEN = frozenset({"Empty", "CompleteCommit", "CompleteAbort", "Dead"})
+_CLOSED_STATES = frozenset({"Empty", "CompleteCommit", "CompleteAbort", "Dead"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +113,7 @@ def list_transactions(
         for broker_id, response in cluster.for_brokers(sorted(cluster.brokers), ask):
             check_code(response.error_code, f"the transactions of broker {broker_id}")
             for state in response.transaction_states:
-                if duration_ms >= 0 and state.transaction_state in _NOT_OPEN:
+                if duration_ms >= 0 and state.transaction_state in _CLOSED_STATES:
                     continue  # the broker compares only the start time
                 listings[state.transactional_id] = TransactionListing(
                     state.transactional_id, broker_id, state.producer_id, state.transaction_state
@@ -138,7 +138,9 @@ def describe_transaction(cluster: Cluster, transactional_id: str) -> Transaction
         )
         state = response.transaction_states[0]
         link.check(state.error_code)
-        started = -1 if state.transaction_state in _NOT_OPEN else state.transaction_start_time_ms
+        started = (
+            -1 if state.transaction_state in _CLOSED_STATES else state.transaction_start_time_ms
+        )
         return TransactionDescription(
             transactional_id,
             link.node_id,
@@ -211,7 +213,7 @@ def find_hanging(
     ]
     if not suspects:
         return []
-    owners = _owners(cluster)
+    owners = _transactional_ids_by_producer(cluster)
     known: dict[str, TransactionDescription] = {}
     hanging = []
     for suspect in suspects:
@@ -226,9 +228,9 @@ def find_hanging(
     return hanging
 
 
-def _owners(cluster: Cluster) -> dict[int, str]:
+def _transactional_ids_by_producer(cluster: Cluster) -> dict[int, str]:
     """Return the transactional id of each producer id, from all coordinators."""
-    listed = _from_all_coordinators(cluster, lambda: list_transactions(cluster))
+    listed = _retry_until_coordinators_stable(cluster, lambda: list_transactions(cluster))
     return {listing.producer_id: listing.transactional_id for listing in listed}
 
 
@@ -243,10 +245,12 @@ def has_hidden_owner(cluster: Cluster, producer_id: int) -> bool:
             hides(connection, Listing.TRANSACTIONS, str(producer_id)) for connection in connections
         )
 
-    return _from_all_coordinators(cluster, ask)
+    return _retry_until_coordinators_stable(cluster, ask)
 
 
-def _from_all_coordinators(cluster: Cluster, ask_brokers: Callable[[], _Result]) -> _Result:
+def _retry_until_coordinators_stable(
+    cluster: Cluster, ask_brokers: Callable[[], _Result]
+) -> _Result:
     """Repeat `ask_brokers` until it has reached every coordinator.
 
     A coordinator that is down or moving may still know transactions, so this waits for it.

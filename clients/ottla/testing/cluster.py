@@ -488,10 +488,10 @@ class Cluster(Faults, Helpers):
         self._start_again()
 
     def _start_again(self) -> None:
-        from ottla.tools.local.leaders import settle_leaders  # a new cluster does not need it
+        from ottla.tools.local.leaders import rebalance_leaders  # a new cluster does not need it
 
         self.start_all()
-        settle_leaders(self._cluster, EXEMPT_CLIENT_ID)
+        rebalance_leaders(self._cluster, EXEMPT_CLIENT_ID)
 
     def _partitions(self, topic: str) -> tuple[PartitionDescription, ...]:
         """Return the partitions of a topic.

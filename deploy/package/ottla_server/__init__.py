@@ -29,7 +29,7 @@ def add_to_path() -> None:
         # Insert the folder as late as possible: a user's file in the checkout may have the name of
         # a library.
         conflicting_positions = (
-            position for position, entry in enumerate(sys.path) if _has_server_name(entry)
+            position for position, entry in enumerate(sys.path) if _has_server_package(entry)
         )
         folder, position = _CHECKOUT, next(conflicting_positions, len(sys.path))
     else:
@@ -38,7 +38,7 @@ def add_to_path() -> None:
         sys.path.insert(position, str(folder))
 
 
-def _has_server_name(folder: str) -> bool:
+def _has_server_package(folder: str) -> bool:
     return any(PathFinder.find_spec(name, [folder]) for name in ("broker", "controller", "storage"))
 
 

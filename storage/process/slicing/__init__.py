@@ -4,19 +4,19 @@
 """
 
 from storage.process.slicing.guard import no_pauses
-from storage.process.slicing.pace import AT_ONCE, SLICED, Brief, Pace, TooLong
+from storage.process.slicing.pace import AT_ONCE, SLICED, BriefPace, Pace, TooLong
 from storage.process.slicing.steps import (
     ITEMS_PER_TURN,
     Steps,
     T,
-    each,
-    finish,
     for_each,
+    run_all_steps,
     run_steps,
+    steps_for_each,
 )
 from storage.process.slicing.turns import TURN_MS, SharedTurns
 from storage.process.slicing.work import (
-    FREE_STEPS,
+    STEPS_BEFORE_FIRST_PAUSE,
     Work,
     check_after_pauses,
     current_work,
@@ -31,11 +31,11 @@ from storage.process.slicing.work import (
 
 __all__ = [
     "AT_ONCE",
-    "FREE_STEPS",
     "ITEMS_PER_TURN",
     "SLICED",
+    "STEPS_BEFORE_FIRST_PAUSE",
     "TURN_MS",
-    "Brief",
+    "BriefPace",
     "Pace",
     "SharedTurns",
     "Steps",
@@ -45,15 +45,15 @@ __all__ = [
     "check_after_pauses",
     "current_work",
     "detach",
-    "each",
-    "finish",
     "for_each",
     "no_pauses",
     "paced",
     "paced_sorted",
     "pause",
+    "run_all_steps",
     "run_coroutine",
     "run_steps",
     "start",
+    "steps_for_each",
     "wait",
 ]

@@ -18,7 +18,7 @@ is_strict = False
 """Whether every call of `pause` or `paced` is checked, so that a misplaced call raises. Tests set
 this.
 """
-_guarded: Final[dict[int, CodeType]] = {}  # by id, because hashing code is slow
+_no_pause_code: Final[dict[int, CodeType]] = {}  # by id, because hashing code is slow
 _reported: Final[set[str]] = set()
 
 
@@ -28,7 +28,7 @@ def no_pauses(function: FunctionT) -> FunctionT:
     This adds no cost to a call: a pause looks for such functions on its stack. A `Work` that the
     function starts has its own stack and may pause, since the function continues meanwhile.
     """
-    _guarded[id(function.__code__)] = function.__code__
+    _no_pause_code[id(function.__code__)] = function.__code__
     return function
 
 
@@ -36,14 +36,16 @@ def may_pause() -> bool:
     """Whether the caller may pause. If not, the bug is reported."""
     frame: FrameType | None = sys._getframe(1)
     while frame is not None:
-        if id(frame.f_code) in _guarded:
-            report(f"a pause inside {frame.f_code.co_qualname}, which must not pause")
+        if id(frame.f_code) in _no_pause_code:
+            report_misplaced_pause(
+                f"a pause inside {frame.f_code.co_qualname}, which must not pause"
+            )
             return False
         frame = frame.f_back
     return True
 
 
-def report(bug: str) -> None:
+def report_misplaced_pause(bug: str) -> None:
     """Report a misplaced pause: raise in tests, and log it once in a node.
 
     Skipping a pause is safe, but failing inside a mutator is not.

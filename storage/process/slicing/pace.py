@@ -34,7 +34,7 @@ class Pace:
         return function()
 
 
-class Brief(Pace):
+class BriefPace(Pace):
     """A `Pace` that raises TooLong instead of taking long. Each attempt needs a new object."""
 
     def __init__(self) -> None:
@@ -49,7 +49,7 @@ class Brief(Pace):
         raise TooLong
 
 
-class _Sliced(Pace):
+class _SlicedPace(Pace):
     """A `Pace` that lets other tasks run between steps. Use it only inside a `Work`."""
 
     def step(self, count: int) -> None:
@@ -60,4 +60,4 @@ class _Sliced(Pace):
 
 
 AT_ONCE: Final = Pace()
-SLICED: Final[Pace] = _Sliced()
+SLICED: Final[Pace] = _SlicedPace()

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Generator, Iterable
 from typing import Final, TypeAlias, TypeVar
 
-from storage.process.slicing.turns import TURN_MS, timer
+from storage.process.slicing.turns import TURN_MS, precise_timer
 
 T = TypeVar("T")
 Steps: TypeAlias = Generator[None, None, T]
@@ -21,7 +21,7 @@ async def for_each(items: Iterable[T], work: Callable[[T], object]) -> None:
 
     The items are copied at the call, so `work` must expect an item to be out of date.
     """
-    now = timer(asyncio.get_running_loop())
+    now = precise_timer(asyncio.get_running_loop())
     ends = now() + TURN_MS / 1000
     for number, item in enumerate([*items], 1):
         work(item)
@@ -30,7 +30,7 @@ async def for_each(items: Iterable[T], work: Callable[[T], object]) -> None:
             ends = now() + TURN_MS / 1000
 
 
-def finish(steps: Steps[T]) -> T:
+def run_all_steps(steps: Steps[T]) -> T:
     """Run all steps at once, and return their result."""
     while True:
         try:
@@ -51,7 +51,7 @@ async def run_steps(steps: Steps[T]) -> T:
         await asyncio.sleep(0)
 
 
-def each(items: Iterable[T], work: Callable[[T], object], per_step: int) -> Steps[None]:
+def steps_for_each(items: Iterable[T], work: Callable[[T], object], per_step: int) -> Steps[None]:
     """Call `work` with each item. `items` must not change until the last step."""
     for number, item in enumerate(items):
         if number and not number % per_step:

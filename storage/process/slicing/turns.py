@@ -16,15 +16,15 @@ from ottla.core.clock import Clock
 
 TURN_MS: Final = 2
 """The length of a slice. Work lets other tasks run after this long."""
-RESUMED_MS_MIN: Final = 0.25
+RESUMED_SLICE_MS_MIN: Final = 0.25
 """The shortest slice for work that has paused.
 
 Such work gets as much time as everything else took in the last turn, between this length and
 TURN_MS. A small request needs about ten turns on three brokers, and waits for a slice in each.
 """
-RESUMED_MAX: Final = 4
+RESUMED_PER_TURN_MAX: Final = 4
 """How many pieces of short work, and of long work, continue in one turn."""
-SHORT_MS: Final = 20
+SHORT_WORK_MS: Final = 20
 """Work is short until it has had this much time. Short work takes turns with all other short work.
 Long work waits until fewer than RESUMED_MAX others have begun, which limits its memory."""
 
@@ -50,21 +50,21 @@ class SharedTurns:
         self._ends_ms = None
 
 
-class Turns:
+class TurnScheduler:
     """Divides the turns of one event loop among its work."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop
-        self.now = timer(loop)
+        self.now = precise_timer(loop)
         self._new_work_ends: float | None = None
-        self._short: deque[asyncio.Future[float]] = deque()
-        self._long: deque[asyncio.Future[float]] = deque()
+        self._short_work: deque[asyncio.Future[float]] = deque()
+        self._long_work: deque[asyncio.Future[float]] = deque()
         self._is_scheduled = False
-        self._worked = self.now if isinstance(loop, asyncio.BaseEventLoop) else time.thread_time
+        self._cpu_clock = self.now if isinstance(loop, asyncio.BaseEventLoop) else time.thread_time
         """A clock that excludes the time in which other processes use the core."""
         self._slice_ends = 0.0
 
-    def end_for_new_work(self) -> float:
+    def new_work_deadline(self) -> float:
         if self._new_work_ends is None:
             self._new_work_ends = self.now() + TURN_MS / 1000
             self.loop.call_soon(setattr, self, "_new_work_ends", None)
@@ -77,9 +77,9 @@ class Turns:
         """
         future: asyncio.Future[float] = self.loop.create_future()
         if has_begun:
-            self._long.appendleft(future)
+            self._long_work.appendleft(future)
         else:
-            (self._long if is_long else self._short).append(future)
+            (self._long_work if is_long else self._short_work).append(future)
         if not self._is_scheduled:
             self._is_scheduled = True
             if on_paused_work is not None:
@@ -88,25 +88,25 @@ class Turns:
         return future
 
     def _resume(self) -> None:
-        queues = [queue for queue in (self._short, self._long) if queue]
+        queues = [queue for queue in (self._short_work, self._long_work) if queue]
         if not queues:
             self._is_scheduled = False
             if on_paused_work is not None:
                 on_paused_work(False)
             return
-        now = self._worked()
+        now = self._cpu_clock()
         others_ms = (now - self._slice_ends) * 1000
-        slice_ms = min(max(others_ms, RESUMED_MS_MIN), TURN_MS)
+        slice_ms = min(max(others_ms, RESUMED_SLICE_MS_MIN), TURN_MS)
         self._slice_ends = now + slice_ms / 1000
         for queue in queues:
-            count = min(len(queue), RESUMED_MAX)
+            count = min(len(queue), RESUMED_PER_TURN_MAX)
             for _ in range(count):
                 if not (future := queue.popleft()).done():
                     future.set_result(slice_ms / len(queues) / count)
         self.loop.call_soon(self._resume)  # after the tasks that have just been woken
 
 
-def timer(loop: asyncio.AbstractEventLoop) -> Callable[[], float]:
+def precise_timer(loop: asyncio.AbstractEventLoop) -> Callable[[], float]:
     """Return a clock that advances within a turn of the loop.
 
     The time of asyncio's own loops is exact, or virtual. uvloop's time does not change within a

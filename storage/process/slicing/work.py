@@ -16,18 +16,18 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, cast
 
 from ottla.core.errors import InvariantError
 from storage.process.slicing import guard
-from storage.process.slicing.turns import SHORT_MS, Turns
+from storage.process.slicing.turns import SHORT_WORK_MS, TurnScheduler
 
 if TYPE_CHECKING:
     from greenlet import greenlet
 
 T = TypeVar("T")
 
-FREE_STEPS: Final = 64
+STEPS_BEFORE_FIRST_PAUSE: Final = 64
 """Work pauses only after this many steps, so that a busy loop never delays a small request."""
-_IDLE_MAX: Final = 8
-_detached: Final[set[asyncio.Task[None]]] = set()  # the loop refers to tasks only weakly
-_SORTED_AT_ONCE: Final = 4_000
+_IDLE_GREENLETS_MAX: Final = 8
+_detached_tasks: Final[set[asyncio.Task[None]]] = set()  # the loop refers to tasks only weakly
+_SORT_RUN_ITEMS: Final = 4_000
 
 
 def pause(steps: int = 1) -> None:
@@ -61,12 +61,12 @@ def wait(awaitable: Awaitable[T]) -> T:
 def paced_sorted(items: Iterable[str]) -> Iterable[str]:
     """Return a sorted copy of the items, with pauses."""
     copied = [*items]
-    if _thread.work is None or len(copied) <= _SORTED_AT_ONCE:
+    if _thread.work is None or len(copied) <= _SORT_RUN_ITEMS:
         return paced(sorted(copied))
     runs = []
-    for first in range(0, len(copied), _SORTED_AT_ONCE):
-        runs.append(sorted(copied[first : first + _SORTED_AT_ONCE]))
-        pause(_SORTED_AT_ONCE)
+    for first in range(0, len(copied), _SORT_RUN_ITEMS):
+        runs.append(sorted(copied[first : first + _SORT_RUN_ITEMS]))
+        pause(_SORT_RUN_ITEMS)
     return paced(heapq.merge(*runs))
 
 
@@ -102,13 +102,13 @@ def detach(function: Callable[[], None]) -> None:
         work.result()
     else:
         task = asyncio.create_task(_finish(work))
-        _detached.add(task)
-        task.add_done_callback(_detached.discard)
+        _detached_tasks.add(task)
+        task.add_done_callback(_detached_tasks.discard)
 
 
 async def run_coroutine(coroutine: Coroutine[Any, Any, T]) -> T:
     """Run `coroutine`, which may both pause and await, and return its result."""
-    return await Work(lambda: _drive(coroutine))
+    return await Work(lambda: _drive_coroutine(coroutine))
 
 
 class Work(Generic[T]):
@@ -118,12 +118,12 @@ class Work(Generic[T]):
     """
 
     __slots__ = (
-        "_ends",
         "_function",
         "_granted_ms",
         "_greenlet",
         "_has_begun",
         "_outcome",
+        "_slice_deadline",
         "_steps",
         "_turns",
         "checks",
@@ -137,8 +137,8 @@ class Work(Generic[T]):
         self._steps = 0
         self._granted_ms = 0.0
         self._has_begun = False  # as long work
-        self._turns: Turns | None = None
-        self._ends: float | None = None
+        self._turns: TurnScheduler | None = None
+        self._slice_deadline: float | None = None
         """The end of the current slice, or None if the work shares the slice of new work."""
         self.checks: dict[Callable[[set[Any]], None], set[Any]] = {}
         self.used_seconds = 0.0
@@ -146,19 +146,19 @@ class Work(Generic[T]):
 
     def step(self, steps: int) -> None:
         self._steps += steps
-        if self._steps > FREE_STEPS:
+        if self._steps > STEPS_BEFORE_FIRST_PAUSE:
             turns = self._turns = self._turns or _turns()
-            is_over = turns.now() >= (self._ends or turns.end_for_new_work())
+            is_over = turns.now() >= (self._slice_deadline or turns.new_work_deadline())
             if is_over and _thread.work is self and guard.may_pause():
-                is_long = self._granted_ms >= SHORT_MS
+                is_long = self._granted_ms >= SHORT_WORK_MS
                 slice_ms = self.wait(turns.next_slice(is_long, has_begun=self._has_begun))
-                self._ends = turns.now() + slice_ms / 1000
+                self._slice_deadline = turns.now() + slice_ms / 1000
                 self._granted_ms += slice_ms
                 self._has_begun = is_long
 
     def wait(self, awaitable: Awaitable[Any]) -> Any:
         """Wait for `awaitable` from inside the work's function, and return its result."""
-        self._ends = None
+        self._slice_deadline = None
         result = cast(Any, self._greenlet).parent.switch(awaitable)
         for check, items in self.checks.items():
             check(items)
@@ -203,7 +203,7 @@ class Work(Generic[T]):
         finally:
             _thread.work = outer
             self.used_seconds += time.perf_counter() - begun
-        if self._outcome is not None and len(_thread.idle) < _IDLE_MAX:
+        if self._outcome is not None and len(_thread.idle) < _IDLE_GREENLETS_MAX:
             _thread.idle.append(worker)
 
     def call(self) -> None:
@@ -214,23 +214,23 @@ class Work(Generic[T]):
         del self._function
 
 
-class _Thread(threading.local):
+class _ThreadState(threading.local):
     work: Work[Any] | None = None
     """The work that runs at this moment."""
-    turns: Turns | None = None
+    turns: TurnScheduler | None = None
 
     def __init__(self) -> None:
         self.idle: list[greenlet] = []
         """Greenlets for the next work. A new one costs two system calls."""
 
 
-_thread = _Thread()
+_thread = _ThreadState()
 
 
-def _turns() -> Turns:
+def _turns() -> TurnScheduler:
     loop = asyncio.get_running_loop()
     if _thread.turns is None or _thread.turns.loop is not loop:
-        _thread.turns = Turns(loop)
+        _thread.turns = TurnScheduler(loop)
     return _thread.turns
 
 
@@ -264,7 +264,7 @@ class _Yielded:
         yield self._value
 
 
-def _drive(coroutine: Coroutine[Any, Any, T]) -> T:
+def _drive_coroutine(coroutine: Coroutine[Any, Any, T]) -> T:
     work = cast(Work[T], _thread.work)
     try:
         yielded = coroutine.send(None)

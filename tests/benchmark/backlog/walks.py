@@ -29,10 +29,10 @@ from broker.coordinators.groups.machine import GroupMachine
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
 from broker.coordinators.runtime.loading import replay_log
 from broker.generated import archiving_pb2 as pb
-from broker.mirror.copying.cursor import Span
-from broker.mirror.copying.partition_copy import Fetched, PartitionCopy
+from broker.mirror.copying.cursor import OffsetRange
+from broker.mirror.copying.partition_copy import FetchedPartition, PartitionCopy
 from broker.replication.leader.cold_reads import ColdReads
-from broker.replication.leader.copied_batches import append_copied, begin_at
+from broker.replication.leader.copied_batches import append_mirrored, begin_at
 from broker.replication.partition import Partition
 from ottla.record.build import build_batch
 from storage.archive.folder_store import FolderStore
@@ -90,7 +90,7 @@ async def host_on_disk() -> AsyncIterator[Host]:
             [folder], cluster_id="bench", node_id=1, clock=host.clock, vfs=OsVfs()
         )
         host.logs.mark_running(1)
-        host.logs.use_manifests()
+        host.logs.enable_manifests()
         writers = asyncio.create_task(host.logs.run_writers())
         try:
             await async_wait_until(lambda: host.logs.directories[0].writer.is_running)
@@ -109,7 +109,7 @@ async def old_partition(host: Host, index: int, batches: list[bytearray]) -> Par
     partition = host.partition(index, replicas=(1,))
     for first in range(0, len(batches), 1_000):
         some = batches[first : first + 1_000]
-        append_copied(partition, bytearray().join(some), len(some))
+        append_mirrored(partition, bytearray().join(some), len(some))
         await committed(partition)
     host.clock.advance(60_000)  # fresh batches are not checked
     return partition
@@ -171,7 +171,7 @@ class Backlog:
             while partition.log_end_offset < self.end_offset:
                 request = copy.request(0)
                 data = source[request.fetch_offset * batch_bytes :][: request.partition_max_bytes]
-                await copy.apply(request, Fetched(Span(0, self.end_offset), data))
+                await copy.apply(request, FetchedPartition(OffsetRange(0, self.end_offset), data))
                 assert copy.problem == copy.stop_reason == "", copy.problem + copy.stop_reason
                 await committed(partition)
 

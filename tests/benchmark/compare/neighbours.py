@@ -26,7 +26,7 @@ from confluent_kafka import KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec  # type: ignore[attr-defined]
 from confluent_kafka.cimpl import NewTopic
 
-from docs.generator.results import rounded
+from docs.generator.results import format_number
 from docs.generator.tables import table
 from ottla.testing import Cluster
 from tests.benchmark.compare.open_loop import quantile
@@ -273,8 +273,10 @@ def main() -> None:
                 neighbourhood.measure(producer, name, options.seconds),
                 NEIGHBOURS[name],
             )
-            delays = map(rounded, (row.p50_ms, row.p99_ms, row.worst_ms))
-            throughput = f"{rounded(row.throughput)} {neighbour.unit}" if neighbour.unit else ""
+            delays = map(format_number, (row.p50_ms, row.p99_ms, row.worst_ms))
+            throughput = (
+                f"{format_number(row.throughput)} {neighbour.unit}" if neighbour.unit else ""
+            )
             rows.append([neighbour.title, *delays, throughput])
     print(table(rows[0], rows[1:]))
 

@@ -11,7 +11,7 @@ import logging
 import sys
 from datetime import UTC, datetime
 
-from docs.generator.lasting_faults import Row, lasting_faults_table, load_rows, save_rows
+from docs.generator.lasting_faults import FaultResultRow, lasting_faults_table, load_rows, save_rows
 from ottla.core.levels import Level
 from tests.benchmark.compare.kafka_system import kafka_versions
 from tests.benchmark.lasting_faults.clusters import SYSTEMS, running
@@ -20,8 +20,8 @@ from tests.benchmark.lasting_faults.play import Outcome, create_topic, play
 from tests.benchmark.recorded import hardware
 
 
-def row_of(system: str, outcome: Outcome) -> Row:
-    return Row(
+def row_of(system: str, outcome: Outcome) -> FaultResultRow:
+    return FaultResultRow(
         gap_seconds=outcome.gap_seconds,
         load_average=outcome.load_average,
         date=datetime.now(UTC).date().isoformat(),
@@ -32,7 +32,7 @@ def row_of(system: str, outcome: Outcome) -> Row:
     )
 
 
-def record(system: str, name: str, row: Row) -> None:
+def record(system: str, name: str, row: FaultResultRow) -> None:
     """Replace one row of the result file, so that an interrupted run keeps what it has played."""
     rows = load_rows(system) | {name: row}
     save_rows(system, {fault.name: rows[fault.name] for fault in FAULTS if fault.name in rows})
@@ -52,7 +52,7 @@ def main() -> int:
     if not set(systems) <= set(SYSTEMS):
         parser.error(f"the systems are {' and '.join(SYSTEMS)}")
     logging.disable()  # the admin clients report every time-out
-    rows: dict[str, dict[str, Row]] = {system: {} for system in SYSTEMS}
+    rows: dict[str, dict[str, FaultResultRow]] = {system: {} for system in SYSTEMS}
     is_late = False
     for system in systems:
         with running(system) as (nodes, network):

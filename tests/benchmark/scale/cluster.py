@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from broker.api.handlers import LATER_SECONDS
+from broker.api.handlers import PRELOAD_DELAY_SECONDS
 from ottla.client.admin import Admin
 from ottla.client.model import OffsetSpec, PartitionDescription
 from ottla.core.identifiers import random_uuid, uuid_text
@@ -83,7 +83,7 @@ class GrowingCluster:
 
     def settle(self) -> None:
         """Wait until the brokers have loaded all their code and are idle. Then limit new ones."""
-        time.sleep(max(0.0, self._started_at + LATER_SECONDS + 2 - time.monotonic()))
+        time.sleep(max(0.0, self._started_at + PRELOAD_DELAY_SECONDS + 2 - time.monotonic()))
         for _ in attempts("idle brokers", seconds_max=_SECONDS_MAX, pause_seconds=0.02):
             cores = self.cores_during(_QUIET_SECONDS)
             if sum(cores[node_id] for node_id in self.brokers) < _QUIET_CORES * len(self.brokers):

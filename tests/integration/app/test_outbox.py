@@ -164,7 +164,7 @@ def test_a_damaged_row_holds_back_only_the_later_events_of_its_key(shop):
 
 
 def test_apps_that_share_a_database_send_only_their_own_events(shop, tmp_path, monkeypatch, caplog):
-    monkeypatch.setattr(backlog, "_FORGOTTEN_SECONDS", 0)
+    monkeypatch.setattr(backlog, "_ORPHANED_SECONDS", 0)
     with closing(Shop(shop.cluster, tmp_path / "shop.db", 'shop "2" ü%')) as other:
         shop.add("1")
         other.add("2")

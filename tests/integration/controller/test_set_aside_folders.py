@@ -56,7 +56,7 @@ class Story:
 
     def diverge(self, index=0):
         fill(self.logs.open_log("t", index, TOPIC_ID, LogConfig()), 3)
-        return self.logs.put_aside("t", index, TOPIC_ID, DIVERGED_ENDING)
+        return self.logs.set_log_aside("t", index, TOPIC_ID, DIVERGED_ENDING)
 
     async def start(self, broker_id=2):
         async def measure():
@@ -135,8 +135,8 @@ STORIES = (
 
 @pytest.fixture(autouse=True)
 def _quick_looks(monkeypatch):
-    monkeypatch.setattr(replica_reports, "LOOK_MS", 10)
-    monkeypatch.setattr(set_aside_reports, "LOOK_MS", 10)
+    monkeypatch.setattr(replica_reports, "CHECK_INTERVAL_MS", 10)
+    monkeypatch.setattr(set_aside_reports, "CHECK_INTERVAL_MS", 10)
 
 
 @pytest.mark.parametrize("kind", ["drain", "remove"])
@@ -156,7 +156,7 @@ def goals_ignore_folders(monkeypatch):
 
 
 def a_broker_serves_before_it_reports(monkeypatch):
-    monkeypatch.setattr(replica_reports, "LOOK_MS", 600_000)
+    monkeypatch.setattr(replica_reports, "CHECK_INTERVAL_MS", 600_000)
     monkeypatch.setattr(ControllerClient, "_is_ready", lambda _: True)
 
 

@@ -76,9 +76,9 @@ async def test_a_process_responds_to_pings_while_its_interpreter_is_busy() -> No
 @in_loop
 async def test_the_controller_pings_its_brokers_over_their_sessions(monkeypatch) -> None:
     pongs = []
-    pong = ActiveController._pong
+    pong = ActiveController._on_pong
     monkeypatch.setattr(
-        ActiveController, "_pong", lambda *arguments: pongs.append(pong(*arguments))
+        ActiveController, "_on_pong", lambda *arguments: pongs.append(pong(*arguments))
     )
     async with control_plane(lease_ms=60_000) as plane:
         await plane.start_broker(1, heartbeat_ms=60_000, silence_ms=60_000)

@@ -23,7 +23,7 @@ from controller.quorum.metadata_log import NotLeader, ProposalLost
 from controller.quorum.raft_log import RaftMetadataLog
 from controller.service import ControllerService
 from controller.settings import ControllerSettings
-from controller.state_machine import Crossing, MetadataStateMachine
+from controller.state_machine import EventBridge, MetadataStateMachine
 from ottla.core.addresses import Address
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ErrorCode
@@ -60,7 +60,7 @@ class Controller:
         self.node_id = node_id
         self.disk = HangingVfs()
         format_voter("/q", CLUSTER_ID, node_id, voters, vfs=self.disk)
-        crossing = Crossing(loop)
+        crossing = EventBridge(loop)
         machine = MetadataStateMachine(crossing)
         self.log = RaftMetadataLog(node_id, voters, voters[node_id], "/q", machine, loop, self.disk)
         settings = ControllerSettings(node_id, CLUSTER_ID)
@@ -78,7 +78,7 @@ class Controller:
 
     def begin_session(self) -> BrokerSession:
         session = BrokerSession(7, 1, 0)
-        self.service.sessions.begin(session, self.service.active.not_controller())
+        self.service.sessions.begin(session, self.service.active.not_controller_error())
         return session
 
     async def write(self, timeout_ms: int = 60_000) -> None:

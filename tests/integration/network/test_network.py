@@ -125,9 +125,15 @@ class Handlers:
     def specs(self) -> list[HandlerSpec]:
         return [
             HandlerSpec(ApiKey.HEARTBEAT, 0, 4, self.heartbeat, access=()),
-            HandlerSpec(ApiKey.PRODUCE, 3, 13, self.produce, access=(), borrows=True),
+            HandlerSpec(ApiKey.PRODUCE, 3, 13, self.produce, access=(), borrows_records=True),
             HandlerSpec(
-                ApiKey.FETCH, 4, 18, self.fetch, access=(), sends_parts=True, charged_later=True
+                ApiKey.FETCH,
+                4,
+                18,
+                self.fetch,
+                access=(),
+                sends_parts=True,
+                throttles_in_response=True,
             ),
         ]
 

@@ -23,8 +23,8 @@ STARTED = "Kafka Server started"
 PROGRAM = """
 import os, pathlib
 from ottla_server.container import __main__, start, volumes
-start._SETTINGS_FOLDERS, volumes.USUAL_FOLDERS = (), ()
-volumes.OWN_VOLUME = pathlib.Path.cwd()
+start._SETTINGS_FOLDERS, volumes.KAFKA_DEFAULT_FOLDERS = (), ()
+volumes.OTTLA_VOLUME = pathlib.Path.cwd()
 {}
 __main__.main("kafka-server-start")
 """
@@ -121,7 +121,7 @@ def test_declared_topics_exist_at_the_line_and_a_restart_changes_none(tmp_path):
 
 
 def test_a_client_that_is_first_creates_the_topic_as_it_is_declared(tmp_path):
-    never = "from broker.node.roles.parts import NodeParts; NodeParts.has_formed = lambda _: False"
+    never = "from broker.node.roles.parts import NodeParts; NodeParts.has_joined_cluster = lambda _: False"
     node = Container(tmp_path)
     with node.running(never, create_topics="a:3:1"):
         assert node.partitions_for_a_producer("a") == 3

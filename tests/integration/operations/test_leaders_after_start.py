@@ -73,7 +73,7 @@ def test_a_node_that_dies_during_the_wait_fails_the_start(tmp_path):
         local = LocalCluster.load(tmp_path)
         cluster.kill(1)
         with pytest.raises(OttlaError, match="node 1 stopped unexpectedly"):
-            leaders.settle_leaders(local)
+            leaders.rebalance_leaders(local)
 
 
 def test_a_start_does_not_wait_for_a_throttled_move(tmp_path, monkeypatch):
@@ -84,6 +84,6 @@ def test_a_start_does_not_wait_for_a_throttled_move(tmp_path, monkeypatch):
             cluster.send("orders", random.Random(1).randbytes(500_000))
         admin.reassign({("orders", 0): [3 - cluster.leader("orders", 0)]}, rate=1_000)
         began = time.monotonic()
-        assert leaders.settle_leaders(LocalCluster.load(tmp_path)) == []
+        assert leaders.rebalance_leaders(LocalCluster.load(tmp_path)) == []
         assert time.monotonic() - began < SECONDS_MAX
         assert admin.list_reassignments()

@@ -61,7 +61,7 @@ def test_the_compose_service_of_the_manual_serves_a_foreign_client(tmp_path, mon
     folders = {"log.dirs": str(tmp_path / "log"), "metadata.log.dir": str(tmp_path / "metadata")}
     monkeypatch.setattr(start, "folder_settings", lambda _: folders)
     own_port = {"OTTLA_RAFT_LISTENER": raft, "OTTLA_CONTROLLER_QUORUM_VOTERS": f"1@{raft}"}
-    with server(tmp_path, **(start.converted(variables).environment() | own_port)):
+    with server(tmp_path, **(start.convert_environment(variables).environment() | own_port)):
         check_group_and_transaction(address)
 
 

@@ -11,7 +11,7 @@ from broker.replication.interfaces import IsrProposal
 from broker.replication.settings import ReplicationSettings
 from controller.decisions.partition_commands import alter_partitions
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import PartitionMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.broker.replication_harness import (
@@ -57,7 +57,7 @@ def test_the_leader_resigns_and_copies_on_without_becoming_electable(
         settings = ReplicationSettings(0, CLUSTER_ID, replica_lag_ms_max=600_000)
         async with cluster_of(tmp_path, settings=settings) as cluster:
             for state in (cluster.state, *(n.metadata.cache.state for n in cluster.nodes.values())):
-                state.features[RULES_FEATURE] = 27
+                state.features[METADATA_VERSION_FEATURE] = 27
             await cluster.create_topic((1, 2, 3), configs={"min.insync.replicas": "2"})
             former, successor = cluster.nodes[1], cluster.nodes[2]
             await produce(former.partition, b"before")

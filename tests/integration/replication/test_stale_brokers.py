@@ -8,7 +8,7 @@ from contextlib import closing
 import confluent_kafka
 import pytest
 
-from broker.confirmation.confirmation import PATIENCE_MS_MIN
+from broker.confirmation.confirmation import RESPONSE_TIMEOUT_MS_MIN
 from ottla.client import Admin, Producer
 from ottla.client.connections.connection import Connection
 from ottla.client.model import NewTopic
@@ -173,7 +173,7 @@ def test_a_pause_of_all_nodes_costs_no_connection_and_no_write(cluster):
     with connect(cluster, 1) as leader:
         for node_id in cluster.node_ids:
             cluster.pause(node_id)
-        time.sleep(PATIENCE_MS_MIN / 1000 + 2)  # as on a laptop that sleeps
+        time.sleep(RESPONSE_TIMEOUT_MS_MIN / 1000 + 2)  # as on a laptop that sleeps
         for node_id in cluster.node_ids:
             cluster.resume(node_id)
         response_type = api_spec(ApiKey.PRODUCE).response_type

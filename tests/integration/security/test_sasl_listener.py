@@ -21,7 +21,7 @@ from broker.api.network.dispatch import Dispatcher
 from broker.api.network.limits import NetworkLimits
 from broker.api.network.listener import Listener, Server
 from broker.api.security.authorizer import AllowAll
-from broker.api.security.guesses import Guesses
+from broker.api.security.guesses import PasswordGuessLimiter
 from broker.api.security.sasl.authentication import SaslListener
 from broker.api.security.sasl.credentials import Credentials
 from broker.api.security.sasl.mechanisms import Mechanisms
@@ -71,7 +71,7 @@ async def serving(
         clock=clock or SystemClock(),
         telemetry=None,
         metadata=cache,
-        guesses=Guesses(),
+        guesses=PasswordGuessLimiter(),
     )
     handlers = [*sasl.HANDLERS, HandlerSpec(ApiKey.HEARTBEAT, 0, 4, heartbeat, access=())]
     listener = SaslListener(

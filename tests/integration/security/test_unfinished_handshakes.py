@@ -14,7 +14,7 @@ import grpc
 import pytest
 import uvloop
 
-from broker.ports.listening import Backlog
+from broker.ports.listening import BacklogAcceptor
 from broker.rpc import accepting, server
 from broker.rpc.dialing import open_call
 from broker.rpc.server import GrpcServer
@@ -24,7 +24,7 @@ from broker.rpc.tls import dialling_context, listening_context
 from controller import channels
 from controller.quorum import listening
 from controller.quorum.listening import RaftListener
-from controller.quorum.messages import Events, Identity
+from controller.quorum.messages import TransportEvents, VoterIdentity
 from controller.quorum.tls import PemContents, QuorumTls
 from tests.support.security.certificates import Authority, Signed
 from tests.support.waiting import SECONDS_MAX, wait_until
@@ -150,15 +150,15 @@ def test_a_caller_that_has_gone_again_delays_nobody(signed: Signed, monkeypatch)
     """The system can report the end of a connection when it is accepted."""
 
     async def story() -> None:
-        accept = Backlog.accept
+        accept = BacklogAcceptor.accept
         errors = [ConnectionAbortedError(errno.ECONNABORTED, "gone")] * 3
 
-        async def accept_later(backlog: Backlog) -> Any:
+        async def accept_later(backlog: BacklogAcceptor) -> Any:
             if errors:
                 raise errors.pop()
             return await accept(backlog)
 
-        monkeypatch.setattr(Backlog, "accept", accept_later)
+        monkeypatch.setattr(BacklogAcceptor, "accept", accept_later)
         async with Listening(signed) as node:
             async with asyncio.timeout(SECONDS_MAX):
                 assert await node.answers()
@@ -178,8 +178,8 @@ def raft_listener(
     monkeypatch.setattr(listening, "SERVER_OPTIONS", tuple((options | changed).items()))
     files = (signed.authority, signed.certificate, signed.key)
     pem = PemContents(*(file.read_bytes() for file in files))
-    events: Any = Events
-    listener = RaftListener(Identity("c", 1, bytes(16), 1), events, QuorumTls(lambda: pem))
+    events: Any = TransportEvents
+    listener = RaftListener(VoterIdentity("c", 1, bytes(16), 1), events, QuorumTls(lambda: pem))
     try:
         yield listener.start("127.0.0.1", 0), pem
     finally:

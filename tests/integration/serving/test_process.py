@@ -37,7 +37,7 @@ def work(job: str) -> None:
 BLOCKS_THE_LOOP = (
     SOURCE.replace("def work", "async def work")
     + "from ottla.app.serving import process; process.CLOSE_SECONDS_MAX = 0.1\n"
-    + "process._FROZEN_SECONDS = 600"
+    + "process._WATCHDOG_GRACE_SECONDS = 600"
 )
 
 

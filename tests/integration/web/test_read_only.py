@@ -2,7 +2,7 @@
 
 import pytest
 
-from broker.http.site.read_only import only_reads
+from broker.http.site.read_only import is_read_only_request
 from ottla.client import Admin, Producer
 from ottla.dead_letters.headers import dead_letter_headers
 from ottla.protocol.api import ApiKey
@@ -20,14 +20,14 @@ from tests.support.http.web import ok, problem, text_of
 def test_a_lookup_that_may_create_its_topic_is_a_change(create):
     request = MetadataRequest([MetadataRequestTopic(name="t")], allow_auto_topic_creation=create)
     frame = b"\0\3\0\x0c\0\0\0\1\0\2id\0" + request.encode(12)
-    assert only_reads(frame) is not create
+    assert is_read_only_request(frame) is not create
 
 
 def test_only_the_reports_of_mirrors_count_as_reading():
     def reads(*actions, validate_only=True):
         resources = [AlterConfigsResource(4, f"/mirror/{one}", []) for one in actions]
         request = IncrementalAlterConfigsRequest(resources, validate_only)
-        return only_reads(b"\0\x2c\0\1\0\0\0\1\0\2id\0" + request.encode(1))
+        return is_read_only_request(b"\0\x2c\0\1\0\0\0\1\0\2id\0" + request.encode(1))
 
     assert reads("status")
     assert not reads("status", validate_only=False)
@@ -39,7 +39,7 @@ def test_no_api_that_alters_counts_as_reading():
         key.name
         for key in ApiKey
         if key not in (ApiKey.METADATA, ApiKey.OTTLA_CALL)
-        and only_reads(key.to_bytes(2) + bytes(8))
+        and is_read_only_request(key.to_bytes(2) + bytes(8))
     }
     words = {word for name in reading for word in name.split("_")}
     assert not words & {"ALTER", "CREATE", "DELETE", "COMMIT", "HEARTBEAT", "PRODUCE", "UPDATE"}

@@ -72,7 +72,7 @@ def test_an_outbox_stays_with_its_cluster_until_an_operator_moves_it(shop, tmp_p
             wait_until(lambda: "another cluster" in (relay.problem() or ""))
             assert shop.waiting() == 1
             assert shop.execute("SELECT owner FROM ottla_outbox_relay WHERE id = 1") != [
-                (relay._candidate._as_owner,)
+                (relay._candidate._owner_name,)
             ]
             shop.execute(relay.problem().rpartition(": ")[2])
             wait_until(lambda: not shop.waiting())

@@ -402,5 +402,7 @@ def test_printed_remedies_name_the_cluster(monkeypatch, capsys):
     mirror_view.print_verification(Verification(differences=hints, notes=hints))
     topic = PromotedTopic(name="orders", is_failover=True, former_retention_ms=1)
     report = SwitchReport(topics=(topic,))
-    mirror_switch._end(report, mirror_switch._switch_lines(report, True), True, False)
+    mirror_switch._print_report_or_fail(
+        report, mirror_switch._switch_lines(report, True), True, False
+    )
     assert capsys.readouterr().out.count("--cluster west") == 3

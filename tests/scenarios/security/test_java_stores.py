@@ -11,7 +11,7 @@ from ottla_server.container.options import ToolParser
 from broker.server.settings.check import validate
 from broker.server.settings.kafka import variables
 from broker.server.settings.loading import load_node_settings
-from broker.tls.certificates import shake_hands
+from broker.tls.certificates import handshake_in_memory
 from ottla.client.settings.key_stores import read_store
 from ottla.core.errors import ConfigError
 
@@ -80,7 +80,7 @@ def node(folder, kind, tmp_path, monkeypatch):
         }
         environment = {f"KAFKA_SSL_{name}": value for name, value in (given | changes).items()}
         environment["KAFKA_ADVERTISED_LISTENERS"] = "SSL://localhost:9093"
-        return load_node_settings("", start.converted(environment).environment()).settings
+        return load_node_settings("", start.convert_environment(environment).environment()).settings
 
     return settings
 
@@ -100,10 +100,10 @@ def test_a_tool_and_a_listener_connect_whatever_type_is_declared(node, folder, k
     client.maximum_version = ssl.TLSVersion.TLSv1_2  # the client then sees the server's verdict
     served = settings.client_tls.renewed(hosts=["localhost"])
     assert served.expires_at is not None
-    assert shake_hands(served.current(), client, "localhost").getpeercert()
+    assert handshake_in_memory(served.current(), client, "localhost").getpeercert()
     client.load_cert_chain(folder / "other.pem", folder / "other.key")
     with pytest.raises(ssl.SSLCertVerificationError):
-        shake_hands(served.current(), client, "localhost")
+        handshake_in_memory(served.current(), client, "localhost")
 
 
 def test_a_key_has_only_its_own_chain(folder, kind):
@@ -128,7 +128,7 @@ def test_several_keys_work_with_a_warning(node, kind):
 
 @pytest.mark.parametrize("part", ["KEYSTORE", "TRUSTSTORE", "KEY"])
 def test_a_wrong_password_names_its_setting(node, kind, part):
-    changes = {f"{part}_CREDENTIALS": "mistyped"}
+    changes = {f"{part}_CREDENTIAL_KEYS": "mistyped"}
     if part == "KEY":  # only JKS has a password for each key
         changes["KEYSTORE_FILENAME"] = "jks.keys"
     with pytest.raises(ConfigError, match=f"ssl.{part.lower()}.password") as raised:

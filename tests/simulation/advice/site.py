@@ -122,7 +122,7 @@ class SimulatedSite(Site):
         with (
             observed(self.world),
             mock.patch.object(history, "RETRY_MS", 3_000),
-            mock.patch.object(operator_goals, "STOPPED_MS", 2_000),
+            mock.patch.object(operator_goals, "STOPPED_AFTER_MS", 2_000),
             mock.patch.object(host, "host_report", no_report),
             mock.patch.object(logging.Logger, "exception", self.world._bug_logged),
         ):

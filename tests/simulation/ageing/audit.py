@@ -11,7 +11,7 @@ from broker.coordinators.runtime.topic_settings import OFFSETS
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
 from ottla.record.batch import Record
-from storage.lookups import when_cached
+from storage.lookups import run_lookup
 from tests.simulation.ageing.history import difference, read_committed, table_of
 from tests.simulation.ageing.ledger import is_compacted
 from tests.simulation.records import Key
@@ -99,7 +99,7 @@ class Audit:
         if log.log_start_offset >= end:
             return
         timestamp = self._world.chance.choice(records[log.log_start_offset : end]).timestamp
-        found = await when_cached(lambda: log.offset_for_timestamp(timestamp, end))
+        found = await run_lookup(lambda: log.offset_for_timestamp(timestamp, end))
         later = (one for one in records[log.log_start_offset : end] if one.timestamp >= timestamp)
         expected = next(((one.timestamp, one.offset) for one in later), None)
         if (found and found[:2]) != expected:

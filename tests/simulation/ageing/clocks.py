@@ -51,7 +51,7 @@ class WrongClocks:
 
     def checks(self) -> list[Patch]:
         """Each decision to delete is compared with what the true time allows."""
-        deletable, is_expired = expiry.decide_deletable, offsets._is_expired
+        deletable, is_expired = expiry.count_deletable_segments, offsets._is_expired
         removes, expire = BatchFilter._removes_deletions, LogSnapshots.expire_producers
 
         def latest_ms() -> int:
@@ -83,7 +83,7 @@ class WrongClocks:
             check("a producer", count - len(own._log.producers), 0)
 
         return [
-            (expiry, "decide_deletable", segments),
+            (expiry, "count_deletable_segments", segments),
             (offsets, "_is_expired", offset),
             (BatchFilter, "_removes_deletions", tombstone),
             (LogSnapshots, "expire_producers", producers),

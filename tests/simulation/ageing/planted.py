@@ -47,7 +47,7 @@ def _fetch_unchecked() -> list[Patch]:
 
 
 def _source_unchecked() -> list[Patch]:
-    real = log_source._find
+    real = log_source._find_slice
 
     def find(*arguments: Any) -> LogSlice | None:
         found = real(*arguments)  # a slice without offsets is read unchecked
@@ -83,11 +83,14 @@ def _outdated_replica_continues() -> list[Patch]:
 
 
 def _rolls_only_at_an_append() -> list[Patch]:
-    return [(ageing, "_roll", lambda _: NEVER)]
+    return [(ageing, "_roll_if_due", lambda _: NEVER)]
 
 
 def _start_makes_producers_young() -> list[Patch]:
-    return [(Disk, "modified_ms", lambda *_: None), (housekeeping, "choose_due", lambda *_: [])]
+    return [
+        (Disk, "modified_ms", lambda *_: None),
+        (housekeeping, "choose_logs_to_snapshot", lambda *_: []),
+    ]
 
 
 def _own_clock(method: str) -> list[Patch]:

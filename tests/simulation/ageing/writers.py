@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from broker.coordinators.groups.requests import CommitRequest, OffsetToCommit
 from broker.coordinators.runtime.topic_settings import OFFSETS, TRANSACTIONS
-from broker.coordinators.transactions.records import VERSION_BUMPING
+from broker.coordinators.transactions.records import TRANSACTION_VERSION_2
 from broker.coordinators.transactions.requests import ProducerIdentity
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
@@ -72,7 +72,7 @@ class Writer:
         await self._on_leader(
             TRANSACTIONS,
             lambda node: node.transactions.add_partitions(
-                name, identity, places, client_version=VERSION_BUMPING
+                name, identity, places, client_version=TRANSACTION_VERSION_2
             ),
         )
         for topic, _ in places:
@@ -81,7 +81,7 @@ class Writer:
         return await self._on_leader(
             TRANSACTIONS,
             lambda node: node.transactions.end(
-                name, identity, is_commit=is_commit, client_version=VERSION_BUMPING
+                name, identity, is_commit=is_commit, client_version=TRANSACTION_VERSION_2
             ),
         )
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from broker.coordinators.transactions.records import VERSION_BUMPING
+from broker.coordinators.transactions.records import TRANSACTION_VERSION_2
 from broker.coordinators.transactions.requests import ProducerIdentity
 from broker.coordinators.transactions.transaction_coordinator import TOPIC as TRANSACTIONS
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -51,14 +51,14 @@ async def _transaction(world: ArchiveWorld, client: Client, name: str) -> None:
     )
     await on_coordinator(
         lambda node: node.transactions.add_partitions(
-            name, identity, places, client_version=VERSION_BUMPING
+            name, identity, places, client_version=TRANSACTION_VERSION_2
         )
     )
     for place in places:
         await on_leader(*place, partial(_append, place, identity))
     await on_coordinator(
         lambda node: node.transactions.end(
-            name, identity, is_commit=is_commit, client_version=VERSION_BUMPING
+            name, identity, is_commit=is_commit, client_version=TRANSACTION_VERSION_2
         )
     )
     world.counts["transactions ended"] += 1

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from broker.archive.cuts import Cutter
+from broker.archive.cuts import CutReader
 from broker.archive.manifests import coordinator
-from broker.archive.manifests.coordinator import Coordinator
+from broker.archive.manifests.coordinator import ArchiveCoordinator
 from broker.archive.manifests.sweeping import Sweeper
 from broker.archive.refill.refilling import Refills
 from broker.archive.remote import RemoteTier
@@ -19,7 +19,7 @@ from controller.decisions import archive_commands, commands
 from storage.archive import layout
 from storage.archive.packing import Packer
 from storage.generated.archive_pb2 import Head, Manifest
-from storage.log.retention import NO_HOLD
+from storage.log.retention import NO_ARCHIVE_HOLD
 from tests.simulation.archive.settings import BACKED_UP, TIERED, ArchivePlan
 from tests.simulation.planted import Planted
 from tests.simulation.planted_patches import Patch
@@ -58,24 +58,28 @@ def _upload_not_awaited() -> list[Patch]:
 
 
 def _manifest_stored_after_its_commit() -> list[Patch]:
-    real = Coordinator._commit
+    real = ArchiveCoordinator._commit
 
-    async def commit(self: Coordinator, key: str, manifest: Manifest, **options: Any) -> None:
+    async def commit(
+        self: ArchiveCoordinator, key: str, manifest: Manifest, **options: Any
+    ) -> None:
         await self._cluster.commit(manifest.generation, key)
         await real(self, key, manifest, **options)
 
-    return [(Coordinator, "_commit", commit)]
+    return [(ArchiveCoordinator, "_commit", commit)]
 
 
 def _published_before_its_commit() -> list[Patch]:
-    real = Coordinator._commit
+    real = ArchiveCoordinator._commit
 
-    async def commit(self: Coordinator, key: str, manifest: Manifest, **options: Any) -> None:
+    async def commit(
+        self: ArchiveCoordinator, key: str, manifest: Manifest, **options: Any
+    ) -> None:
         head_key = layout.head_key(self._cluster.cluster_id, manifest.generation)
         await coordinator.write_message(self._store, head_key, Head(manifest_key=key))
         await real(self, key, manifest, **options)
 
-    return [(Coordinator, "_commit", commit)]
+    return [(ArchiveCoordinator, "_commit", commit)]
 
 
 def _any_manifest_accepted() -> list[Patch]:
@@ -88,7 +92,7 @@ def _any_manifest_accepted() -> list[Patch]:
 
 
 def _retention_not_held() -> list[Patch]:
-    return [(RemoteTier, "hold", lambda *_: NO_HOLD)]
+    return [(RemoteTier, "hold", lambda *_: NO_ARCHIVE_HOLD)]
 
 
 def _deleted_before_the_commit() -> list[Patch]:
@@ -102,20 +106,22 @@ def _deleted_before_the_commit() -> list[Patch]:
         return uploaded
 
     def hold(self: RemoteTier, log: Any) -> Any:
-        return type(NO_HOLD)(ends[log]) if log in ends else real_hold(self, log)
+        return type(NO_ARCHIVE_HOLD)(ends[log]) if log in ends else real_hold(self, log)
 
     return [(uploader.Uploader, "_upload_range", upload), (RemoteTier, "hold", hold)]
 
 
 def _swept_before_the_commit() -> list[Patch]:
-    real = Coordinator._commit
+    real = ArchiveCoordinator._commit
 
-    async def commit(self: Coordinator, key: str, manifest: Manifest, **options: Any) -> None:
+    async def commit(
+        self: ArchiveCoordinator, key: str, manifest: Manifest, **options: Any
+    ) -> None:
         if self._view.manifest is not None:
             await self._store.delete(sorted(_keys(self._view.manifest) - _keys(manifest)))
         await real(self, key, manifest, **options)
 
-    return [(Coordinator, "_commit", commit)]
+    return [(ArchiveCoordinator, "_commit", commit)]
 
 
 def _keys(manifest: Manifest) -> set[str]:
@@ -161,7 +167,7 @@ def _later_commits_not_held() -> list[Patch]:
 
 
 def _failed_cut_accepted() -> list[Patch]:
-    return [(Cutter, "_check", lambda *_: None)]
+    return [(CutReader, "_check", lambda *_: None)]
 
 
 def _leader_not_refilled() -> list[Patch]:

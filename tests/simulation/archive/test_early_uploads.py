@@ -83,7 +83,7 @@ async def test_an_early_object_that_is_lost_is_uploaded_again(world: Story, faul
 
 @story(lag_ms_max=LAG_MS)
 async def test_a_quiet_leader_makes_no_request_between_manifests(world: Story) -> None:
-    with mock.patch.object(early_uploads, "BYTES_MIN", 10**6):
+    with mock.patch.object(early_uploads, "EARLY_UPLOAD_BYTES_MIN", 10**6):
         await world.manifests(2)
         await asyncio.sleep(0.3)
         before = len(world.store.history)
@@ -106,9 +106,9 @@ async def test_a_quiet_leader_makes_no_request_between_manifests(world: Story) -
 def test_a_request_that_differs_from_the_prediction_is_served_whole(change) -> None:
     predicted = {"leader_epoch": 3, "from_offset": 10, "archived_offset": 10, "to_offset": 20}
     partition = Partition(end_offset=20, extents=[Extent(base_offset=10, end_offset=20)])
-    uploaded = {(b"", 0): early_uploads._Uploaded(Range(**predicted), partition)}
+    uploaded = {(b"", 0): early_uploads._UploadedPrefix(Range(**predicted), partition)}
     same, other = Range(**predicted), Range(**predicted | change)
-    assert early_uploads._skip(same, uploaded) is not None
+    assert early_uploads._skip_uploaded_prefix(same, uploaded) is not None
     assert same.from_offset == 20
-    assert early_uploads._skip(other, uploaded) is None
+    assert early_uploads._skip_uploaded_prefix(other, uploaded) is None
     assert other == Range(**predicted | change)

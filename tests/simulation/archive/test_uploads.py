@@ -15,7 +15,7 @@ from tests.simulation.archive.settings import TIERED
 from tests.simulation.archive.stories import Story, story
 from tests.simulation.disk import FOLDER
 
-without_early_uploads = mock.patch.object(early_uploads, "BYTES_MIN", 10**9)
+without_early_uploads = mock.patch.object(early_uploads, "EARLY_UPLOAD_BYTES_MIN", 10**9)
 
 
 def files(world: Story, broker_id: int, topic: str, *suffixes: str) -> list[str]:

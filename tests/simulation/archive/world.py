@@ -31,7 +31,7 @@ _SMALL = (
     (packing, {"PAGE_EXTENTS": 4}),
     (Server, {"object_bytes_max": 4_000}),
     (uploader, {"EXTENT_BYTES_MAX": 1_500, "SMALL_EXTENT_BYTES": 700}),
-    (early_uploads, {"BYTES_MIN": 1_000, "CHECK_MS": 70}),
+    (early_uploads, {"EARLY_UPLOAD_BYTES_MIN": 1_000, "CHECK_INTERVAL_MS": 70}),
     (extent_copy, {"STEP_BYTES": 400}),
     (planning, {"SMALL_EXTENT_BYTES": 700, "MERGED_EXTENTS_MIN": 2}),
     (coordinator, {"SWEEP_GENERATIONS": 3}),

@@ -9,7 +9,7 @@ from broker.replication.leader import leader_session
 from broker.replication.partition import Partition
 from broker.replication.state.probation import Probation
 from storage.directories.used_logs import UsedLogs
-from storage.manifest.standing import Standing
+from storage.manifest.standing import LogTrust
 from storage.recovery import survey, verdict
 from storage.segments import transaction_index
 from storage.segments.entries import NO_ABORTS
@@ -22,13 +22,13 @@ from tests.simulation.planted_patches import Patch
 def _first_offset_is_a_deletion() -> list[Patch]:
     """A replica that lacks its first segments leads, and sends its first offset to the others."""
     return [
-        (verdict, "_standing_without_start", lambda *_: Standing.SOUND),
+        (verdict, "_trust_with_missing_start", lambda *_: LogTrust.SOUND),
         (Partition, "deleted_below", property(lambda self: self.log_start_offset)),
     ]
 
 
 def _absent_transaction_files_prove() -> list[Patch]:
-    real = transaction_index._read
+    real = transaction_index._read_and_verify
 
     def read(vfs: Any, path: str, checksum: Any, *rest: Any) -> Any:
         return real(vfs, path, checksum if vfs.exists(path) else NO_ABORTS, *rest)
@@ -38,7 +38,10 @@ def _absent_transaction_files_prove() -> list[Patch]:
 
 def _foreign_segment_accepted() -> list[Patch]:
     """Neither a start nor a read compares a file with the manifest."""
-    return [(survey, "_match", lambda *_: survey.Match.SAME), (Segment, "first_batch", None)]
+    return [
+        (survey, "_match_source_partitions", lambda *_: survey.BatchMatch.SAME),
+        (Segment, "first_batch", None),
+    ]
 
 
 def _unproven_log_leads() -> list[Patch]:

@@ -16,7 +16,7 @@ import storage.manager.opener
 from broker.api.handlers.calls import scrub
 from broker.control.requests import NewTopic
 from controller.decisions.upgrades import Software
-from controller.metadata.rules import LEVEL_MIN, RULES_FEATURE, rules_of
+from controller.metadata.rules import LEVEL_MIN, METADATA_VERSION_FEATURE, finalized_level
 from controller.metadata.state import PartitionMetadata
 from ottla.core.errors import ErrorCode
 from ottla.core.health import problems
@@ -199,7 +199,7 @@ class FileWorld(World):
         self.volumes = Volumes(victim.disk, older, foreign, victim.folders)
 
     async def wait(self, condition: Callable[[], object], what: str) -> None:
-        await self._until(lambda _: bool(condition()), self.settings.recovery_s, what)
+        await self._interruptible_wait(lambda _: bool(condition()), self.settings.recovery_s, what)
 
     def _victim_leads(self) -> bool:
         return self.victim.serving and all(
@@ -245,10 +245,10 @@ class FileWorld(World):
     async def _finalize(self) -> None:
         self.upgrade_controller(101)
         await asyncio.sleep(2)
-        wanted = [(RULES_FEATURE, Level.LATEST, False)]
+        wanted = [(METADATA_VERSION_FEATURE, Level.LATEST, False)]
         update = self.victim.client.features.update(wanted, validate_only=False, timeout_ms=5_000)
         await self.victim.process.spawn(update)
-        assert rules_of(self.oracle.state) == Level.LATEST
+        assert finalized_level(self.oracle.state) == Level.LATEST
         await self.wait(self._victim_leads, "the victim does not lead after the upgrade")
 
     def _logs(self) -> Iterator[Log]:

@@ -33,7 +33,7 @@ def _later_records_inherited() -> list[Patch]:
     async def cut_at(*_: Any) -> None:
         pass
 
-    return [(takeover, "cut_at", cut_at)]
+    return [(takeover, "truncate_archived_at", cut_at)]
 
 
 def _ancestry_assumed() -> list[Patch]:
@@ -48,12 +48,12 @@ def _pins_ignored() -> list[Patch]:
 
 
 def _deleted_at_expiry() -> list[Patch]:
-    real = expiry.advance
+    real = expiry.advance_expiry
     return [(expiry, "advance", lambda *arguments, **_: real(*arguments, is_hurried=True))]
 
 
 def _aged_by_the_wall_clock() -> list[Patch]:
-    real = expiry.advance
+    real = expiry.advance_expiry
 
     def advance(manifest: Manifest, *arguments: Any, **options: Any) -> None:
         manifest.expiry_timestamp_ms = 0  # it begins anew at the manifest's wall time
@@ -63,7 +63,7 @@ def _aged_by_the_wall_clock() -> list[Patch]:
 
 
 def _newest_points_expire() -> list[Patch]:
-    return [(expiry, "NEWEST_POINTS", 1)]
+    return [(expiry, "NEWEST_POINTS_KEPT", 1)]
 
 
 def _owners_delay_ignored() -> list[Patch]:

@@ -8,7 +8,7 @@ from broker.api.discovery.departures import DEAD_MS_MAX, Departures
 from broker.api.handlers import metadata
 from broker.confirmation.verdict import Verdict
 from broker.replication.state import isr_change
-from controller.active.succession import Succession
+from controller.active.succession import SuccessorChooser
 from tests.simulation.lasting.stories import STORIES
 from tests.simulation.planted import Planted
 from tests.simulation.planted_patches import Patch
@@ -38,13 +38,13 @@ LASTING_PLANTED = (
         "a deaf controller stays",
         "61: an active controller that most brokers cannot reach hands over",
         "deaf controller",
-        lambda: (Succession, "choose", lambda *_, **__: None),
+        lambda: (SuccessorChooser, "choose", lambda *_, **__: None),
     ),
     _planted(
         "one witness is not enough",
         "committed records stay readable while another in-sync replica confirms the leader",
         "two survivors",
-        lambda: (Verdict, "_has_witness", lambda *_: False),
+        lambda: (Verdict, "_is_confirmed_by_replica", lambda *_: False),
     ),
     _planted(
         "Metadata omits a broker that serves",
@@ -68,12 +68,12 @@ LASTING_PLANTED = (
         "a client stays with stale brokers",
         "a broker in doubt closes the connection of a client that keeps asking for metadata",
         "stale pair",
-        lambda: (metadata, "move_stuck_client", lambda *_: None),
+        lambda: (metadata, "disconnect_stuck_client", lambda *_: None),
     ),
     _planted(
         "a leader keeps a partition from its last follower",
         "a leader resigns if it can follow the only live follower, which cannot reach it",
         "last follower",
-        lambda: (isr_change, "_eligible_successor", lambda *_: ()),
+        lambda: (isr_change, "_choose_elr_successor", lambda *_: ()),
     ),
 )

@@ -12,7 +12,7 @@ from typing import Any
 from broker.control.requests import NewTopic
 from broker.shares.state import wire
 from broker.shares.state.interfaces import ShareKey
-from broker.shares.state.operations import Kind, Operation
+from broker.shares.state.operations import Operation, OperationKind
 from ottla.core.errors import ProtocolError
 from tests.simulation.broker_node import BrokerNode
 from tests.simulation.controller_node import ControllerNode
@@ -121,7 +121,7 @@ class LastingWorld(World):
         """Initialize the state, as the group coordinator does for the first member."""
         node = self.brokers[1]
         key = ShareKey(SHARE_GROUP, self.oracle.state.topic_ids[TOPIC], index)
-        request = wire.encode_request(0, [Operation(Kind.INITIALIZE, key, start_offset=0)])
+        request = wire.encode_request(0, [Operation(OperationKind.INITIALIZE, key, start_offset=0)])
         try:
             await node.process.spawn(node.share_coordinator.topic.ensure())
             leader_id = self.oracle.state.topic_named(SHARE_STATE).partitions[0].leader_id

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from broker.node.recovery.plan import Choices, plan_recovery
+from broker.node.recovery.plan import OperatorChoices, plan_recovery
 from broker.node.recovery.recovery import NodeFolders, execute, inventory_of
 from controller.metadata.codec import encode_snapshot
 from tests.simulation.broker_node import CLUSTER_ID
@@ -98,7 +98,7 @@ async def _recover(world: MistakeWorld, broker_ids: list[int], *, from_voter: bo
             CLUSTER_ID,
             [inventory for node in nodes if (inventory := inventory_of(node)) is not None],
             voters,
-            Choices(),
+            OperatorChoices(),
             from_voters=from_voter,
             timestamp_ms=EPOCH_MS,
             broker_ids=broker_ids,

@@ -12,8 +12,8 @@ from broker.api.network.dispatch import Dispatcher
 from broker.api.security.authorizer import AclAuthorizer
 from broker.api.security.session import Session
 from broker.control.metadata_cache import MetadataCache
-from broker.node.recovery.copy_writer import CopyWriter
-from broker.node.recovery.returning_logs import return_logs_once
+from broker.node.recovery.copy_writer import MetadataCopyWriter
+from broker.node.recovery.returning_logs import rename_logs_on_first_metadata
 from ottla.core.errors import ProtocolError
 from storage.manager.manager import LogManager
 from tests.simulation.broker_node import BrokerNode
@@ -28,10 +28,10 @@ class MistakeNode(BrokerNode):
 
     def new_cache(self, logs: LogManager) -> MetadataCache:
         cache = MetadataCache()
-        self._copies = CopyWriter(self.disk, cache, self.process)
+        self._copies = MetadataCopyWriter(self.disk, cache, self.process)
         self._copies.open(logs.directories)
         cache.controller_epoch = self._copies.controller_epoch_min
-        return_logs_once(self.disk, logs.directories, cache, self.broker_id)
+        rename_logs_on_first_metadata(self.disk, logs.directories, cache, self.broker_id)
         return cache
 
     def add_services(self, tasks: asyncio.TaskGroup) -> None:

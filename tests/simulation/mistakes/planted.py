@@ -7,11 +7,11 @@ from dataclasses import replace
 from typing import Any
 
 from broker.api.handlers import delete_topics
-from broker.control.locator import Locator
-from broker.control.metadata_cache import CatchUp
+from broker.control.locator import ControllerLocator
+from broker.control.metadata_cache import MetadataCatchUp
 from broker.replication.follower.followed_partition import FollowedPartition
 from broker.replication.logs import folder_cleanup
-from broker.replication.logs.folder_cleanup import Fate
+from broker.replication.logs.folder_cleanup import FolderStatus
 from controller import service
 from controller.active import session_streams
 from controller.active.active_controller import ActiveController
@@ -39,33 +39,31 @@ def _newcomer_wins() -> list[Patch]:
 
 
 def _foreign_controller_is_fatal() -> list[Patch]:
-    real = Locator.find
+    real = ControllerLocator.find
 
-    async def find(self: Locator, controller_epoch_min: int) -> Any:
+    async def find(self: ControllerLocator, controller_epoch_min: int) -> Any:
         found = await real(self, controller_epoch_min)
         if self._foreign:
             raise ConfigError("a controller belongs to another cluster")
         return found
 
-    return [(Locator, "find", find)]
+    return [(ControllerLocator, "find", find)]
 
 
 def _backup_accepted() -> list[Patch]:
-    return [
-        (module, "check_nothing_is_forgotten", _nothing) for module in (service, session_streams)
-    ]
+    return [(module, "check_no_metadata_lost", _nothing) for module in (service, session_streams)]
 
 
 def _unknown_logs_set_aside() -> list[Patch]:
     """Only a broker that joins the new quorum can do that, so nothing refuses it either."""
-    real = folder_cleanup.fate_of
+    real = folder_cleanup.folder_status_of
 
-    def fate_of(*arguments: Any) -> Fate:
+    def fate_of(*arguments: Any) -> FolderStatus:
         fate = real(*arguments)
-        return Fate.MOVED if fate is Fate.UNKNOWN else fate
+        return FolderStatus.MOVED if fate is FolderStatus.UNKNOWN else fate
 
     return [
-        (folder_cleanup, "fate_of", fate_of),
+        (folder_cleanup, "folder_status_of", fate_of),
         (service, "check_data_is_known", _nothing),
         *_backup_accepted(),
     ]
@@ -79,17 +77,17 @@ def _unknown_topic_not_checked() -> list[Patch]:
     real = delete_topics._check_access
 
     def check_access(services: Any, context: Any, name: Any) -> None:
-        if delete_topics._topic(services, name) is not None:
+        if delete_topics._find_topic(services, name) is not None:
             real(services, context, name)
 
     return [(delete_topics, "_check_access", check_access), *_old_rights_count()]
 
 
 def _old_rights_count() -> list[Patch]:
-    async def wait(self: CatchUp, timeout_ms: int) -> None:
+    async def wait(self: MetadataCatchUp, timeout_ms: int) -> None:
         pass
 
-    return [(CatchUp, "wait", wait)]
+    return [(MetadataCatchUp, "wait", wait)]
 
 
 def _planted(name: str, rule: str, patches: Callable[[], list[Patch]], mistake: str) -> Planted:

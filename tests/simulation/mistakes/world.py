@@ -93,7 +93,7 @@ class MistakeWorld(World):
 
     def run(self) -> Report:
         # The pause after a copy depends on real CPU time, with which seeds would not replay.
-        with mock.patch.object(copy_writer, "PAUSE_PER_ENCODING", 0):
+        with mock.patch.object(copy_writer, "PAUSE_TO_ENCODING_RATIO", 0):
             return super().run()
 
     def _fail(self, text: str) -> None:
@@ -179,7 +179,7 @@ class MistakeWorld(World):
         return True
 
     async def require(self, condition: Callable[[], bool], failure: str) -> None:
-        await self._until(lambda _: condition(), self.settings.recovery_s, failure)
+        await self._interruptible_wait(lambda _: condition(), self.settings.recovery_s, failure)
 
     @asynccontextmanager
     async def other_faults(self) -> AsyncIterator[None]:

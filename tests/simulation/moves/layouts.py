@@ -12,7 +12,7 @@ import random
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.goals import Goal, GoalKind
 from controller.mover.history import RETRY_MS
-from controller.mover.requests import described
+from controller.mover.requests import describe_goal
 from ottla.core.errors import ProtocolError
 from tests.simulation.ledger import Violation
 from tests.simulation.moves.progress import Facts, find_safe_move
@@ -82,7 +82,7 @@ class Story:
         facts = Facts(cluster.state, {one: cluster.size(one) for one in cluster.partitions()}, free)
         blocked = {g: one for g, one in cluster.decide(RETRY_MS).goals.items() if one.is_blocked}
         for goal, progress in blocked.items():
-            if (move := find_safe_move(facts, described(cluster.state, goal))) is not None:
+            if (move := find_safe_move(facts, describe_goal(cluster.state, goal))) is not None:
                 raise Violation(f"{goal} is blocked, although {move} makes progress: {progress}")
         return len(blocked)
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.metadata.state import ClusterState, MoveReason, PartitionMetadata
-from controller.mover.requests import giving_up
+from controller.mover.requests import give_up_replicas_command
 from ottla.protocol.calls.moves import Loss
 from storage import names
 from tests.simulation.ageing.ledger import Stored
@@ -49,7 +49,7 @@ class MoveOracle:
 
     def giving_up(self, *arguments: Any) -> tuple[pb.Command, list[Loss]]:
         """Wraps the product's function, because its response may never reach the operator."""
-        command, losses = giving_up(*arguments)
+        command, losses = give_up_replicas_command(*arguments)
         for one, loss in zip(command.give_up_replicas.partitions, losses, strict=True):
             named = self._named[(one.topic_id, one.index), one.partition_epoch]
             for first, last in re.findall(r"(\d+) to (\d+)", loss.records):

@@ -7,10 +7,10 @@ from dataclasses import replace
 from typing import Any
 
 from broker.control.move_rates import MoveRates
-from broker.repair.verifier import Verifier
+from broker.repair.verifier import MoveVerifier
 from controller.decisions import goal_commands, reassignment_commands
 from controller.mover import operator_goals
-from controller.mover.planning import Round
+from controller.mover.planning import PlanningRound
 from controller.partitions import elections
 from tests.simulation.moves.settings import MoveSettings
 from tests.simulation.planted import Planted
@@ -24,27 +24,27 @@ def _completion_without_proof() -> list[Patch]:
 
 
 def _cancellation_without_proof() -> list[Patch]:
-    real = reassignment_commands.reassigned
+    real = reassignment_commands.with_reassignment
 
     def reassigned(before: Any, target: Any, electorate: Any, rules: Any, *rest: Any) -> Any:
         rules = replace(rules, needs_proof=target != before.original_replicas)
         return real(before, target, electorate, rules, *rest)
 
-    return [(reassignment_commands, "reassigned", reassigned)]
+    return [(reassignment_commands, "with_reassignment", reassigned)]
 
 
 def _absent_replica_ignored() -> list[Patch]:
-    real = Verifier._needed_for_damage
+    real = MoveVerifier._replicas_needed_for_repair
 
-    def needed(self: Verifier, replica: Any, leaving: Any, offsets: Any) -> Any:
+    def needed(self: MoveVerifier, replica: Any, leaving: Any, offsets: Any) -> Any:
         return real(self, replica, [one for one in leaving if one in offsets], offsets)
 
-    return [(Verifier, "_needed_for_damage", needed)]
+    return [(MoveVerifier, "_replicas_needed_for_repair", needed)]
 
 
 def _verifier_reads_nothing() -> list[Patch]:
-    real = Verifier._read
-    return [(Verifier, "_read", lambda *arguments: real(*arguments[:-1], end_offset=0))]
+    real = MoveVerifier._read
+    return [(MoveVerifier, "_read", lambda *arguments: real(*arguments[:-1], end_offset=0))]
 
 
 def _reached_once_moves_begin() -> list[Patch]:
@@ -63,7 +63,7 @@ def _throttle_stays() -> list[Patch]:
 
 def _full_receiver_stays() -> list[Patch]:
     """A goal does not plan again when the disk of a new replica cannot store it."""
-    return [(Round, "_cannot_store", lambda *_: False)]
+    return [(PlanningRound, "_cannot_store", lambda *_: False)]
 
 
 _PROGRESS = "a goal is blocked only if no safe move makes progress"

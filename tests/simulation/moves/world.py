@@ -66,9 +66,9 @@ class MoveWorld(World):
     def run(self) -> Report:
         with (
             mock.patch.object(history, "RETRY_MS", 3_000),
-            mock.patch.object(operator_goals, "STOPPED_MS", 2_000),
+            mock.patch.object(operator_goals, "STOPPED_AFTER_MS", 2_000),
             mock.patch.object(repairer, "PAUSE_MS_MAX", 1_000),
-            mock.patch.object(requests, "giving_up", self.moves.giving_up),
+            mock.patch.object(requests, "give_up_replicas_command", self.moves.giving_up),
             mock.patch.object(logging.Logger, "exception", self._bug_logged),
         ):
             return super().run()

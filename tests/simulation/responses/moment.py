@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from broker.confirmation.verdict import Verdict, possible_successors
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from ottla.core.levels import Level
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ class Moment:
         self._confirmation = node.confirmation
         self._earlier_verdicts = len(node.confirmation.verdicts)
         state = node.cache.state
-        self._level = rules_of(state)
+        self._level = finalized_level(state)
         known = state.partition(*key)
         self._known_epoch = -1 if known is None else known.leader_epoch
         name = world.oracle.state.topics[key[0]].name

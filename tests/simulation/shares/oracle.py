@@ -11,7 +11,7 @@ from broker.shares.delivery.partition import Delivery, SharePartition
 from broker.shares.delivery.sessions import Member
 from broker.shares.state import records
 from broker.shares.state.interfaces import ShareKey
-from broker.shares.state.operations import Kind, Operation, Outcome
+from broker.shares.state.operations import Operation, OperationKind, Outcome
 from broker.shares.state.share_coordinator import ShareCoordinator
 from controller.metadata.state import SHARE_STATE_TOPIC
 from ottla.record.batch import Record, iter_records, read_header
@@ -51,7 +51,7 @@ class ShareOracle:
     def is_fenced(self, operation: Operation) -> bool:
         """Whether the operation is a write with lower epochs than those that are stored."""
         history = self.current.get(operation.key.index)
-        if history is None or operation.kind is not Kind.WRITE:
+        if history is None or operation.kind is not OperationKind.WRITE:
             return False
         stored = history.state_epoch, history.readers[-1]
         return (operation.state_epoch, operation.leader_epoch) < stored
@@ -129,9 +129,9 @@ class ObservedPartition(SharePartition):
     oracle: ShareOracle
     _history: History
 
-    async def machine_of(self, state: Any) -> Any:
+    async def create_machine(self, state: Any) -> Any:
         self._history = self.oracle.read_by(self.key, state.state_epoch, self.leader_epoch)
-        return await super().machine_of(state)
+        return await super().create_machine(state)
 
     def acquire(self, owner: Hashable, *arguments: Any, **options: Any) -> Delivery | None:
         delivery = super().acquire(owner, *arguments, **options)

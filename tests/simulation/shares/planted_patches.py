@@ -12,10 +12,10 @@ from broker.shares.delivery.dead_letters import destination
 from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
 from broker.shares.delivery.machine import DeadLetter, ShareMachine
 from broker.shares.delivery.partition import SharePartition
-from broker.shares.delivery.poll import Poll
-from broker.shares.delivery.runs import FINISHED, Run
+from broker.shares.delivery.poll import PendingFetch
+from broker.shares.delivery.runs import FINISHED_STATES, Run
 from broker.shares.delivery.sessions import ShareSessions
-from broker.shares.delivery.stored_state import Stored, StoredState
+from broker.shares.delivery.stored_state import OnStored, StoredState
 from broker.shares.state import transitions
 from broker.shares.state.interfaces import DeliveryState, ShareState
 from broker.shares.state.machine import ShareStateMachine
@@ -74,7 +74,7 @@ def owner_not_checked() -> list[Patch]:
 
 
 def locks_never_expire() -> list[Patch]:
-    return [(SharePartition, "_expire_at", lambda *_: None)]
+    return [(SharePartition, "_schedule_lock_expiry", lambda *_: None)]
 
 
 def locks_unlimited() -> list[Patch]:
@@ -86,7 +86,7 @@ def locks_unlimited() -> list[Patch]:
 
 def start_passes_locked_records() -> list[Patch]:
     def first_unfinished(self: ShareMachine) -> int:
-        ends = [run.last_offset + 1 for run in self.runs if run.state in FINISHED]
+        ends = [run.last_offset + 1 for run in self.runs if run.state in FINISHED_STATES]
         return max(ends, default=self.runs.start_offset)
 
     return [(ShareMachine, "_first_unfinished", first_unfinished)]
@@ -121,7 +121,7 @@ def not_loaded(lost: DeliveryState) -> list[Patch]:
 
 
 def confirmed_before_the_write() -> list[Patch]:
-    def request_round(real: Any, self: StoredState, on_stored: Stored | None = None) -> Any:
+    def request_round(real: Any, self: StoredState, on_stored: OnStored | None = None) -> Any:
         if on_stored is not None:
             on_stored(None)
         return real(self)
@@ -194,7 +194,7 @@ def initialized_again(*, is_late: bool) -> list[Patch]:
 
 
 def cached_state_trusted() -> list[Patch]:
-    return [(Poll, "_is_confirmed", lambda *_: True)]
+    return [(PendingFetch, "_is_confirmed", lambda *_: True)]
 
 
 def session_epoch_ignored() -> list[Patch]:

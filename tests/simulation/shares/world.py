@@ -15,7 +15,7 @@ from broker.replication.partition import Partition
 from broker.shares.delivery import loaded, partition
 from broker.shares.state import client, pruning, wire
 from broker.shares.state.interfaces import ShareKey, state_partition
-from broker.shares.state.operations import Kind, Operation
+from broker.shares.state.operations import Operation, OperationKind
 from controller.metadata.state import GROUP, SHARE_STATE_TOPIC
 from ottla.core.configs import group_configs
 from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
@@ -140,7 +140,7 @@ class ShareWorld(World):
             ShareKey(GROUP_ID, self.topic_id, index) for index in range(self.settings.partitions)
         ]
         for key in keys:
-            await self._execute(Operation(Kind.INITIALIZE, key))
+            await self._execute(Operation(OperationKind.INITIALIZE, key))
         while True:
             for _ in range(self.group.workers):
                 self._start_worker()
@@ -154,17 +154,19 @@ class ShareWorld(World):
             if chance.random() < 0.3:
                 self.faults["share offsets deleted"] += 1
                 self.barrier += 1
-                await self._execute(Operation(Kind.DELETE, key))
+                await self._execute(Operation(OperationKind.DELETE, key))
                 self.barrier += 1
                 latest = self.ledger.partitions[key.topic_id, key.index].leader_epoch
                 self._knew_deleted |= {(key, leader_epoch) for leader_epoch in range(latest + 1)}
-                await self._execute(Operation(Kind.INITIALIZE, key))
+                await self._execute(Operation(OperationKind.INITIALIZE, key))
             else:
                 self.faults["share offsets reset"] += 1
                 history = self.shares.current[key.index]
                 offset = max(0, history.log.committed_end - chance.randrange(40))
                 await self._execute(
-                    Operation(Kind.INITIALIZE, key, history.state_epoch + 1, start_offset=offset)
+                    Operation(
+                        OperationKind.INITIALIZE, key, history.state_epoch + 1, start_offset=offset
+                    )
                 )
 
     async def _execute(self, operation: Operation) -> None:

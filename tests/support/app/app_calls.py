@@ -30,7 +30,7 @@ class Calls:
 
     async def work(self, *records):
         work = Work([message(one) if isinstance(one, str) else one for one in records], 1)
-        while work.error is None and work.todo.__length_hint__():
+        while work.error is None and work.unstarted.__length_hint__():
             if self.caller.is_async:
                 await self.caller.call_async(work)
             else:

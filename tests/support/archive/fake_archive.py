@@ -6,7 +6,7 @@ import asyncio
 from types import SimpleNamespace
 from typing import Any
 
-from broker.archive.manifests.sweeping import Pruned
+from broker.archive.manifests.sweeping import PruneResult
 from broker.archive.service import Status
 from controller.metadata.state import Restore
 from ottla.protocol.calls.backup import PlannedTopic, RestorePlan, RestoreRequest, TopicProgress
@@ -80,9 +80,9 @@ class FakeArchive:
     async def forget_point(self, name: str) -> None:
         self.changes.append(("forget", name))
 
-    async def prune(self, *, is_hurried: bool) -> Pruned:
+    async def prune(self, *, is_hurried: bool) -> PruneResult:
         self.changes.append("prune now" if is_hurried else "prune")
-        return Pruned(3, 0)
+        return PruneResult(3, 0)
 
     async def retire(self, cluster_id: str, *, is_trial: bool) -> None:
         if not is_trial:

@@ -14,7 +14,7 @@ from broker.archive.uploads import planning
 from broker.archive.view import ArchiveView
 from broker.generated.archiving_pb2 import Range
 from broker.replication.partition import Partition
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from ottla.core.levels import Level
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import list_offsets_request as listing
@@ -56,7 +56,7 @@ class TieredBroker:
         self.fake_broker: Any = fake_broker or FakeBroker()
         self.host: Any = host or Host()
         self.state = self.fake_broker.state
-        self.state.features[RULES_FEATURE] = Level.LATEST
+        self.state.features[METADATA_VERSION_FEATURE] = Level.LATEST
         self.state.restores, self.state.archive_floors = {}, {}
         self.store = MemoryStore()
         self.manifest = Manifest()
@@ -73,7 +73,7 @@ class TieredBroker:
             self.view, self.fake_broker.metadata, self.host.clock, self._cache_bytes
         )
         self.host.remote_tier = self.tier
-        self.host.logs.set_holds(self.tier.hold)
+        self.host.logs.set_hold_provider(self.tier.hold)
 
     def partition(
         self, configs: Mapping[str, str] = TIERED, index: int = 0, **options: Any
@@ -93,7 +93,7 @@ class TieredBroker:
         """Upload extents of at most three batches, and commit."""
         log, archived = partition.usable_log, self.archived(partition.index)
         end_offset = log.log_end_offset if end_offset is None else end_offset
-        planning.raise_start(archived, 0 if archived.extents else log.log_start_offset)
+        planning.raise_start_offset(archived, 0 if archived.extents else log.log_start_offset)
         packer = Packer(self.store, lambda: next(self._keys))
         scanner = Scanner(archived.end_offset, archived.end_offset, archived.open_transactions)
         while found := log.read(scanner.partition.end_offset, 520, end_offset=end_offset):

@@ -8,11 +8,11 @@ from types import SimpleNamespace
 
 from broker.control.metadata_cache import MetadataCache
 from broker.generated.repair_pb2 import Request
-from broker.repair.attempt import Attempt, Failure
+from broker.repair.attempt import RepairAttempt, RepairFailure
 from broker.repair.log_source import read_copy
-from broker.repair.sources import Sources
+from broker.repair.sources import RepairSources
 from broker.repair.status import RepairCounts
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from storage.log.log import Log
 from tests.support.storage.compaction import COMPACTED, compact, keyed
 from tests.support.storage.damage import served
@@ -82,24 +82,24 @@ class CopiedLogs:
         """The bytes of a replica's files, unchecked."""
         return b"".join(part.file.pread(part.size, 0) for part in self.logs[replica].segments)
 
-    def repair(self, replica: int) -> Failure | None:
+    def repair(self, replica: int) -> RepairFailure | None:
         """Make attempts until the replica has no damage. Returns the first failure."""
         return asyncio.run(self._repair(replica))
 
-    async def _repair(self, replica: int) -> Failure | None:
+    async def _repair(self, replica: int) -> RepairFailure | None:
         async def call(broker_id, request, on_transit):
             copy = await read_copy(self.logs[broker_id], Request.FromString(request).read)
             return copy.SerializeToString()
 
         log, metadata = self.logs[replica], MetadataCache()
-        metadata.state.features[RULES_FEATURE] = 30
-        sources = Sources(replica, metadata, SimpleNamespace(call=call), None, None)
+        metadata.state.features[METADATA_VERSION_FEATURE] = 30
+        sources = RepairSources(replica, metadata, SimpleNamespace(call=call), None, None)
         others = [number for number in range(len(self.logs)) if number != replica]
         for _ in range(ATTEMPTS_MAX):
             await log.damage.settled()
             if not log.damage.ranges:
                 return None
-            attempt = Attempt(sources, log, log.damage.ranges[0], self.counts)
+            attempt = RepairAttempt(sources, log, log.damage.ranges[0], self.counts)
             if failure := await attempt.run(others, (), None, responsive=others):
                 return failure
         raise AssertionError("the repair never ends")

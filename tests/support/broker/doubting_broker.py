@@ -5,13 +5,13 @@ import contextlib
 from types import SimpleNamespace
 
 from broker.confirmation import questions
-from broker.confirmation.confirmation import PATIENCE_MS_MIN, Confirmation
+from broker.confirmation.confirmation import RESPONSE_TIMEOUT_MS_MIN, Confirmation
 from controller.generated import control_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 from tests.support.controller.cluster_states import Cluster
 
-PATIENCE_SECONDS = PATIENCE_MS_MIN / 1000
+PATIENCE_SECONDS = RESPONSE_TIMEOUT_MS_MIN / 1000
 
 
 class DoubtingBroker:
@@ -41,7 +41,7 @@ class DoubtingBroker:
             refuses=self._refuses,
             now_ms=lambda: int(1000 * asyncio.get_running_loop().time()) + self.suspended_ms,
             heartbeat_ms=500,
-            patience_ms=PATIENCE_MS_MIN,
+            patience_ms=RESPONSE_TIMEOUT_MS_MIN,
         )
 
     def beat(self):

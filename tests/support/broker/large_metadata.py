@@ -155,7 +155,7 @@ async def check_replica_changes(count: int) -> AsyncIterator[float]:
         async def change(is_done: Callable[[], bool], *records: Record) -> None:
             await tell(node, *records)
             await async_wait_until(
-                lambda: not node.manager._assigned._is_behind.is_set(), pause_seconds=0
+                lambda: not node.manager._assigned._has_queued_updates.is_set(), pause_seconds=0
             )
             assert is_done()
 

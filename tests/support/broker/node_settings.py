@@ -6,11 +6,11 @@ from functools import cache
 from typing import Any
 
 from broker.server.settings import NodeSettings
-from broker.settings.declared import declared, text_of
+from broker.settings.declared import declared_settings, text_of
 from broker.settings.loading import load, with_texts
 
 CLUSTER_ID = "AAAAAAAAAAAAAAAAAAAAAQ"
-_NAMES = {name.replace(".", "_"): name for name in declared(NodeSettings)}
+_NAMES = {name.replace(".", "_"): name for name in declared_settings(NodeSettings)}
 _ALONE = {
     "OTTLA_NODE_ID": "1",
     "OTTLA_CLUSTER_ID": CLUSTER_ID,

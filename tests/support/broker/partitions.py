@@ -14,7 +14,7 @@ from broker.replication.feed import TailBudget
 from broker.replication.follower.followed_partition import FollowedPartition
 from broker.replication.follower.follower_session import FollowerSession
 from broker.replication.interfaces import LeadershipChange
-from broker.replication.leader.cold_reads import Done, SliceReader, read_checked
+from broker.replication.leader.cold_reads import ReadCallback, SliceReader, read_checked
 from broker.replication.leader.leader_session import LeaderSession
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
@@ -27,7 +27,7 @@ from broker.replication.stream.transport import ReplicaStream
 from broker.replication.throttle import UNLIMITED, Throttle
 from broker.replication.without_archive import NoRemoteTier
 from broker.rpc.stream import StreamClosed
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from ottla.core.backoff import Backoff
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -35,7 +35,7 @@ from ottla.core.identifiers import Uuid
 from ottla.record.build import build_batch
 from storage.checkpoints.cache import Checkpoints, MemoryStore
 from storage.config import LogConfig
-from storage.directories.free_space import HOLD_MS
+from storage.directories.free_space import REFUSAL_BACKOFF_MS
 from storage.log.log import Log
 from storage.manager.manager import LogManager
 from storage.segments.slices import LogSlice
@@ -71,8 +71,10 @@ def open_queued(manager) -> None:
     logs = manager._replica_logs
     for queue in (logs._internal, logs._queue):
         for key in [*queue]:
-            wanted = logs._host.wanted(key)
-            logs._take_up(key, logs._opened(wanted, key[1], logs._opener(wanted, key[1])()))
+            wanted = logs._host.assigned_topic(key)
+            logs._install_log(
+                key, logs._record_open_result(wanted, key[1], logs._make_opener(wanted, key[1])())
+            )
             del queue[key]
 
 
@@ -100,7 +102,7 @@ class Host:
 
     @property
     def level(self) -> int:
-        return rules_of(self.compaction.metadata.state)
+        return finalized_level(self.compaction.metadata.state)
 
     def propose(self, partition: Partition, change: IsrChange) -> None:
         self.proposals.append(change)
@@ -126,7 +128,7 @@ class Host:
     def damage_changed(self, partition: Partition) -> None:
         pass
 
-    def follower_at_damage(self, partition, damage):
+    def on_follower_at_damage(self, partition, damage):
         return self.sends_placeholders
 
     def log_diverged(self, partition: Partition) -> None:
@@ -138,7 +140,7 @@ class Host:
 
     def check_free_space(self) -> None:
         """Time passes, and the free space is measured."""
-        self.clock.advance(HOLD_MS)
+        self.clock.advance(REFUSAL_BACKOFF_MS)
         room = self.logs.directories[0].free_space
         room.note(room.measure())
 
@@ -204,7 +206,7 @@ def fill(partition: Partition, *values: bytes) -> None:
 
 def lose_start(log: Log, offset: int) -> None:
     """The log starts at `offset`, and nothing proves that the records below were deleted."""
-    log.move_start(offset, deleted_below=log.deleted_below)
+    log.advance_start_offsets(offset, deleted_below=log.deleted_below)
 
 
 class Woken:
@@ -225,12 +227,12 @@ class Reads:
     def __init__(self, *, cold: bool = False) -> None:
         self.cold = cold
         self.failure: OSError | None = None
-        self.waiting: list[tuple[LogSlice, Done]] = []
+        self.waiting: list[tuple[LogSlice, ReadCallback]] = []
 
     def is_cached(self, found: LogSlice) -> bool:
         return not self.cold
 
-    def read(self, found: LogSlice, done: Done) -> None:
+    def read(self, found: LogSlice, done: ReadCallback) -> None:
         self.waiting.append((found, done))
 
     def complete(self) -> None:
@@ -374,5 +376,5 @@ def replicate(
     followed = FollowedPartition(partition, Backoff(0, 0))
     followed.subscription = 1
     session._followed[partition.topic_id, partition.index] = session._streaming[1] = followed
-    header = frames.data_header(1, position, high_watermark, deleted_below, len(batches))
+    header = frames.encode_data_header(1, position, high_watermark, deleted_below, len(batches))
     session.receive(header + batches)

@@ -24,7 +24,7 @@ from controller.metadata.state import (
     BrokerRegistration,
     ClusterState,
     ConfigsChanged,
-    ControllerInOffice,
+    ControllerActivated,
     PartitionMetadata,
     PartitionsChanged,
     Record,
@@ -140,7 +140,7 @@ class Cluster:
         self.nodes: dict[int, Node] = {}
         self.up: set[int] = set()
         self._broker_epoch = 0
-        self.publish(ControllerInOffice(1, 1, 1))
+        self.publish(ControllerActivated(1, 1, 1))
 
     def next_broker_epoch(self) -> int:
         self._broker_epoch += 1
@@ -207,7 +207,7 @@ class Cluster:
         )
         self.publish(PartitionsChanged(topic_id, made))
         for node_id in self.up:
-            await self.nodes[node_id].manager.until_open()
+            await self.nodes[node_id].manager.wait_until_open()
 
     def delete_topic(self, topic_id: Uuid = TOPIC_ID) -> None:
         self.publish(TopicRemoved(topic_id))

@@ -27,7 +27,7 @@ class FakePartition:
     def use_log(self, log: Log) -> None:
         self.log = log
 
-    def written(self) -> None:
+    def on_written(self) -> None:
         pass
 
     def __init__(self, log: Log) -> None:

@@ -37,12 +37,12 @@ from broker.coordinators.transactions.connections import ProducerConnections
 from broker.coordinators.transactions.records import StoredTransaction
 from broker.coordinators.transactions.requests import ProducerIdentity, TransactionListing
 from broker.coordinators.transactions.states import TransactionState
-from broker.shares.groups.records import StoredCurrent, StoredMember
+from broker.shares.groups.records import CurrentAssignment, StoredMember
 from broker.shares.groups.requests import DescribeShareGroup, ShareGroupDescription
 from broker.shares.lazy import Shares
 from broker.shares.state.interfaces import ShareKey, ShareState
 from controller.generated import control_pb2 as pb
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import DelegationToken
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import NIL_UUID
@@ -130,7 +130,7 @@ def make_willing(fake_broker: FakeBroker, forwarded: list[str] | None = None) ->
     services.share_coordinator = SimpleNamespace(
         topic=services.groups.topic, partition_of=services.groups.partition_of
     )
-    fake_broker.state.features[RULES_FEATURE] = Level.LATEST
+    fake_broker.state.features[METADATA_VERSION_FEATURE] = Level.LATEST
     fake_broker.metadata.subscribe = lambda listener: None
     no_dead_letters: Any = SimpleNamespace(is_enabled=lambda group_id: False)
     services.shares = Shares(
@@ -198,7 +198,7 @@ def _groups(changed: list[str], topic_id: bytes) -> Part:
     beat = ConsumerHeartbeatResult(MEMBER, 1, 5_000, assigned)
     committed = CommittedOffset(5, -1, "", 0, topic_id=topic_id)
     ok = [ErrorCode.NONE]
-    worker = StoredMember(None, "client", "/127.0.0.1", (TOPIC,)), StoredCurrent(1, 0, assigned)
+    worker = StoredMember(None, "client", "/127.0.0.1", (TOPIC,)), CurrentAssignment(1, 0, assigned)
     streams = StreamsGroup(GROUP)
     streams.topology = Topology(0, (Subtopology("0", (TOPIC,)),))
     lacks_topic = StreamsHeartbeatResult(

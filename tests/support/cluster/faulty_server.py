@@ -17,5 +17,5 @@ def mistaken(pattern: str | None) -> None:
 
 
 if __name__ == "__main__":
-    with patch.object(list_transactions, "id_pattern", mistaken):
+    with patch.object(list_transactions, "compile_id_pattern", mistaken):
         main()

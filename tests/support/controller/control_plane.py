@@ -19,7 +19,7 @@ from broker.rpc.server import GrpcServer
 from controller.metadata.state import BrokerRegistration, Endpoint
 from controller.service import ControllerService
 from controller.settings import ControllerSettings
-from controller.state_machine import Crossing, MetadataStateMachine
+from controller.state_machine import EventBridge, MetadataStateMachine
 from ottla.core.clock import SystemClock
 from ottla.core.identifiers import random_uuid
 from storage.directories.directory import StopState
@@ -35,7 +35,7 @@ class ControllerNode:
     """A controller: voter, service, gRPC server, in tasks of their own."""
 
     def __init__(self, quorum: MemoryQuorum, settings: ControllerSettings) -> None:
-        crossing = Crossing(asyncio.get_running_loop())
+        crossing = EventBridge(asyncio.get_running_loop())
         self.voter = MemoryVoter(quorum, settings.node_id, MetadataStateMachine(crossing))
         self.service = ControllerService(self.voter, crossing, settings, SystemClock())
         self.server = GrpcServer(message_bytes_max=INTERNAL_MESSAGE_BYTES_MAX)

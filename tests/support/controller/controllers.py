@@ -15,7 +15,7 @@ from controller.active.sessions import BrokerSession, Sessions
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
 from controller.settings import ControllerSettings
-from controller.state_machine import Crossing, MetadataStateMachine
+from controller.state_machine import EventBridge, MetadataStateMachine
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.controller.memory_metadata_log import MemoryQuorum, MemoryVoter
@@ -39,7 +39,7 @@ class ControllerHarness:
         self.dead: set[int] = set()
         self.silent: set[int] = set()
         self.dialed: list[int] = []
-        crossing = Crossing(asyncio.get_running_loop())
+        crossing = EventBridge(asyncio.get_running_loop())
         self.log = MemoryVoter(self.quorum, 1, MetadataStateMachine(crossing))
         self.image = MetadataImage()
         self.sessions = Sessions()
@@ -93,7 +93,7 @@ class ControllerHarness:
         session = BrokerSession(broker_id, self.image.state.brokers[broker_id].broker_epoch, offset)
         session.ready = True
         self.sessions.begin(session, REPLACED)
-        self.active.session_heard(session)
+        self.active.on_session_message(session)
         return session
 
     async def live_broker(self, broker_id: int) -> BrokerSession:

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import PartitionMetadata, ReplicaKey
-from controller.mover.rounds import Outcome
-from controller.partitions.healing_policy import Policy
+from controller.mover.rounds import RoundOutcome
+from controller.partitions.healing_policy import HealingPolicy
 from tests.support.controller.healing_cluster import DELAY_MS, HealingCluster
 
 RESERVE = 10
@@ -40,7 +40,7 @@ class DiskCluster(HealingCluster):
         self.places: dict[ReplicaKey, Disk] = {}
         self.copied: set[ReplicaKey] = set()
         super().__init__(len(sizes), racks, heals=heals)
-        self.policy = Policy(DELAY_MS, disk_percent_max=100, is_enabled=heals)
+        self.policy = HealingPolicy(DELAY_MS, disk_percent_max=100, is_enabled=heals)
 
     def boot(self, broker_id: int) -> None:
         working = [disk.directory_id for disk in self.disks[broker_id] if not disk.has_failed]
@@ -50,7 +50,7 @@ class DiskCluster(HealingCluster):
         super().add(name, *replicas, size=size)
         self.open_logs()
 
-    def commit(self, outcome: Outcome) -> Outcome:
+    def commit(self, outcome: RoundOutcome) -> RoundOutcome:
         super().commit(outcome)
         self.open_logs()
         return outcome

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.goals import Goal
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import PartitionMetadata
-from controller.mover.history import History
-from controller.mover.rounds import Outcome, decide_round
-from controller.partitions.healing_policy import Policy
+from controller.mover.history import MoverHistory
+from controller.mover.rounds import RoundOutcome, decide_round
+from controller.partitions.healing_policy import HealingPolicy
 from ottla.core.levels import Level
 from ottla.protocol.calls.healing import HealingStatus
 from tests.support.controller.cluster_states import Cluster
@@ -27,7 +27,7 @@ class HealingCluster(Cluster):
         self, brokers: int, racks: str = "", *, level: int = Level.LATEST, heals: bool = True
     ) -> None:
         super().__init__(level=level)
-        self.policy = Policy(DELAY_MS, disk_percent_max=50, is_enabled=heals)
+        self.policy = HealingPolicy(DELAY_MS, disk_percent_max=50, is_enabled=heals)
         self.other_files: dict[int, int] = {}
         self.racks = dict(enumerate(racks, 1))
         self.space: dict[int, int] = {}
@@ -35,7 +35,7 @@ class HealingCluster(Cluster):
         self.silent: set[int] = set()
         self.damaged: set[int] = set()
         self.reports: dict[int, control_pb2.DiskReport] = {}
-        self.history = History()
+        self.history = MoverHistory()
         self.now_ms = 0
         self.explanations: list[str] = []
         for broker_id in range(1, brokers + 1):
@@ -87,7 +87,7 @@ class HealingCluster(Cluster):
         total = 2 * self.space.get(broker_id, 1 << 50)
         used = sum(log.size_bytes for log in report.logs) + self.other_files.get(broker_id, 0)
         disk = report.disks.add(total_bytes=total, free_bytes=total - used)
-        if rules_of(self.state) >= Level.DIRECTORIES:
+        if finalized_level(self.state) >= Level.DIRECTORIES:
             disk.directory_id = self.state.brokers[broker_id].directory_ids[0]
 
     def catch_up(self, one: PartitionMetadata) -> None:
@@ -109,7 +109,7 @@ class HealingCluster(Cluster):
 
     def decide(
         self, after_ms: int = ROUND_MS, *, reports: bool = True, stated: Sequence[Goal] = ()
-    ) -> Outcome:
+    ) -> RoundOutcome:
         self.now_ms += after_ms
         for broker_id in self.state.brokers:
             if broker_id in self.silent or not self.state.is_active(broker_id):
@@ -123,10 +123,10 @@ class HealingCluster(Cluster):
     def round(self, after_ms: int = ROUND_MS, *, reports: bool = True) -> HealingStatus:
         return self.commit(self.decide(after_ms, reports=reports)).healing
 
-    def ask(self, *goals: Goal) -> Outcome:
+    def ask(self, *goals: Goal) -> RoundOutcome:
         return self.commit(self.decide(stated=goals))
 
-    def commit(self, outcome: Outcome) -> Outcome:
+    def commit(self, outcome: RoundOutcome) -> RoundOutcome:
         assert len(self.do(pursue_goals=outcome.command).partitions) == len(outcome.command.moves)
         self.explanations += outcome.explanations.values()
         for one in self.partitions():

@@ -13,7 +13,7 @@ from controller.generated import control_pb2 as pb
 from controller.generated import metadata_pb2
 from controller.service import ControllerService
 from controller.settings import ControllerSettings
-from controller.state_machine import Crossing, MetadataStateMachine
+from controller.state_machine import EventBridge, MetadataStateMachine
 from ottla.core.clock import ManualClock
 from tests.support.controller.memory_metadata_log import MemoryQuorum, MemoryVoter
 from tests.support.waiting import SECONDS_MAX
@@ -44,7 +44,7 @@ class Harness:
         self.clock = ManualClock()
         self.dialed = 0
         self.software = THIS_RELEASE
-        crossing = Crossing(asyncio.get_running_loop())
+        crossing = EventBridge(asyncio.get_running_loop())
         log = MemoryVoter(self.quorum, 1, MetadataStateMachine(crossing))
         settings = ControllerSettings(
             1,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 
-from controller.quorum.messages import Identity, Message
+from controller.quorum.messages import Message, VoterIdentity
 from controller.quorum.timings import Timings
 from controller.quorum.transport import Transport
 
@@ -51,6 +51,6 @@ class Seen(Nobody):
 
 
 def transport(node_id: int, voters: dict[int, tuple[str, int]], seen: Seen) -> Transport:
-    own = Identity("cluster", node_id, bytes([node_id]) * 16, 1)
+    own = VoterIdentity("cluster", node_id, bytes([node_id]) * 16, 1)
     timings = Timings(dial_retry_ms=600_000)
     return Transport(own, voters[node_id], seen, timings=timings)

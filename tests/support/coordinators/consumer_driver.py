@@ -97,7 +97,7 @@ def state_of(machine: GroupMachine) -> dict[str, Any]:
             group.assignment_epoch,
             group.members,
             group.targets,
-            group.currents,
+            group.current_assignments,
             group.regexes,
         )
         for group_id, group in machine.groups.items()

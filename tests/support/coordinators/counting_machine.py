@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from broker.coordinators.runtime.machine import Moment, Ticket, Turn
+from broker.coordinators.runtime.machine import DecisionTime, Ticket, Turn
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 
 Record = tuple[str, int]
@@ -16,7 +16,7 @@ class CountingMachine:
         self.pending: dict[int, list[Record]] = {}
         self.parked: list[Ticket] = []
         self.abandoned: list[Ticket] = []
-        self.loaded_at: Moment | None = None
+        self.loaded_at: DecisionTime | None = None
         self.deadline_ms: int | None = None
         self.deadlines_seen: list[int] = []
 
@@ -42,7 +42,7 @@ class CountingMachine:
                 self.replay(record)
         return False
 
-    def loaded(self, moment: Moment) -> None:
+    def loaded(self, moment: DecisionTime) -> None:
         self.loaded_at = moment
 
     def abandon(self, ticket: Ticket, turn: Turn[Record]) -> None:

@@ -23,7 +23,7 @@ from broker.coordinators.groups.requests import (
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.latest_records import LatestRecords
-from broker.coordinators.runtime.machine import Moment, Ticket, Turn
+from broker.coordinators.runtime.machine import DecisionTime, Ticket, Turn
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
@@ -62,8 +62,8 @@ class GroupDriver:
         """Called after every step."""
 
     @property
-    def moment(self) -> Moment:
-        return Moment(self.clock.now_ms(), self.clock.timestamp_ms())
+    def moment(self) -> DecisionTime:
+        return DecisionTime(self.clock.now_ms(), self.clock.timestamp_ms())
 
     @property
     def group(self) -> ClassicGroup:

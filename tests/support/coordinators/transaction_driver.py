@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from broker.coordinators.runtime.machine import Moment, Turn
+from broker.coordinators.runtime.machine import DecisionTime, Turn
 from broker.coordinators.transactions.interfaces import TopicPartition
 from broker.coordinators.transactions.machine import TransactionMachine
 from broker.coordinators.transactions.records import (
-    VERSION_BUMPING,
-    VERSION_CLASSIC,
+    TRANSACTION_VERSION_0,
+    TRANSACTION_VERSION_2,
     Record,
     StoredTransaction,
 )
@@ -17,7 +17,7 @@ from broker.coordinators.transactions.requests import (
     AddRequest,
     EndRequest,
     InitRequest,
-    Prepared,
+    PreparedTransaction,
     ProducerIdentity,
 )
 from broker.coordinators.transactions.settings import TransactionSettings
@@ -38,8 +38,8 @@ class TransactionDriver:
         self.machine.loaded(self.moment)
 
     @property
-    def moment(self) -> Moment:
-        return Moment(self.clock.now_ms(), self.clock.timestamp_ms())
+    def moment(self) -> DecisionTime:
+        return DecisionTime(self.clock.now_ms(), self.clock.timestamp_ms())
 
     @property
     def stored(self) -> StoredTransaction:
@@ -95,7 +95,7 @@ class TransactionDriver:
         bumps: bool = False,
         name: str = NAME,
     ) -> Any:
-        version = VERSION_BUMPING if bumps else VERSION_CLASSIC
+        version = TRANSACTION_VERSION_2 if bumps else TRANSACTION_VERSION_0
         return self.run("add", AddRequest(name, identity, partitions, version, verify))
 
     def end(
@@ -107,15 +107,15 @@ class TransactionDriver:
         fresh: int | None = None,
         name: str = NAME,
     ) -> Any:
-        version = VERSION_BUMPING if bumps else VERSION_CLASSIC
+        version = TRANSACTION_VERSION_2 if bumps else TRANSACTION_VERSION_0
         return self.run("end", EndRequest(name, identity, commit, version, fresh))
 
-    def prepared(self) -> list[Prepared]:
+    def prepared(self) -> list[PreparedTransaction]:
         self.machine.unclaim()
-        found: list[Prepared] = self.run("claim")
+        found: list[PreparedTransaction] = self.run("claim")
         return found
 
-    def completed(self, prepared: Prepared) -> bool | ErrorCode:
+    def completed(self, prepared: PreparedTransaction) -> bool | ErrorCode:
         outcome: bool | ErrorCode = self.run("completed", prepared)
         return outcome
 

@@ -7,9 +7,9 @@ import msgspec
 from broker.http.site import messages
 from broker.web.exchange import Exchange
 from broker.web.registry.app import Registry
-from broker.web.registry.replica import Replica
+from broker.web.registry.replica import RegistryReplica
 
-DECODER = msgspec.msgpack.Decoder(tuple[int, int, messages.FromWeb])
+DECODER = msgspec.msgpack.Decoder(tuple[int, int, messages.WebMessage])
 ID = {"name": "id", "type": "long"}
 NOTE = {"name": "note", "type": "string"}
 
@@ -23,7 +23,7 @@ class Broker:
 
     def __init__(self, log=None):
         self.log, self.log_id = [] if log is None else log, b"first"
-        self.registry = Registry(Replica())
+        self.registry = Registry(RegistryReplica())
         self.hidden = set()
         self.before_call = lambda call: None
         self.has_leader = True
@@ -62,9 +62,9 @@ class Broker:
         return found["error_code"]
 
     def _serve(self, call):
-        if isinstance(call, messages.May):
+        if isinstance(call, messages.CheckRights):
             return [name not in self.hidden for name in call.names]
-        if isinstance(call, messages.Require):
+        if isinstance(call, messages.RequireRight):
             return messages.Failure(403, f"no right on {call.name}", None, {})
         if not self.has_leader:
             return messages.Failure(503, "no leader", None, {})

@@ -9,7 +9,7 @@ import re
 from dataclasses import astuple
 from itertools import product
 
-from broker.mirror.syncing.scope import is_aside
+from broker.mirror.syncing.scope import is_set_aside_name
 from controller.metadata.state import GROUP, INTERNAL_TOPICS, TOPIC
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
 from ottla.client.quotas import QuotaEntity
@@ -139,7 +139,7 @@ class History:
         serving, standby = sides = self.serving, self.standby
         theirs, ours = map(facts, sides)
         equal = {name for name in theirs if theirs[name] == ours.get(name)}
-        for name in {*theirs, *(one for one in ours if not is_aside(one))} - equal:
+        for name in {*theirs, *(one for one in ours if not is_set_aside_name(one))} - equal:
             assert is_named(name, TOPICS, RECORDS, SETTINGS), (name, differences)
         copies = {name for name in ours if name in theirs and not is_named(name, TOPICS)}
         sound = {name for name in copies if not is_named(name, RECORDS)}
@@ -153,7 +153,7 @@ class History:
             there, here = (one.state.quotas.get((("user", user),)) for one in sides)
             assert there == here or is_named(user, SETTINGS), (user, differences)
         there, here = rights(serving, copies), rights(standby, copies)
-        has_own_topics = any(not is_aside(name) for name in ours.keys() - copies)
+        has_own_topics = any(not is_set_aside_name(name) for name in ours.keys() - copies)
         for user, kind, name in there ^ here:
             assert is_named(f"User:{user}", RIGHTS) or is_named("User:*", RIGHTS), (user, name)
             if (user, kind, name) in here:

@@ -71,7 +71,7 @@ class _Transport:
         self._site, self._is_link, self.responses = site, is_link, []
         self._session = Session("c", "PLAINTEXT", "127.0.0.1")
         self._session.principal = site.link_principal if is_link else "User:root"
-        self._in_order = asyncio.Lock()
+        self._changed_in_order = asyncio.Lock()
         self._check()
 
     def _check(self):
@@ -93,7 +93,7 @@ class _Transport:
 
     async def _serve(self, frame):
         dispatcher, out = self._site.dispatcher, bytearray()
-        async with self._in_order:
+        async with self._changed_in_order:
             exchange = dispatcher.dispatch(self._session, frame, 0, len(frame))
             if inspect.isawaitable(exchange.reply):
                 try:

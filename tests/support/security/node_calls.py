@@ -14,7 +14,7 @@ from broker.generated.replication_pb2 import STREAM_KIND_IN_SYNC, StreamHello
 from broker.replication.stream.transport import PATH, PROTOCOL_VERSION
 from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import control_pb2, metadata_pb2, raft_pb2
-from controller.quorum.messages import HELLO
+from controller.quorum.messages import HELLO_METADATA_KEY
 
 INTRUDER_TOPIC: Final = "intruder"
 DIRECTORY: Final = bytes(range(16))
@@ -154,8 +154,8 @@ def calls_as(
     vote = raft_pb2.Message(request_vote=raft_pb2.RequestVote(term=1 << 40))
     return [
         *calls,
-        Call(raft, RAFT, raft_pb2.Batch(messages=[vote]), {HELLO: hello}),
-        Call(raft, RAFT_STATUS, raft_pb2.StatusRequest(), {HELLO: hello}),
+        Call(raft, RAFT, raft_pb2.Batch(messages=[vote]), {HELLO_METADATA_KEY: hello}),
+        Call(raft, RAFT_STATUS, raft_pb2.StatusRequest(), {HELLO_METADATA_KEY: hello}),
     ]
 
 

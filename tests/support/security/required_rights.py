@@ -38,7 +38,7 @@ class Need:
     rights: tuple[Right, ...]
     code: ErrorCode
     """The error of a client without it."""
-    hides: bool = False
+    omits_unauthorized: bool = False
     """There is no error. The response has less."""
     is_for_response: bool = False
     """The change that the request asks for needs no such right."""
@@ -96,7 +96,7 @@ def on_cluster(operation: Operation) -> Right:
 
 
 def hidden(need: Need) -> Need:
-    return replace(need, hides=True)
+    return replace(need, omits_unauthorized=True)
 
 
 def _partitions(name: str = "name", **partition: Any) -> list[dict[str, Any]]:
@@ -165,7 +165,9 @@ STREAMS_JOIN: Final = Case(
         group(Op.READ),
         topic(Op.DESCRIBE),
         replace(
-            topic(Op.CREATE, on_cluster(Op.CREATE), name=NEW_TOPIC), hides=True, status="CREATE"
+            topic(Op.CREATE, on_cluster(Op.CREATE), name=NEW_TOPIC),
+            omits_unauthorized=True,
+            status="CREATE",
         ),
     ),
 )

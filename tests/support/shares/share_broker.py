@@ -13,8 +13,8 @@ from broker.control.metadata_cache import MetadataDelta
 from broker.shares.delivery.settings import ShareSettings
 from broker.shares.lazy import Shares
 from broker.shares.state.interfaces import ShareKey, ShareState
-from broker.shares.state.operations import Kind, Operation, settle
-from controller.metadata.rules import RULES_FEATURE
+from broker.shares.state.operations import Operation, OperationKind, complete_future
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import GROUP
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
@@ -39,7 +39,7 @@ class HeldStates(MemoryShareStates):
         self.held: list[tuple[Operation, asyncio.Future[Any]]] = []
 
     def submit(self, operation: Operation) -> asyncio.Future[Any]:
-        if not self.holds or operation.kind is not Kind.WRITE:
+        if not self.holds or operation.kind is not OperationKind.WRITE:
             return super().submit(operation)
         self.held.append((operation, asyncio.get_running_loop().create_future()))
         return self.held[-1][1]
@@ -47,7 +47,7 @@ class HeldStates(MemoryShareStates):
     async def end_write(self, *, is_stored: bool = True, is_confirmed: bool = True) -> None:
         operation, future = self.held.pop(0)
         outcome = self.execute(operation)[0] if is_stored else None
-        settle(
+        complete_future(
             future, outcome if is_confirmed else ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
         )
         await turns()
@@ -88,7 +88,7 @@ class ShareBroker:
             self.states.initialize(key, 0, start_offset)
         self._listeners: list[Any] = []
         fake_broker.metadata.subscribe = self._listeners.append
-        fake_broker.state.features[RULES_FEATURE] = Level.LATEST
+        fake_broker.state.features[METADATA_VERSION_FEATURE] = Level.LATEST
         fake_broker.services.shares = Shares(
             fake_broker,
             fake_broker.metadata,

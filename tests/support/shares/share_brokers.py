@@ -21,7 +21,7 @@ from broker.shares.delivery.settings import DeadLetterSettings
 from broker.shares.state.client import ShareStateClient
 from broker.shares.state.settings import ShareStateSettings
 from broker.shares.state.share_coordinator import ShareCoordinator
-from controller.metadata.rules import RULES_FEATURE, is_internal_topic
+from controller.metadata.rules import METADATA_VERSION_FEATURE, is_internal_topic
 from controller.metadata.state import (
     TOPIC,
     BrokerRegistration,
@@ -136,7 +136,7 @@ async def share_brokers(*, level: int = 26, **settings: int) -> AsyncIterator[Sh
     both = (brokers.one, brokers.two)
     tasks = [asyncio.create_task(part.run()) for b in both for part in (b.replicas, b.coordinator)]
     await turns()
-    brokers.apply(FeatureChanged(RULES_FEATURE, level))
+    brokers.apply(FeatureChanged(METADATA_VERSION_FEATURE, level))
     for node_id in (1, 2):
         brokers.apply(BrokerRegistration(node_id, 10, bytes(16), (), "", 0, None, False, False, ()))
     brokers.add_topic("jobs", (1,), (1,))

@@ -17,7 +17,7 @@ from broker.shares.groups.requests import (
     ShareHeartbeatResult,
 )
 from broker.shares.state.interfaces import ShareKey
-from broker.shares.state.operations import Operation, settle
+from broker.shares.state.operations import Operation, complete_future
 from controller.metadata.state import FeatureChanged, PartitionMetadata, PartitionsChanged
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.coordinators.group_cluster import GroupCluster, index_of
@@ -50,7 +50,7 @@ class DelayedStates(MemoryShareStates):
         for operation, future in waiting:
             if not future.done():
                 failure = ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
-                settle(future, failure if fails else self.execute(operation)[0])
+                complete_future(future, failure if fails else self.execute(operation)[0])
 
 
 class ShareGroupCluster(GroupCluster):

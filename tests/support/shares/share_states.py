@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from broker.coordinators.runtime.machine import Moment, Turn
+from broker.coordinators.runtime.machine import DecisionTime, Turn
 from broker.shares.state.interfaces import ShareKey
 from broker.shares.state.machine import ShareStateMachine
-from broker.shares.state.operations import Operation, Outcome, Submitter, settle
+from broker.shares.state.operations import Operation, Outcome, Submitter, complete_future
 from broker.shares.state.records import Record
 
 
@@ -22,17 +22,17 @@ class MemoryShareStates(Submitter):
 
     def submit(self, operation: Operation) -> asyncio.Future[Any]:
         future = asyncio.get_running_loop().create_future()
-        settle(future, self.execute(operation)[0])
+        complete_future(future, self.execute(operation)[0])
         return future
 
     def execute(self, *operations: Operation) -> list[Outcome]:
-        turn: Turn[Record] = Turn(Moment(0, 0))
+        turn: Turn[Record] = Turn(DecisionTime(0, 0))
         outcomes = self.machine.execute(operations, turn)
         self._append(turn)
         return outcomes
 
     def rewrite(self, keys: list[ShareKey]) -> None:
-        turn: Turn[Record] = Turn(Moment(0, 0))
+        turn: Turn[Record] = Turn(DecisionTime(0, 0))
         self.machine.rewrite(keys, turn)
         self._append(turn)
 

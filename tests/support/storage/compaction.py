@@ -13,7 +13,7 @@ from storage.compaction.compactor import Compactor, RunJob
 from storage.compaction.job import CompactionJob, Outcome
 from storage.config import LogConfig
 from storage.log.log import Log
-from storage.log.retention import NO_HOLD, Hold
+from storage.log.retention import NO_ARCHIVE_HOLD, ArchiveHold
 from storage.vfs import Vfs
 from tests.support.storage.disk import Disk
 
@@ -49,8 +49,8 @@ class CommittedLogs:
     def high_watermark(self, log: Log) -> int:
         return log.log_end_offset
 
-    def hold(self, log: Log) -> Hold:
-        return NO_HOLD
+    def hold(self, log: Log) -> ArchiveHold:
+        return NO_ARCHIVE_HOLD
 
 
 def compactor(disk: Disk, *, dedupe_buffer_bytes: int = 1 << 20) -> Compactor:

@@ -145,7 +145,7 @@ class Disk:
         )
         self.manager.mark_running(1)
         if self.manifests:
-            self.manager.use_manifests(with_blocks=self.blocks)
+            self.manager.enable_manifests(with_blocks=self.blocks)
         return self.manager
 
     def open(self, *, is_replicated: bool = False) -> Log:

@@ -3,17 +3,17 @@
 from crc32c import crc32c
 
 from ottla.record.batch import iter_headers
-from storage.manifest.standing import Standing
-from storage.segments.entries import NO_BATCHES, Content, digest_of
+from storage.manifest.standing import LogTrust
+from storage.segments.entries import NO_BATCHES, SegmentContent, header_digest
 
 
 def content_of(data, *, has_blocks=True):
     headers = [header for _, header in iter_headers(data)]
     if not headers:
         return NO_BATCHES
-    digest = crc32c(data) if has_blocks else sum(map(digest_of, headers)) % 2**32
+    digest = crc32c(data) if has_blocks else sum(map(header_digest, headers)) % 2**32
     first, last = headers[0], headers[-1]
-    return Content(len(data), digest, first.crc, last.crc, last.size, has_blocks)
+    return SegmentContent(len(data), digest, first.crc, last.crc, last.size, has_blocks)
 
 
 def check_blocks(segment):
@@ -32,7 +32,7 @@ def check_blocks(segment):
 
 def check_recorded(log):
     """No crash may look like a fault, and a scrub must find nothing. Nothing may be queued."""
-    assert log.facts.standing is Standing.SOUND
+    assert log.facts.standing is LogTrust.SOUND
     assert not log.damage.ranges
     assert not [name for name in log.vfs.listdir(log.folder) if name.endswith(".replaced")]
     assert log.deleted_below <= log.log_start_offset

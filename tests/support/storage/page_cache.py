@@ -36,7 +36,7 @@ class FakePageCache:
 
 
 def cold_at_first(look_up, misses=2):
-    """`look_up`, whose first calls need the disk. They must be inside `from_cache`."""
+    """`look_up`, whose first calls need the disk. They must be inside `run_from_page_cache`."""
     file = MemoryVfs().open("/cold", OpenMode.CREATE)
 
     def cold(*arguments, **keywords):

@@ -7,8 +7,8 @@ from typing import Any
 
 from ottla.record.batch import read_header
 from ottla.record.compression import Buffer
-from storage.compaction.cleaner import groups
-from storage.compaction.filter import BatchFilter, TransactionFilter, spans_of
+from storage.compaction.cleaner import group_sources
+from storage.compaction.filter import BatchFilter, TransactionFilter, read_record_spans
 from storage.compaction.job import CompactionJob, Finished
 from storage.producers.markers import read_marker
 
@@ -46,7 +46,7 @@ def compact_plainly(job: CompactionJob, batches: Sequence[bytes]) -> tuple[list[
         limits=job.limits,
     )
     segments, bytes_before = [], 0
-    for group in groups(job, keys_end):
+    for group in group_sources(job, keys_end):
         leader_epoch = job.epochs[0][0] if len(job.epochs) == 1 else None
         segment, end_offset = b"", group[-1].next_offset
         for batch in batches:
@@ -74,7 +74,7 @@ def _last_offsets(job: CompactionJob, batches: Sequence[bytes]) -> tuple[dict[by
             return last_offsets, max(end_offset, job.end_offset)
         if header.is_control:
             marker = read_marker(batch, 0, header)
-            transactions.has_served(header, marker.control_type if marker else None)
+            transactions.is_marker_obsolete(header, marker.control_type if marker else None)
         elif not (
             header.is_transactional
             and transactions.is_aborted(header.producer_id, header.last_offset)
@@ -91,7 +91,7 @@ def _last_offsets(job: CompactionJob, batches: Sequence[bytes]) -> tuple[dict[by
 
 def _keys_of(batch: bytes) -> list[tuple[bytes, int]]:
     header = read_header(batch)
-    _, spans = spans_of(batch, header)
+    _, spans = read_record_spans(batch, header)
     return [
         (key, header.base_offset + delta) for _, _, delta, _, key, _ in spans if key is not None
     ]

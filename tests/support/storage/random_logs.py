@@ -11,7 +11,7 @@ from ottla.record.compression import Compression, compress
 from ottla.record.control import end_transaction_batch
 from storage import names
 from storage.compaction.job import CompactionJob, LastBatch, Source
-from storage.segments.checksums import Sums
+from storage.segments.checksums import RunningChecksums
 from storage.segments.saved_offsets import OffsetsWriter
 from storage.segments.transaction_index import AbortedTransaction
 from storage.vfs import OpenMode, write_all
@@ -127,7 +127,7 @@ def stored_job(
         headers = [read_header(batch) for batch in own]
         write_all(vfs.open(path_of(base_offset), OpenMode.CREATE_NEW), b"".join(own))
         offsets = OffsetsWriter(vfs, path_of(base_offset, names.OFFSETS_SUFFIX), base_offset)
-        sums = Sums.empty(base_offset, has_blocks=has_blocks)
+        sums = RunningChecksums.empty(base_offset, has_blocks=has_blocks)
         for header, batch in zip(headers, own, strict=True):
             offsets.add(header)
             sums.add(header, batch)

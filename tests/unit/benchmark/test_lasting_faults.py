@@ -2,7 +2,7 @@
 
 import pytest
 
-from docs.generator.lasting_faults import Row, lasting_faults_table, load_rows, save_rows
+from docs.generator.lasting_faults import FaultResultRow, lasting_faults_table, load_rows, save_rows
 from tests.benchmark.lasting_faults.faults import FAULTS
 from tests.benchmark.lasting_faults.play import Outcome
 
@@ -29,7 +29,7 @@ def test_only_a_silent_connection_excuses_a_late_service(fault, gap, served_afte
 
 def test_saved_rows_reach_the_table(tmp_path):
     for system, gap in (("ottla", 0.4), ("kafka", None)):
-        row = Row({"aiokafka": gap}, 2.2, "2027-01-01", system, "a machine")
+        row = FaultResultRow({"aiokafka": gap}, 2.2, "2027-01-01", system, "a machine")
         save_rows(system, {"dead: broker": row}, tmp_path)
     text = lasting_faults_table(load_rows("ottla", tmp_path), load_rows("kafka", tmp_path))
     assert "| dead | broker | 0.4 s | not served | 2, 2 |" in text

@@ -5,13 +5,13 @@ import re
 import pytest
 
 from docs.generator.measurements import PLOT_ROWS
-from docs.generator.results import load, objections
+from docs.generator.results import load, reasons_not_to_publish
 from tests.conformance.compatibility.program import ROOT
 from tests.conformance.frameworks.table import split_page
 
 
 def test_every_result_has_three_rounds():
-    if found := [*objections(load())]:
+    if found := [*reasons_not_to_publish(load())]:
         pytest.fail("\n".join(found))
 
 

@@ -5,8 +5,8 @@ from xml.etree import ElementTree
 import pytest
 
 import ottla
-from docs.generator.measurements import PAGE, measured_files
-from docs.generator.results import Figure, load, objections, rounded
+from docs.generator.measurements import PAGE, render_measurement_files
+from docs.generator.results import Figure, format_number, load, reasons_not_to_publish
 from tests.benchmark import recorded
 from tests.support.paths import ROOT
 
@@ -32,19 +32,19 @@ def record(tmp_path, monkeypatch):
 def test_a_result_reaches_the_page_the_plot_and_the_readme(record):
     assert not record("", [1])
     results = record("--render --rounds 4", [10, 20, 20, 90], [7] * 4)
-    files = measured_files(results, README)
+    files = render_measurement_files(results, README)
     assert f"| {ROW} | 20 MB/s (10–90) | 7 MB/s |" in files[PAGE]
     assert "| `make bench WHAT=compare ROUNDS=4` | 4 |" in files[PAGE]
     assert f"| {ROW} | 20 MB/s | 7 MB/s |\n\nOttla {ottla.__version__} on" in files["README.md"]
     assert {"20 MB/s", "7 MB/s"} <= {*ElementTree.fromstring(files[PLOT]).itertext()}
-    assert measured_files(results, files["README.md"]) == files
+    assert render_measurement_files(results, files["README.md"]) == files
 
 
 def test_absent_results_are_left_out(record, tmp_path):
     recorded.record_campaign(
         "chaos", "make chaos", rounds=9, faults="12", acknowledged=1_234, lost=1, passed=False
     )
-    files = measured_files(load(tmp_path), README)
+    files = render_measurement_files(load(tmp_path), README)
     assert files.keys() == {PAGE, "README.md"}
     assert "| `chaos` | 12 | 1,234 | 1 | **failed** |" in files[PAGE]
     assert not any(text in files[PAGE] for text in ("{{", ".svg", "| `year` |"))
@@ -68,7 +68,7 @@ def test_a_cold_kafka_is_shown_only_where_it_wins(unit, kafka, cold_rounds, cell
 
 def test_a_plot_has_no_bar_of_a_cold_kafka_that_loses(record):
     results = record("--render", [9] * 3, [7] * 3, cold_rounds=3)
-    assert measured_files(results, README)[PLOT].count("<rect x=") == 1
+    assert render_measurement_files(results, README)[PLOT].count("<rect x=") == 1
 
 
 @pytest.mark.parametrize(
@@ -80,18 +80,18 @@ def test_a_plot_has_no_bar_of_a_cold_kafka_that_loses(record):
     ],
 )
 def test_an_unfit_result_is_refused_with_its_command(record, arguments, rounds, reason):
-    assert not [*objections(record("--render", [1] * 3))]
-    (objection,) = objections(record(f"--render {arguments}", [1] * rounds))
+    assert not [*reasons_not_to_publish(record("--render", [1] * 3))]
+    (objection,) = reasons_not_to_publish(record(f"--render {arguments}", [1] * rounds))
     assert f"{reason}: run `make bench WHAT=compare RENDER=1`" in objection
 
 
 def test_a_figure_keeps_its_release_after_a_new_version_number(record, monkeypatch):
     results, measured = record("--render", [1] * 3), ottla.__version__
     monkeypatch.setattr(ottla, "__version__", "99.0.0")
-    assert not [*objections(results)]
-    assert f"Ottla {measured} on" in measured_files(results, README)["README.md"]
-    assert f"|\n\n*Ottla {measured} on" in measured_files(results, README)[PAGE]
+    assert not [*reasons_not_to_publish(results)]
+    assert f"Ottla {measured} on" in render_measurement_files(results, README)["README.md"]
+    assert f"|\n\n*Ottla {measured} on" in render_measurement_files(results, README)[PAGE]
 
 
 def test_figures_have_three_significant_digits():
-    assert [*map(rounded, (0, 0.01234, 99.96, 20_512))] == ["0", "0.0123", "100", "20,500"]
+    assert [*map(format_number, (0, 0.01234, 99.96, 20_512))] == ["0", "0.0123", "100", "20,500"]

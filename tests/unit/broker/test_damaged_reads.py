@@ -17,8 +17,8 @@ from broker.shares.delivery import reading
 from ottla.core.errors import ErrorCode
 from ottla.record.build import build_batch
 from storage.archive.manifests import read_location
-from storage.damage.log_damage import WAIT_MS
-from storage.failing_work import LASTING_MS
+from storage.damage.log_damage import READER_WAIT_MS
+from storage.failing_work import REPORT_AFTER_MS
 from storage.generated.archive_pb2 import Partition as Archived
 from storage.segments.slices import FRESH_MS, LogSlice
 from tests.support.archive.tiered_broker import TieredBroker, settled, write
@@ -70,7 +70,7 @@ async def test_lasting_damage_fails_one_partition_and_does_not_end_the_wait():
     first, other = (await settled(broker.begin_fetch(4, 0))).responses[0].partitions
     assert (first.error_code, sent(first), sent(other)) == (0, b"", b"".join(batches))
     await damage.found()
-    broker.host.clock.advance(WAIT_MS)
+    broker.host.clock.advance(READER_WAIT_MS)
     waiting = broker.begin_fetch(4, max_wait_ms=20)
     assert isinstance(waiting, asyncio.Future)
     assert (await waiting).responses[0].partitions[0].error_code == ErrorCode.REPLICA_NOT_AVAILABLE
@@ -166,7 +166,7 @@ async def test_damaged_coordinators_wait_and_let_others_load(is_compacted, monke
     assert runtime.machines() == (runtime.machine_at(LOADS_MAX),)
     await damage[0].repair()
     await damage[1].give_up()
-    clock.advance(WAIT_MS)
+    clock.advance(READER_WAIT_MS)
     await async_wait_until(lambda: len(runtime.machines()) == 3)
     assert runtime.machine_at(0).counts == {"a": 2, "b": 3}
     assert runtime.machine_at(1).counts == {"a": 1, "b": 3}
@@ -219,7 +219,7 @@ async def test_an_upload_ends_before_damage_and_other_partitions_continue(field,
 @in_loop
 async def test_an_upload_that_keeps_failing_is_reported_until_it_succeeds(monkeypatch):
     def causes():
-        now_ms = broker.host.clock.now_ms() + LASTING_MS
+        now_ms = broker.host.clock.now_ms() + REPORT_AFTER_MS
         return [problem.cause for problem in log.directory.failing_work.problems(now_ms)]
 
     monkeypatch.setattr(uploader, "REPAIR_WAIT_MS", 0)

@@ -8,13 +8,13 @@ import pytest
 
 from broker.api.fetching.sessions import FetchedPartition, FetchSessionCache
 from broker.api.network.accounts import NodeAccount
-from broker.api.network.eviction import GUESTS_ASSURED, EvictionPolicy
-from broker.api.security.sasl.credentials import Derivations
-from broker.api.security.sasl.exchange import CannotCheck
+from broker.api.network.eviction import GUARANTEED_GUESTS, EvictionPolicy
+from broker.api.security.sasl.credentials import KeyDeriver
+from broker.api.security.sasl.exchange import AuthenticationUnavailable
 from broker.http.connection_slots import ConnectionSlots
 from broker.http.metrics.route import SCRAPES_MAX, MetricsRoute
 from broker.http.routes import HttpRequest
-from broker.web.threads import Threads
+from broker.web.threads import FairThreadPool
 from ottla.core.security.scram import ScramMechanism
 from tests.support.in_loop import in_loop, turns
 from tests.support.shares.share_broker import ShareBroker, Worker, errors
@@ -34,17 +34,19 @@ def test_strangers_take_few_connections_from_users_and_then_displace_each_other(
         policy.add_guest(("stranger", number), "10.0.0.9")
         if number == 100:
             policy.add_guest("logs in", "10.0.0.7")
-    assert displaced[:GUESTS_ASSURED] == [("user", number) for number in range(GUESTS_ASSURED)]
-    assert {one[0] for one in displaced[GUESTS_ASSURED:]} == {"stranger"}
+    assert displaced[:GUARANTEED_GUESTS] == [
+        ("user", number) for number in range(GUARANTEED_GUESTS)
+    ]
+    assert {one[0] for one in displaced[GUARANTEED_GUESTS:]} == {"stranger"}
 
 
 def test_large_frames_that_never_arrive_leave_bytes_for_others():
     node = NodeAccount(65_536, 256 * MIB)
     slow, other = node.of("slow"), node.of("other")
     for size in (100 * MIB, 10 * MIB, MIB):
-        while slow.maybe_take_bytes(size):
+        while slow.try_reserve_bytes(size):
             pass
-    assert other.maybe_take_bytes(80 * MIB)
+    assert other.try_reserve_bytes(80 * MIB)
 
 
 def test_waiting_requests_of_others_leave_each_owner_a_part():
@@ -52,9 +54,9 @@ def test_waiting_requests_of_others_leave_each_owner_a_part():
     greedy, other, woken = node.of("greedy"), node.of("other"), []
     greedy.enter(300 * MIB)
     assert (greedy.has_capacity(), other.has_capacity()) == (False, True)
-    assert [other.maybe_take_bytes(MIB + 100) for _ in range(2)] == [True, False]
+    assert [other.try_reserve_bytes(MIB + 100) for _ in range(2)] == [True, False]
     other.call_when_capacity(lambda: woken.append(True))
-    other.give_bytes(MIB + 100)
+    other.release_bytes(MIB + 100)
     assert woken == [True]
     greedy.leave(300 * MIB)
     assert (woken, node.bytes, node.requests) == ([True], 0, 0)
@@ -116,14 +118,14 @@ async def test_one_address_does_not_fill_the_queue_of_passwords(monkeypatch):
         "broker.api.security.sasl.credentials.salted_password",
         lambda *_: go.wait(SECONDS_MAX) and b"key",
     )
-    derivations, mechanism = Derivations(4), ScramMechanism.SCRAM_SHA_256
+    derivations, mechanism = KeyDeriver(4), ScramMechanism.SCRAM_SHA_256
     hosts = ["guesser"] * 6 + ["other"]
     checks = [derivations.salted(mechanism, "secret", b"salt", 1, host) for host in hosts]
     gathered = asyncio.gather(*checks, return_exceptions=True)
     await turns()
     go.set()
     results = await gathered
-    assert [type(one) for one in results] == [bytes] * 4 + [CannotCheck] * 2 + [bytes]
+    assert [type(one) for one in results] == [bytes] * 4 + [AuthenticationUnavailable] * 2 + [bytes]
 
 
 @in_loop
@@ -135,7 +137,7 @@ async def test_one_address_does_not_fill_the_connections_with_scrapes():
 
 def test_the_work_of_one_user_waits_for_its_own_threads():
     threads, go, served, done = (
-        Threads(4),
+        FairThreadPool(4),
         threading.Event(),
         threading.Event(),
         threading.Semaphore(0),

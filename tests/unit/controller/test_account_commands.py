@@ -9,7 +9,7 @@ from controller.decisions import account_commands
 from controller.decisions.commands import apply, check_bounds
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, encode_snapshot
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import Account, ClusterState, DelegationToken, FeatureChanged
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -19,7 +19,7 @@ ALICE = "User:alice"
 @pytest.fixture
 def state():
     state = ClusterState()
-    state.replay(FeatureChanged(RULES_FEATURE, 27))
+    state.replay(FeatureChanged(METADATA_VERSION_FEATURE, 27))
     return state
 
 
@@ -101,7 +101,7 @@ def test_a_change_that_cannot_be_meant_is_refused(state, fields):
 
 
 def test_accounts_need_level_27(state):
-    state.replay(FeatureChanged(RULES_FEATURE, 26))
+    state.replay(FeatureChanged(METADATA_VERSION_FEATURE, 26))
     assert "ottla upgrade finalize" in alter(state, is_blocked=True).result.message
 
 
@@ -122,13 +122,13 @@ def test_a_restore_adds_accounts_except_that_of_its_operator(state):
     old = cluster_settings.decode("key", cluster_settings.snapshot(state))
     current = ClusterState()
     current.replay(Account("User:own", frozenset({"b"})))
-    new = cluster_settings.missing(old, current, 1, Notes(), "User:operator")
+    new = cluster_settings.missing_settings(old, current, 1, Notes(), "User:operator")
     assert new.accounts == {ALICE: Account(ALICE, frozenset({"a"}), True, 7)}
 
 
 @pytest.mark.parametrize("level", [27, 28])
 def test_a_cut_off_covers_each_case_of_an_address_from_level_28(state, level):
-    state.replay(FeatureChanged(RULES_FEATURE, level))
+    state.replay(FeatureChanged(METADATA_VERSION_FEATURE, level))
     lower, upper = "User:élise@example.com", "User:Élise@Example.com"
     state.replay(DelegationToken("owned", upper, upper, (), 0, 9, 9))
     alter(state, lower, is_blocked=True, timestamp_ms=1_000)
@@ -143,6 +143,6 @@ def test_a_cut_off_covers_each_case_of_an_address_from_level_28(state, level):
 
 
 def test_nobody_cuts_off_another_case_of_their_own_address(state):
-    state.replay(FeatureChanged(RULES_FEATURE, 28))
+    state.replay(FeatureChanged(METADATA_VERSION_FEATURE, 28))
     result = alter(state, "User:a@b", is_blocked=True, requester="User:A@b").result
     assert result.error_code == ErrorCode.INVALID_REQUEST

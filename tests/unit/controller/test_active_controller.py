@@ -7,8 +7,8 @@ import pytest
 
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
-from controller.metadata.rules import rules_of
-from controller.quorum.first_users import new_user
+from controller.metadata.rules import finalized_level
+from controller.quorum.first_users import new_user_credentials
 from controller.state_machine import Event
 from ottla.core.errors import ConfigError, ErrorCode
 from tests.support.controller.controllers import CLUSTER, ControllerHarness, running_controller
@@ -78,7 +78,7 @@ def test_losing_the_leadership_deactivates_the_controller_at_once(
             assert session.ended.code == ErrorCode.NOT_CONTROLLER
             harness.dead.add(5)
             harness.sessions.remove(session)
-            harness.active.session_lost(session)
+            harness.active.on_session_lost(session)
             harness.clock.advance(100)
             await harness.settle()
             assert not harness.fenced(5)
@@ -110,7 +110,7 @@ def test_a_lease_that_ended_fences(monkeypatch: pytest.MonkeyPatch) -> None:
             other = await harness.live_broker(6)
             for _ in range(4):
                 await pass_time(harness, 150)
-                harness.active.session_heard(other)
+                harness.active.on_session_message(other)
                 await harness.settle()
             assert harness.fenced(5)
             assert not harness.fenced(6)
@@ -136,7 +136,7 @@ def test_a_reset_stream_of_a_dead_broker_fences_at_once(monkeypatch: pytest.Monk
             harness.dialed.clear()
             harness.dead.add(5)
             harness.sessions.remove(session)
-            harness.active.session_lost(session)
+            harness.active.on_session_lost(session)
             await async_wait_until(lambda: harness.fenced(5))
             assert harness.dialed == [5]
 
@@ -151,7 +151,7 @@ def test_a_reset_stream_of_a_broker_that_accepts_waits_for_the_lease(
             session = await harness.live_broker(5)
             harness.dialed.clear()
             harness.sessions.remove(session)
-            harness.active.session_lost(session)
+            harness.active.on_session_lost(session)
             await harness.settle()
             assert harness.dialed == [5, 5, 5]
             assert not harness.fenced(5)
@@ -167,7 +167,7 @@ def test_a_broker_that_is_back_is_not_dialed_again(monkeypatch: pytest.MonkeyPat
             harness.dead.add(5)
             harness.sessions.remove(session)
             harness.session(5)
-            harness.active.session_lost(session)
+            harness.active.on_session_lost(session)
             await harness.settle()
             assert harness.dialed == []
             assert not harness.fenced(5)
@@ -238,11 +238,11 @@ def test_a_broker_is_unfenced_when_it_is_ready_and_has_caught_up(
             assert harness.fenced(5)
             session.applied_offset = harness.image.offset
             session.ready = False
-            harness.active.session_heard(session)
+            harness.active.on_session_message(session)
             await harness.settle()
             assert harness.fenced(5)
             session.ready = True
-            harness.active.session_heard(session)
+            harness.active.on_session_message(session)
             await async_wait_until(lambda: not harness.fenced(5))
 
     run(test())
@@ -257,11 +257,11 @@ def test_a_fenced_broker_must_have_applied_its_fencing(monkeypatch: pytest.Monke
                 fence_broker=pb.FenceBroker(broker_id=5, broker_epoch=session.broker_epoch)
             )
             session.applied_offset = before
-            harness.active.session_heard(session)
+            harness.active.on_session_message(session)
             await harness.settle()
             assert harness.fenced(5)
             session.applied_offset = harness.image.offset
-            harness.active.session_heard(session)
+            harness.active.on_session_message(session)
             await async_wait_until(lambda: not harness.fenced(5))
 
     run(test())
@@ -278,7 +278,7 @@ def test_a_new_incarnation_ends_the_session_of_the_old_one(
             assert session.ended.code == ErrorCode.STALE_BROKER_EPOCH
             # Its late signs of life unfence nobody.
             session.applied_offset = harness.image.offset
-            harness.active.session_heard(session)
+            harness.active.on_session_message(session)
             await harness.settle()
             assert harness.fenced(5)
 
@@ -345,7 +345,7 @@ def test_a_new_cluster_begins_at_the_latest_level_that_its_voters_support(
             harness.active._voter_levels = lambda: levels
             harness.quorum.elect(1)
             await async_wait_until(lambda: harness.active.controller_epoch == 1)
-            assert rules_of(harness.image.state) == level
+            assert finalized_level(harness.image.state) == level
 
     run(test())
 
@@ -372,7 +372,7 @@ def test_the_cluster_begins_with_the_users_of_its_first_controller(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def test() -> None:
-        users = new_user("admin", "secret")
+        users = new_user_credentials("admin", "secret")
         async with running_controller(monkeypatch, first_users=users) as harness:
             stored = harness.image.state.scram_credentials
             assert {user for user, _ in stored} == {"admin"}
@@ -384,7 +384,7 @@ def test_the_cluster_begins_with_the_users_of_its_first_controller(
 def test_no_cluster_begins_without_its_first_user(monkeypatch: pytest.MonkeyPatch) -> None:
     async def test() -> None:
         levels: dict[int, int | None] = {1: 26, 2: 25, 3: None}
-        users = new_user("admin", "secret")
+        users = new_user_credentials("admin", "secret")
         async with running_controller(
             monkeypatch, elect=False, first_users=users, voter_levels=lambda: levels
         ) as harness:
@@ -424,14 +424,14 @@ def test_only_a_ping_without_a_response_fences_before_the_lease_expires(
             busy.connection = Connection(responds=True)
             await pass_time(harness, 500)
             harness.sessions.remove(reset)
-            harness.active.session_lost(reset)
+            harness.active.on_session_lost(reset)
             await pass_time(harness, 800)
             assert [harness.fenced(one) for one in (5, 6, 7)] == [True, False, False]
 
     run(test())
 
 
-@pytest.mark.parametrize("is_silent", [True, False])
+@pytest.mark.parametrize("is_expired", [True, False])
 def test_a_new_controller_fences_its_predecessor_early_if_that_is_silent(
     is_silent: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:

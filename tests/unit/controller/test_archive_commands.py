@@ -138,8 +138,8 @@ def test_floors_and_restores_end_with_their_topic(
     if end == "purged":
         cluster.do(purge_expired_topics=pb.PurgeExpiredTopics(timestamp_ms=2000))
     elif end == "forgotten":
-        monkeypatch.setattr(deletion_commands, "REMEMBERED", 1)
-        monkeypatch.setattr(deletion_commands, "REMEMBERED_MAX", 1)
+        monkeypatch.setattr(deletion_commands, "DELETED_TOPICS_KEPT", 1)
+        monkeypatch.setattr(deletion_commands, "DELETED_TOPICS_MAX", 1)
         cluster.topic("later", [1])
         delete(cluster, "later")
     assert (cluster.state.archive_floors, cluster.state.restores) == ({}, {})

@@ -25,7 +25,7 @@ from controller.quorum.commands import COMMAND_BYTES_MAX
 from controller.state_machine import Applied, Restored
 from ottla.core.configs.config_spec import VALUE_CHARACTERS_MAX
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.process.slicing import finish
+from storage.process.slicing import run_all_steps
 from tests.support.controller.cluster_states import Cluster
 
 GRPC_DEFAULT_BYTES_MAX = 4 << 20
@@ -195,13 +195,13 @@ def test_a_maximal_accepted_command_is_deliverable(
     assert command.ByteSize() <= COMMAND_BYTES_MAX
     index = cluster.index + 1
     image = MetadataImage()
-    finish(image.apply(Restored(index - 1, tuple(cluster.state.to_records()))))
+    run_all_steps(image.apply(Restored(index - 1, tuple(cluster.state.to_records()))))
     decision = decide(cluster.state, index, command)
     result = decision.result
     codes = {one.error_code for one in chain(result.topics, result.quotas, result.items)}
     assert (result.error_code, codes - {0}) == (0, set())
     assert decision.records
-    finish(image.apply(Applied(index, tuple(decision.records))))
+    run_all_steps(image.apply(Applied(index, tuple(decision.records))))
     for applied_offset in (index - 1, 0):  # the change alone, and all in a snapshot
         messages = list(BrokerSession(1, 1, applied_offset).next_messages(image, 1))
         assert messages[-1].offset == index

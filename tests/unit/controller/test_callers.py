@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from controller.callers import (
-    SENT_BY_ITSELF,
+    COMMANDS_ABOUT_SENDER,
     PlaintextCaller,
     certificate_fault,
     check_sender,
@@ -42,12 +42,12 @@ class Node(PlaintextCaller):
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
 
-    def fault_as(self, node_id: int) -> str | None:
+    def identity_fault(self, node_id: int) -> str | None:
         return None if node_id == self._node_id else "an impostor"
 
 
 def test_a_broker_reports_only_about_itself() -> None:
-    for kind in SENT_BY_ITSELF:
+    for kind in COMMANDS_ABOUT_SENDER:
         command = pb.Command()
         getattr(command, kind).broker_id = 3
         check_sender(command, Node(3))
@@ -69,7 +69,7 @@ def test_each_command_with_a_sender_is_known() -> None:
         if row.sender is Sender.BROKER
         and "broker_id" in pb.Command.DESCRIPTOR.fields_by_name[kind].message_type.fields_by_name
     }
-    assert with_sender == SENT_BY_ITSELF | {"unregister_broker"}
+    assert with_sender == COMMANDS_ABOUT_SENDER | {"unregister_broker"}
     check_sender(pb.Command(unregister_broker=pb.UnregisterBroker(broker_id=3)), Node(4))
     check_sender(pb.Command(), Node(4))
 

@@ -17,7 +17,7 @@ from controller.metadata.state import (
     ClusterCreated,
     ClusterState,
     ConfigsChanged,
-    ControllerInOffice,
+    ControllerActivated,
     Endpoint,
     LogEnd,
     PartitionMetadata,
@@ -36,7 +36,7 @@ WAITING = PartitionMetadata(TOPIC, 4, (1, 2), (), None, 4, 5, (), (1, 2), (LogEn
 
 RECORDS: list[Record] = [
     ClusterCreated("c"),
-    ControllerInOffice(0, 7, 2),
+    ControllerActivated(0, 7, 2),
     BrokerRegistration(
         0, 9, b"i" * 16, (Endpoint("P", "h", 1, "SSL"),), "h", 2, None, True, False, (b"d" * 16,)
     ),

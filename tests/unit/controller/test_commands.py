@@ -5,7 +5,7 @@ from typing import get_args, get_type_hints
 import pytest
 
 from controller.decisions.commands import COMMANDS, Sender
-from controller.decisions.decision import Decision, Position
+from controller.decisions.decision import CommandPosition, Decision
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import ClusterState
 
@@ -20,7 +20,12 @@ def test_the_functions_of_a_row_take_the_message_of_their_command(kind: str) -> 
     row = COMMANDS[kind]
     message = type(getattr(pb.Command(), kind))
     hints = list(get_type_hints(row.decide).values())
-    assert hints == [ClusterState, *([Position] if row.by_position else []), message, Decision]
+    assert hints == [
+        ClusterState,
+        *([CommandPosition] if row.by_position else []),
+        message,
+        Decision,
+    ]
     for function in (row.check_bounds, row.add):
         if function is not None:
             hint = get_type_hints(function).get("command", message)

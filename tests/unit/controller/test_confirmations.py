@@ -4,7 +4,12 @@ import asyncio
 
 import pytest
 
-from controller.active.confirmations import DURATION_MS_MAX, RECENT_MS, Confirmations, Heartbeat
+from controller.active.confirmations import (
+    DURATION_MS_MAX,
+    HANDOVER_RECENT_MS,
+    Confirmations,
+    Heartbeat,
+)
 from controller.active.leases import PING_AFTER_MS
 from controller.generated import control_pb2 as pb
 from controller.generated import metadata_pb2
@@ -36,10 +41,10 @@ def test_on_a_long_line_an_earlier_heartbeat_is_confirmed():
 def test_a_new_active_controller_delays_the_recent_handovers_of_its_predecessor():
     confirmations = Confirmations(3_000)
     confirmations.on_handover(5, offset=8, now_ms=0)
-    confirmations.on_handover(6, offset=9, now_ms=RECENT_MS)
-    confirmations.on_active([5, 6], now_ms=RECENT_MS)
-    assert confirmations.waiting_handovers(RECENT_MS + DURATION_MS_MAX - 1) == {6: 9}
-    assert confirmations.waiting_handovers(RECENT_MS + DURATION_MS_MAX) == {}
+    confirmations.on_handover(6, offset=9, now_ms=HANDOVER_RECENT_MS)
+    confirmations.on_active([5, 6], now_ms=HANDOVER_RECENT_MS)
+    assert confirmations.waiting_handovers(HANDOVER_RECENT_MS + DURATION_MS_MAX - 1) == {6: 9}
+    assert confirmations.waiting_handovers(HANDOVER_RECENT_MS + DURATION_MS_MAX) == {}
 
 
 class Broker:

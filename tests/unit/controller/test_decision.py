@@ -4,29 +4,34 @@ from dataclasses import replace
 
 import pytest
 
-from controller.decisions.decision import partition_changes, refused, registered, topic_changes
+from controller.decisions.decision import (
+    current_registration,
+    error_result,
+    partition_changes,
+    topic_changes,
+)
 from controller.metadata.state import PARTITIONS_PER_RECORD, PartitionMetadata, PartitionsChanged
-from controller.partitions.elections import ElectionRules, Electorate, elect
+from controller.partitions.elections import ElectionBrokers, ElectionRules, elect
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.controller.cluster_states import Cluster
 
 
 def test_refusals_carry_code_and_sentence() -> None:
-    result = refused(ProtocolError(ErrorCode.INVALID_REQUEST, "why"))
+    result = error_result(ProtocolError(ErrorCode.INVALID_REQUEST, "why"))
     assert (result.error_code, result.message) == (ErrorCode.INVALID_REQUEST, "why")
-    assert refused(ProtocolError(ErrorCode.INVALID_REQUEST)).message == ""
+    assert error_result(ProtocolError(ErrorCode.INVALID_REQUEST)).message == ""
 
 
 def test_registered_compares_the_epoch() -> None:
     cluster = Cluster(1)
     epoch = cluster.epoch(1)
-    assert registered(cluster.state, 1, epoch) is cluster.state.brokers[1]
+    assert current_registration(cluster.state, 1, epoch) is cluster.state.brokers[1]
     for broker_id, broker_epoch, code in (
         (1, epoch + 1, ErrorCode.STALE_BROKER_EPOCH),
         (2, epoch, ErrorCode.BROKER_ID_NOT_REGISTERED),
     ):
         with pytest.raises(ProtocolError) as error:
-            registered(cluster.state, broker_id, broker_epoch)
+            current_registration(cluster.state, broker_id, broker_epoch)
         assert error.value.code == code
 
 
@@ -70,7 +75,7 @@ def test_one_election_decides_all_partitions_of_its_kind() -> None:
             replace(p, leader_epoch=p.index, partition_epoch=2 * p.index) for p in topic.partitions
         )
         state.replay(PartitionsChanged(topic.topic_id, tuple(aged)))
-    electorate = Electorate.of(state, replace(state.brokers[1], fenced=True))
+    electorate = ElectionBrokers.of(state, replace(state.brokers[1], fenced=True))
     elections = []
 
     def change(partition: PartitionMetadata, rules: ElectionRules) -> PartitionMetadata:

@@ -102,8 +102,8 @@ def test_a_purged_topic_is_remembered_and_cannot_be_undeleted(by_time: bool) -> 
 def test_an_old_deletion_is_remembered_for_a_fenced_broker_up_to_a_bound(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(deletion_commands, "REMEMBERED", 1)
-    monkeypatch.setattr(deletion_commands, "REMEMBERED_MAX", 3)
+    monkeypatch.setattr(deletion_commands, "DELETED_TOPICS_KEPT", 1)
+    monkeypatch.setattr(deletion_commands, "DELETED_TOPICS_MAX", 3)
     cluster = Cluster(2)
     for name, broker_id in zip("abcdef", (2, 1, 2, 2, 1, 1), strict=True):
         cluster.topic(name, [broker_id])

@@ -112,5 +112,5 @@ def test_partitions_that_differ_only_in_their_directory_are_decided_separately(p
         command.partitions.add(topic_id=topic_id, index=index, directory_id=place)
     cluster.do(report_directories=command)
     cluster.start(1, directories=[A])
-    waits = [bool(cluster.partition(index=index).without_directory) for index in (0, 1)]
+    waits = [bool(cluster.partition(index=index).replicas_missing_directory) for index in (0, 1)]
     assert waits == [place == B for place in places]

@@ -5,7 +5,7 @@ import socket
 import pytest
 
 from controller import distance
-from controller.active.leases import Expiry, Leases
+from controller.active.leases import ExpiryReason, Leases
 from ottla.core.system.operating_system import TcpState, read_tcp_state
 
 
@@ -35,4 +35,4 @@ def test_a_distant_broker_is_fenced_later():
     leases.renew(1, 7, now_ms=0)
     leases.ping(1, now_ms=250)
     assert not leases.expired(1_999, silence_ms_min=2_000)
-    assert leases.expired(2_000, silence_ms_min=2_000) == [(1, 7, Expiry.NO_PONG)]
+    assert leases.expired(2_000, silence_ms_min=2_000) == [(1, 7, ExpiryReason.NO_PONG)]

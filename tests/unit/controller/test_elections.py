@@ -6,8 +6,8 @@ import pytest
 
 from controller.metadata.state import BrokerRegistration, LogEnd, PartitionMetadata
 from controller.partitions.elections import (
+    ElectionBrokers,
     ElectionRules,
-    Electorate,
     awaits_log_ends,
     elect,
     with_isr,
@@ -25,8 +25,8 @@ def broker(broker_id: int, *, fenced: bool = False, stopping: bool = False) -> B
     )
 
 
-def live(*broker_ids: int) -> Electorate:
-    return Electorate({broker_id: broker(broker_id) for broker_id in broker_ids})
+def live(*broker_ids: int) -> ElectionBrokers:
+    return ElectionBrokers({broker_id: broker(broker_id) for broker_id in broker_ids})
 
 
 def partition(
@@ -80,7 +80,7 @@ def test_members_that_lost_data_are_out_although_they_live() -> None:
 
 
 def test_a_broker_that_shuts_down_neither_leads_nor_is_in_sync() -> None:
-    electorate = Electorate({1: broker(1, stopping=True), 2: broker(2), 3: broker(3)})
+    electorate = ElectionBrokers({1: broker(1, stopping=True), 2: broker(2), 3: broker(3)})
     after = elect(partition((1, 2, 3), 1), electorate, RULES)
     assert (after.leader_id, after.isr, after.elr) == (2, (2, 3), ())
 
@@ -179,7 +179,7 @@ def test_the_last_leader_is_remembered_until_another_replica_leads() -> None:
     assert offline.last_leader_id == 2
     assert elect(offline, live(), RULES, lost_data=frozenset({2})).last_leader_id == 2
     assert elect(offline, live(1), RULES).last_leader_id is None
-    below_29 = replace(RULES, notes_last_leader=False)
+    below_29 = replace(RULES, tracks_last_leader=False)
     assert elect(partition((2,), 2), live(), below_29).last_leader_id is None
 
 
@@ -195,7 +195,7 @@ def test_a_report_of_an_earlier_incarnation_or_of_a_fenced_broker_does_not_count
     stale = partition((), None, last_known=(1, 2), log_ends=reports)
     assert elect(stale, live(1, 2), RULES).leader_id is None
     current = replace(stale, log_ends=(LogEnd(1, 11, 4, 100), LogEnd(2, 12, 4, 100)))
-    fenced = Electorate({1: broker(1), 2: broker(2, fenced=True)})
+    fenced = ElectionBrokers({1: broker(1), 2: broker(2, fenced=True)})
     assert elect(current, fenced, RULES).leader_id is None
 
 

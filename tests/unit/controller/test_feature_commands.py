@@ -6,7 +6,7 @@ from controller.callers import NODE_NAMES_FEATURE
 from controller.decisions.features import finalized_levels
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, encode_snapshot
-from controller.metadata.rules import RULES_FEATURE, rules_of
+from controller.metadata.rules import METADATA_VERSION_FEATURE, finalized_level
 from ottla.core.errors import ErrorCode
 from ottla.core.levels import Level
 from tests.support.controller.cluster_states import Cluster
@@ -54,25 +54,38 @@ def test_a_fixed_feature_can_be_set_to_what_it_is() -> None:
 def test_a_level_is_raised_only_with_the_word_of_the_active_controller() -> None:
     """A log of the first release may hold the command that it refused."""
     cluster = Cluster(level=25)
-    assert update(cluster, (RULES_FEATURE, 26)).error_code == ErrorCode.INVALID_UPDATE_VERSION
-    assert rules_of(cluster.state) == 25
+    assert (
+        update(cluster, (METADATA_VERSION_FEATURE, 26)).error_code
+        == ErrorCode.INVALID_UPDATE_VERSION
+    )
+    assert finalized_level(cluster.state) == 25
     for _ in range(2):  # a lost answer
-        assert update(cluster, (RULES_FEATURE, 26), nodes_support_level=True).error_code == 0
-        assert rules_of(cluster.state) == 26
+        assert (
+            update(cluster, (METADATA_VERSION_FEATURE, 26), nodes_support_level=True).error_code
+            == 0
+        )
+        assert finalized_level(cluster.state) == 26
 
 
 def test_no_way_leads_back_from_a_level() -> None:
     cluster = Cluster()
-    refused = update(cluster, (RULES_FEATURE, 25), downgrade=True, nodes_support_level=True)
+    refused = update(
+        cluster, (METADATA_VERSION_FEATURE, 25), downgrade=True, nodes_support_level=True
+    )
     assert refused.error_code == ErrorCode.INVALID_UPDATE_VERSION
     assert "cannot be lowered" in refused.message
-    assert rules_of(cluster.state) == Level.LATEST
+    assert finalized_level(cluster.state) == Level.LATEST
 
 
 def test_a_level_of_a_later_release_is_noted_whatever_else_the_command_holds() -> None:
     cluster = Cluster()
-    update(cluster, ("unknown", 1), (RULES_FEATURE, Level.LATEST + 1), nodes_support_level=True)
-    assert rules_of(cluster.state) == Level.LATEST + 1
+    update(
+        cluster,
+        ("unknown", 1),
+        (METADATA_VERSION_FEATURE, Level.LATEST + 1),
+        nodes_support_level=True,
+    )
+    assert finalized_level(cluster.state) == Level.LATEST + 1
 
 
 @pytest.mark.parametrize(
@@ -94,7 +107,7 @@ def test_what_is_refused_changes_nothing(
     result = update(cluster, *wanted, downgrade=downgrade)
     assert result.error_code == code
     assert result.message
-    assert cluster.state.features.keys() == {RULES_FEATURE, NODE_NAMES_FEATURE}
+    assert cluster.state.features.keys() == {METADATA_VERSION_FEATURE, NODE_NAMES_FEATURE}
 
 
 def test_a_higher_level_is_no_downgrade() -> None:

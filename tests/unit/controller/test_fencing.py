@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from controller.active.fencing import refuses
+from controller.active.fencing import make_refusal_probe
 
 
 class Writer:
@@ -36,7 +36,7 @@ def test_only_a_refusal_proves_anything(
         return None, writer
 
     monkeypatch.setattr("controller.active.fencing.open_connection", connect)
-    assert asyncio.run(refuses(100)("h", 7)) is refused
+    assert asyncio.run(make_refusal_probe(100)("h", 7)) is refused
     assert writer.closed is (error is None)
 
 
@@ -45,4 +45,4 @@ def test_silence_proves_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
         await asyncio.Event().wait()
 
     monkeypatch.setattr("controller.active.fencing.open_connection", connect)
-    assert asyncio.run(refuses(1)("h", 7)) is False
+    assert asyncio.run(make_refusal_probe(1)("h", 7)) is False

@@ -4,7 +4,7 @@ import asyncio
 
 from controller.generated.control_pb2 import SessionResponse
 from controller.image import MetadataImage, Signal
-from controller.metadata.state import BrokerRegistration, ControllerInOffice, ProducerIdsAllocated
+from controller.metadata.state import BrokerRegistration, ControllerActivated, ProducerIdsAllocated
 from controller.state_machine import Applied, Restored
 from tests.support.controller.cluster_states import Cluster
 
@@ -40,16 +40,16 @@ def test_what_came_after_an_offset() -> None:
 
 def test_a_backup_that_reaches_an_offset_in_a_later_epoch_has_not_passed_it() -> None:
     image = MetadataImage()
-    image.receive(Applied(2, (ControllerInOffice(1, 1, 1, False),)))
+    image.receive(Applied(2, (ControllerActivated(1, 1, 1, False),)))
     image.receive(applied(5, 1))
-    image.receive(Applied(7, (ControllerInOffice(1, 2, 1, False),)))
+    image.receive(Applied(7, (ControllerActivated(1, 2, 1, False),)))
     image.receive(applied(20, 2))
-    assert image.has_passed(0, 0)
-    assert image.has_passed(1, 5)
-    assert not image.has_passed(1, 6)
-    assert not image.has_passed(1, 12)
-    assert image.has_passed(2, 20)
-    assert not image.has_passed(2, 21)
+    assert image.has_reached(0, 0)
+    assert image.has_reached(1, 5)
+    assert not image.has_reached(1, 6)
+    assert not image.has_reached(1, 12)
+    assert image.has_reached(2, 20)
+    assert not image.has_reached(2, 21)
 
 
 def test_history_is_bounded_in_bytes() -> None:

@@ -1,9 +1,9 @@
 from __future__ import annotations
 
-from controller.active.leases import PING_AFTER_MS, Expiry, Leases
+from controller.active.leases import PING_AFTER_MS, ExpiryReason, Leases
 from controller.settings import ControllerSettings
 
-STUCK, SILENT = Expiry.NO_HEARTBEAT, Expiry.NO_PONG
+STUCK, SILENT = ExpiryReason.NO_HEARTBEAT, ExpiryReason.NO_PONG
 
 
 def test_a_lease_ends_when_nothing_is_heard() -> None:

@@ -9,7 +9,7 @@ import pytest
 from controller.generated import control_pb2 as pb
 from controller.service import ControllerService
 from controller.settings import ControllerSettings
-from controller.state_machine import Crossing, MetadataStateMachine
+from controller.state_machine import EventBridge, MetadataStateMachine
 from ottla.core.clock import ManualClock
 from tests.support.controller.memory_metadata_log import MemoryQuorum, MemoryVoter
 from tests.support.in_loop import in_loop
@@ -21,7 +21,7 @@ async def test_locate_waits_for_the_election_for_a_limited_time(
     winner: int | None, wait_ms: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("controller.service.ELECTION_WAIT_MS_MAX", wait_ms)
-    quorum, crossing = MemoryQuorum(), Crossing(asyncio.get_running_loop())
+    quorum, crossing = MemoryQuorum(), EventBridge(asyncio.get_running_loop())
     log = MemoryVoter(quorum, 1, MetadataStateMachine(crossing))
     service = ControllerService(log, crossing, ControllerSettings(1, "a" * 22), ManualClock())
     async with asyncio.timeout(30), asyncio.TaskGroup() as group:

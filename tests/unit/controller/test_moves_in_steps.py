@@ -10,9 +10,9 @@ from controller.metadata.codec import record_from_message, record_message
 from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.metadata.state import ClusterState
 from controller.mover import requests
-from controller.mover.disks import Disks
-from controller.mover.history import History
-from controller.mover.planning import SPACE_MS_MAX
+from controller.mover.disks import DiskReports
+from controller.mover.history import MoverHistory
+from controller.mover.planning import SPACE_WAIT_MS_MAX
 from ottla.protocol.calls.moves import Arguments
 from tests.support.controller.healing_cluster import DELAY_MS, HealingCluster
 
@@ -39,7 +39,7 @@ def join(cluster, *broker_ids):
 
 def fail_over(cluster):
     """The next controller has only a snapshot."""
-    snapshot, cluster.state, cluster.history = cluster.state, ClusterState(), History()
+    snapshot, cluster.state, cluster.history = cluster.state, ClusterState(), MoverHistory()
     for record in snapshot.to_records():
         cluster.state.replay(record_from_message(record_message(record)))
 
@@ -49,7 +49,9 @@ def ended_with(cluster):
 
 
 def give_up(cluster, broker_id):
-    command, losses = requests.giving_up(cluster.state, Disks({}), Arguments(broker_id=broker_id))
+    command, losses = requests.give_up_replicas_command(
+        cluster.state, DiskReports({}), Arguments(broker_id=broker_id)
+    )
     cluster.do(give_up_replicas=command.give_up_replicas)
     return losses
 
@@ -238,7 +240,7 @@ def test_a_lower_factor_drops_a_full_leader_only_if_its_followers_get_space(is_s
         for broker_id, index in itertools.product((2, 3), range(6)):
             cluster.tell(broker_id, pb.REPLICA_STATE_ABLE, index=index)
     else:
-        cluster.round(SPACE_MS_MAX)
+        cluster.round(SPACE_WAIT_MS_MAX)
     cluster.settle(4)
     assert not cluster.state.active_goals()
     assert len(cluster.on(1)) == (4 if is_space_freed else 6)

@@ -5,7 +5,7 @@ import pytest
 from controller.decisions.removal_commands import verifier_of
 from controller.generated import metadata_pb2 as pb
 from controller.mover import requests
-from controller.mover.disks import Disks
+from controller.mover.disks import DiskReports
 from ottla.protocol.calls.moves import Arguments, Loss
 from tests.support.controller.healing_cluster import HealingCluster
 
@@ -98,8 +98,13 @@ def test_an_unmatched_replica_leaves_once_it_has_been_compared(after_unclean_ele
 def test_an_unmatched_replica_leaves_by_a_command_that_names_the_loss(after_unclean_election):
     cluster = after_unclean_election
     assert cluster.do(unregister_broker=pb.UnregisterBroker(broker_id=1)).error_code
-    assert requests.giving_up(cluster.state, Disks({}), Arguments(broker_id=2))[1] == []
-    command, losses = requests.giving_up(cluster.state, Disks({}), Arguments(broker_id=1))
+    assert (
+        requests.give_up_replicas_command(cluster.state, DiskReports({}), Arguments(broker_id=2))[1]
+        == []
+    )
+    command, losses = requests.give_up_replicas_command(
+        cluster.state, DiskReports({}), Arguments(broker_id=1)
+    )
     assert losses == [Loss("t", 0, "records from before an unclean election")]
     cluster.do(give_up_replicas=command.give_up_replicas)
     assert (cluster.partition().replicas, cluster.partition().given_up_replicas) == ((2,), (1,))

@@ -8,7 +8,11 @@ from pathlib import Path
 import pytest
 
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.rules import RULES_FEATURE, newer_settings_fault, rules_of
+from controller.metadata.rules import (
+    METADATA_VERSION_FEATURE,
+    finalized_level,
+    newer_settings_fault,
+)
 from controller.metadata.state import BROKER, TOPIC
 from ottla.core.configs.broker_configs import DEFAULT_ONLY_BROKER_CONFIGS, RUN_TIME_BROKER_CONFIGS
 from ottla.core.configs.config_spec import VALUE_CHARACTERS_MAX
@@ -21,9 +25,9 @@ THROTTLED = "leader.replication.throttled.replicas"
 
 
 def finalize(cluster: Cluster, level: int) -> None:
-    update = pb.FeatureUpdate(name=RULES_FEATURE, level=level)
+    update = pb.FeatureUpdate(name=METADATA_VERSION_FEATURE, level=level)
     cluster.do(update_features=pb.UpdateFeatures(updates=[update], nodes_support_level=True))
-    assert rules_of(cluster.state) == level
+    assert finalized_level(cluster.state) == level
 
 
 def alter(cluster: Cluster, kind: str, name: str, *changes: pb.ConfigChange) -> int:
@@ -33,13 +37,13 @@ def alter(cluster: Cluster, kind: str, name: str, *changes: pb.ConfigChange) -> 
 
 
 def test_a_new_cluster_has_the_latest_level() -> None:
-    assert rules_of(Cluster().state) == Level.LATEST
+    assert finalized_level(Cluster().state) == Level.LATEST
 
 
 def test_a_cluster_without_a_record_of_its_level_is_of_the_first_release() -> None:
     cluster = Cluster(level=0)
     assert cluster.state.features == {}
-    assert rules_of(cluster.state) == 25
+    assert finalized_level(cluster.state) == 25
 
 
 @pytest.mark.parametrize(
@@ -110,7 +114,7 @@ def test_a_setting_that_the_last_release_lacks_needs_a_later_level(kind, specs) 
     surface = Path(__file__).parents[2] / "upgrade/1106f75/surface.json"
     released = json.loads(surface.read_text("utf-8"))["settings"][kind]
     state = Cluster().state
-    state.features[RULES_FEATURE] = 26
+    state.features[METADATA_VERSION_FEATURE] = 26
     new = specs.keys() - set(released) - DEFAULT_ONLY_BROKER_CONFIGS.keys()
     assert new
     ungated = [name for name in new if not newer_settings_fault(state, kind, {name: "1"})]

@@ -1,13 +1,13 @@
 from __future__ import annotations
 
-from controller.timeouts import STUCK_MS_MAX, STUCK_MS_MIN, Stall
+from controller.timeouts import STUCK_MS_MAX, STUCK_MS_MIN, StallDetector
 
 
 class Observer:
     """Observes a thread every 100 ms."""
 
     def __init__(self) -> None:
-        self.stall = Stall()
+        self.stall = StallDetector()
         self.now_ms = 0
 
     def is_stuck_after(self, step: int | None, duration_ms: int) -> bool:

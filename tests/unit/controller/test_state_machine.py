@@ -7,7 +7,7 @@ import pytest
 
 from controller import state_machine
 from controller.generated import metadata_pb2 as pb
-from controller.state_machine import Applied, Crossing, Event, MetadataStateMachine, Restored
+from controller.state_machine import Applied, Event, EventBridge, MetadataStateMachine, Restored
 from ottla.core.errors import DecodeError, ErrorCode
 from tests.support.waiting import async_wait_until
 
@@ -16,7 +16,7 @@ TAKE_OFFICE = pb.Command(
 ).SerializeToString()
 
 
-class Received(Crossing):
+class Received(EventBridge):
     """Keeps what is sent."""
 
     def __init__(self) -> None:
@@ -74,7 +74,7 @@ def test_a_snapshot_carries_state_and_offset() -> None:
 
 def test_events_cross_in_order_and_wait_for_the_receiver() -> None:
     async def test() -> None:
-        crossing = Crossing(asyncio.get_running_loop())
+        crossing = EventBridge(asyncio.get_running_loop())
         events = [Applied(index, ()) for index in range(200)]
 
         def send() -> None:
@@ -97,7 +97,7 @@ def test_events_cross_in_order_and_wait_for_the_receiver() -> None:
 
 def test_after_the_loop_has_closed_nothing_happens() -> None:
     loop = asyncio.new_event_loop()
-    crossing = Crossing(loop)
+    crossing = EventBridge(loop)
     received: list[Event] = []
     crossing.connect(received.append)
     loop.close()

@@ -4,11 +4,11 @@ import pytest
 
 from controller.active.succession import (
     PAUSE_MS_MAX,
-    QUIET_MS,
+    PAUSE_RESET_MS,
     SEARCH_MS,
     SEARCHES_MAX,
-    Searches,
-    Succession,
+    SearchingBrokers,
+    SuccessorChooser,
 )
 from controller.quorum.messages import AppendEntriesResponse, decode_message, encode_message
 from controller.quorum.search_reports import REPORT_AGE_MS_MAX, SearchReports
@@ -18,7 +18,7 @@ RESPONSE = AppendEntriesResponse(1, next_index=2, success=True)
 
 
 def successor_id(
-    succession: Succession,
+    succession: SuccessorChooser,
     reports: dict[int, set[int]],
     now_ms: int = 0,
     *,
@@ -47,17 +47,17 @@ def successor_id(
 def test_a_successor_reaches_more_lost_brokers_than_the_controller_hears(
     reports: dict[int, set[int]], heard: tuple[int, ...], expected: int | None
 ) -> None:
-    assert successor_id(Succession(PATIENCE_MS), reports, heard=heard) == expected
+    assert successor_id(SuccessorChooser(PATIENCE_MS), reports, heard=heard) == expected
 
 
 def test_brokers_that_are_slow_but_keep_their_leases_cause_no_handover() -> None:
-    succession = Succession(PATIENCE_MS)
+    succession = SuccessorChooser(PATIENCE_MS)
     for now_ms in range(0, 60_000, 50):
         assert successor_id(succession, {2: {2, 3}}, now_ms, is_fencing_due=False) is None
 
 
 def test_fenced_brokers_cause_a_handover_once_they_have_had_time_to_connect() -> None:
-    succession = Succession(PATIENCE_MS)
+    succession = SuccessorChooser(PATIENCE_MS)
     chosen = [
         successor_id(succession, {2: {2, 3}}, now_ms, leased=(1,), is_fencing_due=False)
         for now_ms in (0, PATIENCE_MS - 1, PATIENCE_MS)
@@ -66,25 +66,25 @@ def test_fenced_brokers_cause_a_handover_once_they_have_had_time_to_connect() ->
 
 
 def test_handovers_back_off_and_are_prompt_again_after_a_quiet_time() -> None:
-    succession = Succession(PATIENCE_MS)
+    succession = SuccessorChooser(PATIENCE_MS)
 
     def handover_seconds(first: int, end: int) -> list[int]:
         return [s for s in range(first, end) if successor_id(succession, {2: {2, 3}}, 1000 * s)]
 
     assert handover_seconds(0, 200) == [0, 2, 6, 14, 30, 62, 126, 190]
-    later = 190 + (PAUSE_MS_MAX + QUIET_MS) // 1000
+    later = 190 + (PAUSE_MS_MAX + PAUSE_RESET_MS) // 1000
     assert handover_seconds(later, later + 3) == [later, later + 2]
 
 
 def test_another_voter_is_asked_after_one_did_not_take_over() -> None:
-    succession, reports = Succession(PATIENCE_MS), {2: {2, 3}, 3: {2, 3}}
+    succession, reports = SuccessorChooser(PATIENCE_MS), {2: {2, 3}, 3: {2, 3}}
     assert successor_id(succession, reports) == 2
     succession.on_failed(2)
     assert successor_id(succession, reports, 2_000) == 3
 
 
 def test_a_broker_searches_only_while_it_repeats_its_request() -> None:
-    searches = Searches()
+    searches = SearchingBrokers()
     searches.note(1, 0)
     searches.note(2, 0)
     searches.note(2, 100)
@@ -94,7 +94,7 @@ def test_a_broker_searches_only_while_it_repeats_its_request() -> None:
 
 
 def test_the_number_of_searches_is_bounded() -> None:
-    searches = Searches()
+    searches = SearchingBrokers()
     for broker_id in [*range(2 * SEARCHES_MAX)] * 2:
         searches.note(broker_id, 0)
     assert len(searches.broker_ids(0)) == SEARCHES_MAX

@@ -3,7 +3,7 @@
 import pytest
 
 from broker.control.time_receiver import TimeReceiver
-from broker.node.roles.time_file import NAME, TimeFile
+from broker.node.roles.time_file import TIME_FILE_NAME, TimeFile
 from controller.active.timekeeper import Timekeeper
 from controller.generated import control_pb2 as pb
 from ottla.core.clock import (
@@ -89,8 +89,8 @@ def test_a_damaged_file_confirms_nothing(tmp_path):
     assert file.load() is None
     file.save(time)
     assert file.load() == time
-    for data in (b"\1" + (tmp_path / NAME).read_bytes()[1:], b""):
-        (tmp_path / NAME).write_bytes(data)
+    for data in (b"\1" + (tmp_path / TIME_FILE_NAME).read_bytes()[1:], b""):
+        (tmp_path / TIME_FILE_NAME).write_bytes(data)
         assert decide(Timekeeper(file.load()), 0, 0).wait_ms == DAY
 
 

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from controller.timeouts import HALF_LIFE_MS, MARGIN, UsualDelay
+from controller.timeouts import DELAY_MARGIN_FACTOR, HALF_LIFE_MS, UsualDelay
 
 
 def after(*delays_ms: int) -> UsualDelay:
@@ -16,7 +16,7 @@ def test_a_single_hiccup_is_not_usual() -> None:
 
 
 def test_rare_long_delays_count_among_many_short_ones() -> None:
-    assert after(700, 200, *[1] * 1_000).timeout_ms(0, 100, 9_000) == MARGIN * 200
+    assert after(700, 200, *[1] * 1_000).timeout_ms(0, 100, 9_000) == DELAY_MARGIN_FACTOR * 200
 
 
 def test_the_timeout_has_an_upper_bound() -> None:
@@ -25,6 +25,6 @@ def test_the_timeout_has_an_upper_bound() -> None:
 
 def test_delays_are_forgotten_with_or_without_new_ones() -> None:
     delay = after(400, 400)
-    assert delay.timeout_ms(HALF_LIFE_MS, 100, 9_000) == MARGIN * 200
+    assert delay.timeout_ms(HALF_LIFE_MS, 100, 9_000) == DELAY_MARGIN_FACTOR * 200
     delay.note(0, HALF_LIFE_MS)
-    assert delay.timeout_ms(2 * HALF_LIFE_MS, 100, 9_000) == MARGIN * 100
+    assert delay.timeout_ms(2 * HALF_LIFE_MS, 100, 9_000) == DELAY_MARGIN_FACTOR * 100

@@ -10,8 +10,8 @@ from controller.decisions.upgrades import FIRST_RELEASE, THIS_RELEASE, Software,
 from controller.generated import control_pb2 as pb
 from controller.generated import metadata_pb2
 from controller.metadata.codec import encode_snapshot
-from controller.metadata.rules import RULES_FEATURE, rules_of
-from controller.state_machine import Crossing, MetadataStateMachine
+from controller.metadata.rules import METADATA_VERSION_FEATURE, finalized_level
+from controller.state_machine import EventBridge, MetadataStateMachine
 from ottla.core.errors import ConfigError, ErrorCode
 from ottla.core.levels import Level
 from tests.support.controller.cluster_states import Cluster
@@ -26,7 +26,7 @@ LATER = Level.LATEST + 1
 
 
 def features(level: int, **options: bool) -> metadata_pb2.UpdateFeatures:
-    update = metadata_pb2.FeatureUpdate(name=RULES_FEATURE, level=level)
+    update = metadata_pb2.FeatureUpdate(name=METADATA_VERSION_FEATURE, level=level)
     return metadata_pb2.UpdateFeatures(updates=[update], **options)
 
 
@@ -52,7 +52,7 @@ def test_a_cluster_of_two_releases_stays_at_the_older_level_until_all_are_upgrad
     async def test() -> None:
         async with running_service(prepare=of_first_release) as harness:
             await harness.live_broker(5)
-            assert rules_of(harness.service.image.state) == 25
+            assert finalized_level(harness.service.image.state) == 25
             before = harness.quorum.next_index
             for options in ({}, {"validate_only": True}, {"nodes_support_level": True}):
                 refused = await harness.execute(update_features=features(26, **options))
@@ -65,9 +65,9 @@ def test_a_cluster_of_two_releases_stays_at_the_older_level_until_all_are_upgrad
             await harness.live_broker(5)
             checked = await harness.execute(update_features=features(26, validate_only=True))
             assert checked.error_code == 0
-            assert rules_of(harness.service.image.state) == 25
+            assert finalized_level(harness.service.image.state) == 25
             assert (await harness.execute(update_features=features(26))).error_code == 0
-            assert rules_of(harness.service.image.state) == 26
+            assert finalized_level(harness.service.image.state) == 26
 
     run(test())
 
@@ -105,10 +105,10 @@ def test_a_session_of_an_older_program_ends_when_the_level_rises_meanwhile() -> 
 
 
 def test_a_program_that_needs_a_later_level_says_how_to_get_there() -> None:
-    fault = Software("9.0", 26, 30).fault_at(25)
+    fault = Software("9.0", 26, 30).level_support_fault(25)
     assert fault is not None
     assert "ottla upgrade finalize" in fault
-    assert Software("9.0", 26, 30).fault_at(26) is None
+    assert Software("9.0", 26, 30).level_support_fault(26) is None
 
 
 def test_what_a_node_does_not_state_is_of_the_first_release() -> None:
@@ -116,7 +116,7 @@ def test_what_a_node_does_not_state_is_of_the_first_release() -> None:
     assert Software.of(THIS_RELEASE.message()) == THIS_RELEASE
 
 
-class Nobody(Crossing):
+class Nobody(EventBridge):
     def __init__(self) -> None: ...
 
     def send(self, event: object) -> None: ...

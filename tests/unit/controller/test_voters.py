@@ -37,7 +37,7 @@ class Admin:
     def controllers(self) -> list[Address]:
         return [Address("i", 6), Address("::1", 7)]
 
-    def other_clocks(self) -> dict[int, int | None]:
+    def other_voter_clocks(self) -> dict[int, int | None]:
         return {}
 
     def voter_software(self) -> dict[int, Software | None]:
@@ -62,7 +62,7 @@ def calls(
 ) -> VoterCalls:
     active = SimpleNamespace(
         controller_epoch=3 if active else None,
-        not_controller=lambda: ProtocolError(ErrorCode.NOT_CONTROLLER, "not the controller"),
+        not_controller_error=lambda: ProtocolError(ErrorCode.NOT_CONTROLLER, "not the controller"),
     )
     image = SimpleNamespace(offset=40)
     return VoterCalls(admin, CLUSTER, cast(Any, active), cast(Any, image), sessions or Sessions())

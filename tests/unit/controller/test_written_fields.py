@@ -15,7 +15,7 @@ from google.protobuf.message import Message
 from controller.decisions.commands import COMMANDS, Sender
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import record_message
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, Record
 from tests.support.controller.service_harness import (
     Harness,
@@ -350,7 +350,7 @@ def test_a_cluster_of_the_first_level_gets_no_field_of_a_later_one(
             harness.quorum.elect(1)  # an existing cluster gets no new level
             while harness.service.active.controller_epoch != 3:
                 await harness.service.active.changed.wait()
-            assert rules_of(harness.service.image.state) == 25
+            assert finalized_level(harness.service.image.state) == 25
             messages: list[Message] = [record_message(record) for record in records]
             kinds = {message.WhichOneof("kind") for message in messages}
             assert kinds == {

@@ -139,9 +139,9 @@ def test_a_certificate_of_another_authority_is_not_overwritten(api):
         ([200], None, 90, 1),
         ([503] * 20 + [200], None, 90, 21),
         ([503] * 20 + [200], socket.EAI_AGAIN, 90, 21),
-        ([503] * 20 + [200], socket.EAI_NONAME, 90, stopping.ALONE_ATTEMPTS_MAX),
+        ([503] * 20 + [200], socket.EAI_NONAME, 90, stopping.CHECKS_WITHOUT_PEERS_MAX),
         ([None, None, 503, None, None, 200], None, 90, 6),
-        ([None] * 20, None, 90, stopping.SILENT_ATTEMPTS_MAX),
+        ([None] * 20, None, 90, stopping.FAILED_REQUESTS_MAX),
         ([503], None, 0, 0),
     ],
 )

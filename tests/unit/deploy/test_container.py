@@ -27,8 +27,8 @@ def mount(tmp_path, monkeypatch):
     mount("own")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(volumes, "mount_of", mount_of)
-    monkeypatch.setattr(volumes, "OWN_VOLUME", tmp_path / "own")
-    monkeypatch.setattr(volumes, "USUAL_FOLDERS", (tmp_path / "usual/data",))
+    monkeypatch.setattr(volumes, "OTTLA_VOLUME", tmp_path / "own")
+    monkeypatch.setattr(volumes, "KAFKA_DEFAULT_FOLDERS", (tmp_path / "usual/data",))
     monkeypatch.setattr(start, "_SETTINGS_FOLDERS", (str(tmp_path),))
     monkeypatch.setattr(discovery, "own_host", lambda *_: "this-container")
     return mount
@@ -80,15 +80,15 @@ def test_only_a_setting_of_the_user_turns_the_conversion_off():
     dockerfile = (ROOT / "deploy/Dockerfile").read_text("utf-8")
     assert all(f"{name}={value}" in dockerfile for name, value in start.IMAGE_VARIABLES.items())
     others = start.IMAGE_VARIABLES | {"OTTLA_SERVICE_HOST": "x", "OTTLA_BOOTSTRAP": "x"}
-    assert not start.has_own_settings(others)
+    assert not start.has_ottla_variables(others)
     for name in ("LOG_DIRS", "LOG_RETENTION_MS", "LISTENER_NAME_A_SSL_CLIENT_AUTH"):
-        assert start.has_own_settings(others | {f"OTTLA_{name}": "1"})
+        assert start.has_ottla_variables(others | {f"OTTLA_{name}": "1"})
 
 
 @pytest.mark.parametrize("setup", [one for one in SETUPS if not one().needs_login])
 def test_the_nodes_of_a_public_setup_agree_on_their_cluster(setup):
     nodes = [one["environment"] for one in setup().services.values() if "environment" in one]
-    results = [start.converted(one).settings for one in nodes]
+    results = [start.convert_environment(one).settings for one in nodes]
     assert len({one["node.id"] for one in results}) == len(nodes)
     for name in ("cluster.id", "controller.quorum.bootstrap.servers"):
         assert len({one[name] for one in results}) == 1
@@ -101,32 +101,34 @@ def test_only_the_servers_users_of_a_jaas_file_are_created():
     )
     environment = own_entry_point().services["kafka"]["environment"]
     environment["KAFKA_OPTS"] = f"-Xmx1g {LOGIN_FILE}logins -Da=b"
-    combined = start.converted(environment)
+    combined = start.convert_environment(environment)
     assert combined.users == {"ann": "a//}b"}
     assert "only with a new cluster" in start.notes_on_users(combined)[0]
     environment["KAFKA_CFG_PROCESS_ROLES"] = "broker"
     environment["KAFKA_CFG_CONTROLLER_QUORUM_VOTERS"] = "9@voter:9093"
-    assert "ann are not created" in start.notes_on_users(start.converted(environment))[0]
+    assert "ann are not created" in start.notes_on_users(start.convert_environment(environment))[0]
 
 
 def test_variables_override_a_mounted_file_and_arguments_override_both():
     names = ("num.partitions", "log.retention.ms", "log.retention.bytes")
     Path("server.properties").write_text("".join(f"{name}=7\n" for name in names))
     environment = {"KAFKA_LOG_RETENTION_MS": "8", "KAFKA_LOG_RETENTION_BYTES": "8"}
-    settings = start.converted(environment, overrides=["log.retention.bytes=9"]).settings
+    settings = start.convert_environment(environment, overrides=["log.retention.bytes=9"]).settings
     assert [settings[name] for name in names] == ["7", "8", "9"]
 
 
 def test_all_problems_are_reported_at_once():
     with pytest.raises(ConfigError, match=r"(?s)absent\.conf.*num\.partitions"):
-        start.converted({"KAFKA_OPTS": f"{LOGIN_FILE}absent.conf", "KAFKA_NUM_PARTITIONS": "x"})
+        start.convert_environment(
+            {"KAFKA_OPTS": f"{LOGIN_FILE}absent.conf", "KAFKA_NUM_PARTITIONS": "x"}
+        )
 
 
 def test_an_empty_file_of_the_image_does_not_hide_a_mounted_one(tmp_path, monkeypatch):
     monkeypatch.setattr(start, "_SETTINGS_FOLDERS", (str(tmp_path / "own"), str(tmp_path)))
     Path("own/server.properties").touch()
     Path("server.properties").write_text("num.partitions=7")
-    assert start.converted({}).settings["num.partitions"] == "7"
+    assert start.convert_environment({}).settings["num.partitions"] == "7"
 
 
 def test_kafkas_data_in_a_folder_with_a_containers_name_is_refused():
@@ -150,7 +152,7 @@ def test_declared_topics_are_read_with_any_separator(text, separator):
     compacted = NewTopic("b", 1, 1, configs={"cleanup.policy": "compact"})
     expected = [NewTopic("a", 3, 2), compacted, NewTopic("c")]
     assert wurstmeister.declared_topics(variables) == (expected, [])
-    assert start.converted(variables).unused == ()
+    assert start.convert_environment(variables).unused == ()
 
 
 @pytest.mark.parametrize("entry", ["b:x:1", "b/c:1:1", "b:1:1:compact:x", "--config"])
@@ -177,10 +179,13 @@ def test_a_malformed_topic_is_reported_and_the_others_are_kept(entry):
     ],
 )
 def test_a_command_runs_only_if_a_variable_needs_its_output(variables, expected):
-    assert start.converted(variables).settings["advertised.listeners"] == f"PLAINTEXT://{expected}"
+    assert (
+        start.convert_environment(variables).settings["advertised.listeners"]
+        == f"PLAINTEXT://{expected}"
+    )
 
 
 @pytest.mark.process
 def test_a_command_without_output_prevents_the_start():
     with pytest.raises(ConfigError, match="HOSTNAME_COMMAND printed nothing"):
-        start.converted({"HOSTNAME_COMMAND": "no-such-program | cat"})
+        start.convert_environment({"HOSTNAME_COMMAND": "no-such-program | cat"})

@@ -11,7 +11,7 @@ import promql_parser
 import pytest
 import yaml
 
-from broker.http.metrics.node import ProcessReader
+from broker.http.metrics.node import ProcessMetricsReader
 from deploy.grafana.dashboards import DASHBOARDS, FOLDER
 from deploy.grafana.grafana_json import to_json
 from deploy.grafana.panels import Dashboard
@@ -29,8 +29,8 @@ def known_names() -> set[str]:
     """What broker/http/metrics and the library's collectors name, with the suffixes of samples."""
     text = "".join(file.read_text("utf-8") for file in METRICS.glob("*.py"))
     names = set(re.findall(r'"(ottla_[a-z0-9_]+)"', text))
-    names |= {family.name for family in ProcessReader().read()}
-    suffixes = ("", "_total", "_bucket", "_sum", "_count")
+    names |= {family.name for family in ProcessMetricsReader().read()}
+    suffixes = ("", "_total", "_bucket", "_saturating_add", "_count")
     return {name + suffix for name in names for suffix in suffixes} | {"up"}
 
 

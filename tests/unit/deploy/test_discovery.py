@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from ottla_server.container import discovery, member
 from ottla_server.container import zookeeper as client
-from ottla_server.container.member import Member, Obstacle, Voter, new_member
+from ottla_server.container.member import CannotJoin, Member, Voter, new_member
 from ottla_server.container.zookeeper import Unavailable, ZooKeeper
 
 from broker.server.settings.kafka.conversion import convert
@@ -54,7 +54,7 @@ def started(given=(), *, joins=True):
         return result
 
     properties = {"zookeeper.connect": "zk", **dict(given)}
-    return discovery.with_quorum(properties, folders, checked, joins=joins).settings
+    return discovery.convert_with_quorum(properties, folders, checked, joins=joins).settings
 
 
 def test_a_broker_without_an_id_never_takes_that_of_a_stopped_broker_on_another_host():
@@ -73,7 +73,7 @@ def test_a_broker_without_an_id_never_takes_that_of_a_stopped_broker_on_another_
     ],
 )
 def test_a_broker_that_cannot_join_the_others_forms_no_cluster_of_its_own(members, reason):
-    with pytest.raises(Obstacle, match=reason):
+    with pytest.raises(CannotJoin, match=reason):
         new_member(7, C, members)
 
 
@@ -115,7 +115,7 @@ def test_an_emptied_broker_keeps_its_cluster_while_all_others_are_stopped(server
 @pytest.mark.parametrize("fault", ["stop", "lose_data"])
 def test_a_waiting_broker_forms_no_cluster_when_zookeeper_fails(server, monkeypatch, fault):
     """Issue 10880 of seaweedfs: a master that reached no peer formed a cluster of its own."""
-    monkeypatch.setattr(client, "STOPPED_SECONDS_MAX", 200)
+    monkeypatch.setattr(client, "STOPPED_BROKERS_WAIT_SECONDS_MAX", 200)
     server.run(RUNNING)
     started({"broker.id": "1"})
     emptied()

@@ -9,10 +9,10 @@ import pytest
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.checkpoints.cache import Checkpoints, MemoryStore
-from storage.lookups import when_cached
+from storage.lookups import run_lookup
 from storage.manager.manager import LogManager
 from storage.segments.indexing import rebuild_indexes
-from storage.vfs import NotCached, OsVfs, from_cache, is_cached, real
+from storage.vfs import NotCached, OsVfs, is_cached, real, run_from_page_cache
 from tests.support.storage.disk import SMALL, TOPIC_ID, fill
 from tests.support.storage.page_cache import FakePageCache
 
@@ -48,15 +48,15 @@ def test_threads_wait_for_the_disk_and_the_results_are_the_same(log, monkeypatch
     for look_up, result in zip(look_ups, expected, strict=True):
         cache.cached.clear()
         with pytest.raises(NotCached):
-            from_cache(look_up)
-        assert asyncio.run(when_cached(look_up)) == result
+            run_from_page_cache(look_up)
+        assert asyncio.run(run_lookup(look_up)) == result
     assert cache.waits_of_the_loop == 0
 
 
 def test_a_look_up_ends_even_if_the_page_cache_keeps_nothing(log, monkeypatch):
     expected = read(log, 1)
     FakePageCache(monkeypatch).keeps = False
-    assert asyncio.run(when_cached(partial(read, log, 1))) == expected
+    assert asyncio.run(run_lookup(partial(read, log, 1))) == expected
 
 
 def test_an_error_of_the_disk_takes_the_directory_offline(log, monkeypatch):
@@ -66,7 +66,7 @@ def test_an_error_of_the_disk_takes_the_directory_offline(log, monkeypatch):
     FakePageCache(monkeypatch)
     monkeypatch.setattr(real, "_pread", broken)
     with pytest.raises(ProtocolError) as failed:
-        asyncio.run(when_cached(partial(read, log, 1)))
+        asyncio.run(run_lookup(partial(read, log, 1)))
     assert failed.value.code == ErrorCode.KAFKA_STORAGE_ERROR
     assert log.directory.offline
 
@@ -75,7 +75,7 @@ def test_the_rebuilding_of_an_index_does_not_end_halfway(log, monkeypatch):
     segment = log.segments[0]
     expected = segment.max_timestamp
     FakePageCache(monkeypatch)
-    from_cache(partial(rebuild_indexes, segment, 1))
+    run_from_page_cache(partial(rebuild_indexes, segment, 1))
     assert segment.max_timestamp == expected
 
 

@@ -11,7 +11,7 @@ from ottla.record.build import BatchBuilder
 from ottla.record.compression import Compression, RewriteError
 from storage.archive.kafka.old_formats import upgrade
 from storage.compaction import filter as batch_filter
-from storage.compaction.latest_offsets import KEY_BYTES
+from storage.compaction.latest_offsets import MEMORY_BYTES_PER_KEY
 from storage.config import LogConfig
 from tests.support.kafka.kafka_directories import old_message
 from tests.support.storage.compaction import COMPACTED, compact, compactor, keyed, records_of
@@ -94,7 +94,7 @@ def test_compaction_passes_a_cut_batch_and_keeps_all_that_it_may_concern(keys_ma
         append(log, keyed(pair))
     log.seal(log.active_segment)
     log.flush_sealed()
-    cleaner = compactor(disk, dedupe_buffer_bytes=keys_max * KEY_BYTES)
+    cleaner = compactor(disk, dedupe_buffer_bytes=keys_max * MEMORY_BYTES_PER_KEY)
     for is_due in (True, True, False):
         assert asyncio.run(cleaner.compact_one()) == is_due
         disk.clock.advance(10 * ROOMY.delete_retention_ms)

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, assert_never, cast
 from broker.api.handlers.calls.serving import CallContext, CallHandler
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.visible_topics import VisibleTopics
-from controller.decisions.archive_commands import check_level, not_finished
+from controller.decisions.archive_commands import check_level, unfinished_restore_error
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.calls import table
@@ -60,7 +60,7 @@ async def call_archive(context: CallContext, arguments: Selection | RestoreReque
             status = await Work(
                 partial(reports.status_of, archive, services.cluster_id, timestamp_ms, notes)
             )
-            return await Work(partial(_shown_status, status, visible))
+            return await Work(partial(_masked_status, status, visible))
         case Action.PROGRESS:
             topics = await Work(archive.restorer.progress)
             return await Work(
@@ -68,11 +68,11 @@ async def call_archive(context: CallContext, arguments: Selection | RestoreReque
             )
         case Action.LIST:
             points = await reports.all_points(archive.store, selection.cluster_id)
-            return await Work(partial(_shown_points, points, visible))
+            return await Work(partial(_masked_points, points, visible))
         case Action.CREATE:
-            return await _create(archive, selection.point_name, validate_only)
+            return await _create_point(archive, selection.point_name, validate_only)
         case Action.FORGET:
-            return await _forget(archive, selection.point_name, validate_only)
+            return await _forget_point(archive, selection.point_name, validate_only)
         case Action.PRUNE:
             if validate_only:
                 return 0
@@ -89,7 +89,7 @@ async def call_archive(context: CallContext, arguments: Selection | RestoreReque
         case Action.REPAIR:
             return await archive.maintenance.repair(is_trial=validate_only)
         case Action.RELEASE:
-            return await _release(services, selection.topics, validate_only)
+            return await _release_restores(services, selection.topics, validate_only)
         case Action.RESTORE:
             request = cast(RestoreRequest, arguments)
             if request.topic is not None:
@@ -109,23 +109,23 @@ async def call_archive(context: CallContext, arguments: Selection | RestoreReque
             assert_never(action)
 
 
-def _shown_status(status: BackupStatus, visible: VisibleTopics) -> BackupStatus:
+def _masked_status(status: BackupStatus, visible: VisibleTopics) -> BackupStatus:
     return replace(
         status,
         obstacle=status.obstacle and visible.text(status.obstacle),
         problems=tuple(map(visible.text, status.problems)),
         notes=tuple(map(visible.text, status.notes)),
         refusal=visible.text(status.refusal),
-        expired_points=tuple(_shown_points(status.expired_points, visible)),
+        expired_points=tuple(_masked_points(status.expired_points, visible)),
     )
 
 
-def _shown_points(points: Sequence[RestorePoint], visible: VisibleTopics) -> list[RestorePoint]:
+def _masked_points(points: Sequence[RestorePoint], visible: VisibleTopics) -> list[RestorePoint]:
     return [replace(point, lacks=visible.text(point.lacks)) for point in paced(points)]
 
 
-async def _named_point(archive: Archive, name: str) -> RestorePoint | None:
-    from broker.archive.reports import described
+async def _find_point(archive: Archive, name: str) -> RestorePoint | None:
+    from broker.archive.reports import describe_points
 
     if not archive.view.is_current:
         unread = ProtocolError(ErrorCode.NOT_CONTROLLER, "the latest manifest is not read yet")
@@ -133,13 +133,13 @@ async def _named_point(archive: Archive, name: str) -> RestorePoint | None:
     if (manifest := archive.view.manifest) is None:
         return None
     named = (point for point in manifest.points if name and point.name == name)
-    return next(iter(await Work(partial(described, manifest.cluster_id, named))), None)
+    return next(iter(await Work(partial(describe_points, manifest.cluster_id, named))), None)
 
 
-async def _create(archive: Archive, name: str, validate_only: bool) -> list[RestorePoint]:
-    from broker.archive.reports import described
+async def _create_point(archive: Archive, name: str, validate_only: bool) -> list[RestorePoint]:
+    from broker.archive.reports import describe_points
 
-    if await _named_point(archive, name) is not None:
+    if await _find_point(archive, name) is not None:
         raise ProtocolError(
             ErrorCode.DUPLICATE_RESOURCE,
             f"the restore point '{shown(name)}' already exists: choose another name, or run 'ottla "
@@ -148,11 +148,11 @@ async def _create(archive: Archive, name: str, validate_only: bool) -> list[Rest
     if validate_only:
         return []
     point = await archive.create_point(name)
-    return described(point.manifest_key.partition("/")[0], [point])
+    return describe_points(point.manifest_key.partition("/")[0], [point])
 
 
-async def _forget(archive: Archive, name: str, validate_only: bool) -> RestorePoint:
-    point = await _named_point(archive, name)
+async def _forget_point(archive: Archive, name: str, validate_only: bool) -> RestorePoint:
+    point = await _find_point(archive, name)
     if point is None:
         raise ProtocolError(
             ErrorCode.RESOURCE_NOT_FOUND,
@@ -164,7 +164,7 @@ async def _forget(archive: Archive, name: str, validate_only: bool) -> RestorePo
     return point
 
 
-async def _release(
+async def _release_restores(
     services: BrokerServices, names: tuple[str, ...], validate_only: bool
 ) -> list[str]:
     """Release the named restored topics, or all finished restores if `names` is empty."""
@@ -187,7 +187,7 @@ async def _release(
     )
     for name in chosen:
         if not restores[name].is_finished:
-            raise not_finished(name)
+            raise unfinished_restore_error(name)
     if not validate_only:
         await services.controller.archive.release([restores[name].topic_id for name in chosen])
     return chosen

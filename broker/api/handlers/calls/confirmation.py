@@ -29,7 +29,7 @@ async def serve_reads(context: CallContext, arguments: NoArguments) -> Standing:
     if (confirmation := services.confirmation) is None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "this broker is never isolated")
     verdict = None if confirmation.is_confirmed() else await confirmation.wait(is_read=True)
-    refusal = _refusal(services.node_id, verdict, services.metadata.state)
+    refusal = _refusal_reason(services.node_id, verdict, services.metadata.state)
     problem = next(confirmation.problems(), None)
     if not context.validate_only:
         if refusal:
@@ -39,7 +39,7 @@ async def serve_reads(context: CallContext, arguments: NoArguments) -> Standing:
             "node responds",
             context.session.principal,
         )
-        confirmation.assume_survivor()
+        confirmation.declare_silent_brokers_dead()
     if problem is None and verdict is not None and verdict.is_cut_off:
         # Such a broker refuses the doctor's other requests, like an isolated one.
         cause = (
@@ -53,7 +53,7 @@ async def serve_reads(context: CallContext, arguments: NoArguments) -> Standing:
     return Standing(services.node_id, refusal, problem.cause, problem.remedy, steps=problem.steps)
 
 
-def _refusal(broker_id: int, verdict: Verdict | None, state: ClusterState) -> str:
+def _refusal_reason(broker_id: int, verdict: Verdict | None, state: ClusterState) -> str:
     """Return why the call would not help, or "" if it would.
 
     The call helps whenever a silent broker prevents a read.

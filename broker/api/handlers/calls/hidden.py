@@ -28,10 +28,12 @@ if TYPE_CHECKING:
 
 
 async def check_hidden(context: CallContext, question: HiddenQuestion) -> bool:
-    return await run_coroutine(hides(context.services, context.session, question))
+    return await run_coroutine(has_hidden_entries(context.services, context.session, question))
 
 
-async def hides(services: BrokerServices, session: Session, question: HiddenQuestion) -> bool:
+async def has_hidden_entries(
+    services: BrokerServices, session: Session, question: HiddenQuestion
+) -> bool:
     def describe_permission(kind: ResourceType) -> Permission:
         return Permission(services.authorizer, session, Access(Operation.DESCRIBE, kind))
 

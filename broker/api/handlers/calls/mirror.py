@@ -17,16 +17,16 @@ from ottla.protocol.calls import table
 T = TypeVar("T")
 
 CATCH_UP_MS: Final = 10_000
-_FREQUENT: Final = ("list", "status", "verify-records", "verify-ranges")
+_ACTIONS_WITHOUT_CONTROLLER: Final = ("list", "status", "verify-records", "verify-ranges")
 """The actions that use the broker's cached metadata, and so work without a controller."""
-_SEE_GROUP: Final = Access(Operation.DESCRIBE, ResourceType.GROUP, or_cluster=Operation.ALTER)
+_DESCRIBE_GROUP: Final = Access(Operation.DESCRIBE, ResourceType.GROUP, or_cluster=Operation.ALTER)
 
 
 async def call_mirror(context: CallContext, parsed: object) -> object:
     services, session, action = context.services, context.session, context.call.action
     if action == "list" and not services.metadata.state.mirror_links:
         return []  # the doctor and the console ask every cluster
-    if action not in _FREQUENT:
+    if action not in _ACTIONS_WITHOUT_CONTROLLER:
         await services.controller.catch_up.wait(CATCH_UP_MS)
     check_level(services.metadata.state)
     actions = {} if services.mirror is None else (await services.mirror.load()).context.actions
@@ -43,7 +43,7 @@ async def call_mirror(context: CallContext, parsed: object) -> object:
         arguments,
         is_trial=context.validate_only,
         may_see=visible.covers,
-        may_see_group=Permission(services.authorizer, session, _SEE_GROUP).covers,
+        may_see_group=Permission(services.authorizer, session, _DESCRIBE_GROUP).covers,
         shown=visible.text,
     )
     return await actions[action](call)

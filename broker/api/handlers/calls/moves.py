@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
 from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.visible_topics import DESCRIBABLE, VisibleTopics
+from broker.api.security.visible_topics import DESCRIBE_TOPIC, VisibleTopics
 from controller.decisions.broker_commands import check_unregistration
 from controller.decisions.set_aside_commands import folder_text, needed_folders
 from controller.metadata.rules import level_fault
@@ -36,14 +36,14 @@ async def call_mover(context: CallContext, arguments: Arguments) -> object:
     services, session, action = context.services, context.session, context.call.action
     await Work(partial(_check_topics, context, arguments))
     topics = services.metadata.state.topic_ids
-    visible = VisibleTopics(services.authorizer, session, topics, DESCRIBABLE)
+    visible = VisibleTopics(services.authorizer, session, topics, DESCRIBE_TOPIC)
     if action == Action.HOLDINGS:
-        return await _holdings(services, visible, arguments.broker_id)
+        return await _describe_holdings(services, visible, arguments.broker_id)
     try:
         result = await _ask_controller(services, action, arguments, context.validate_only)
     except ProtocolError as error:
         raise ProtocolError(error.code, visible.text(error.message or "")) from None
-    return await Work(partial(_hidden, visible, result))
+    return await Work(partial(_mask_topics, visible, result))
 
 
 def _check_topics(context: CallContext, arguments: Arguments) -> None:
@@ -66,23 +66,23 @@ async def _ask_controller(
     return json.loads(result)
 
 
-def _hidden(visible: VisibleTopics, value: object, field: str = "") -> object:
+def _mask_topics(visible: VisibleTopics, value: object, field: str = "") -> object:
     """Return a result without the names of the topics that the user may not see."""
     match value:
         case dict():
-            return {name: _hidden(visible, item, name) for name, item in value.items()}
+            return {name: _mask_topics(visible, item, name) for name, item in value.items()}
         case list() if field == "command":
             line = shlex.join(value)
             return value if visible.text(line) == line else []
         case list():
-            return [_hidden(visible, item) for item in paced(value)]
+            return [_mask_topics(visible, item) for item in paced(value)]
         case str():
             return visible.name(value) if field == "topic" else visible.text(value)
         case _:
             return value
 
 
-async def _holdings(
+async def _describe_holdings(
     services: BrokerServices, visible: VisibleTopics, broker_id: int | None
 ) -> Holdings:
     if broker_id is None:
@@ -94,10 +94,10 @@ async def _holdings(
         await compute_in_thread(partial(check_unregistration, state, broker_id))
     except ProtocolError as error:
         refusal = visible.text(error.message or "")
-    return await Work(partial(_held_by, state, visible, broker_id, refusal))
+    return await Work(partial(_broker_holdings, state, visible, broker_id, refusal))
 
 
-def _held_by(
+def _broker_holdings(
     state: ClusterState, visible: VisibleTopics, broker_id: int, refusal: str | None
 ) -> Holdings:
     partitions = [

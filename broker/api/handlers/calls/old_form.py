@@ -2,7 +2,7 @@
 
 Clients up to 0.5.0 send this form, and so do later clients behind some proxies.
 `ottla.protocol.extensions` and `ottla.core.security.accounts` describe it. A new call needs nothing
-here, because `call_in` accepts every family.
+here, because `embedded_call` accepts every family.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from broker.api.configs.entries import FROM_TOPIC, of_report
+from broker.api.configs.entries import SOURCE_TOPIC, report_entry
 from broker.api.configs.resources import BROKER_TYPE
 from broker.api.handlers.calls.deleted import deleted_topics
-from broker.api.handlers.calls.hidden import hides
+from broker.api.handlers.calls.hidden import has_hidden_entries
 from broker.api.handlers.calls.serving import serve
 from controller.decisions.account_commands import GROUPS_MAX
 from ottla.core.configs.config_changes import ConfigOperation
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     )
 
 
-def call_in(request: IncrementalAlterConfigsRequest) -> OttlaCallRequest | None:
+def embedded_call(request: IncrementalAlterConfigsRequest) -> OttlaCallRequest | None:
     """Return the call that a request carries, or None if the request changes settings."""
     if len(request.resources) != 1:
         return None
@@ -160,7 +160,7 @@ def _entry(name: str, value: str, documentation: str) -> DescribeConfigsResource
         name=name,
         value=value,
         read_only=True,
-        config_source=FROM_TOPIC,
+        config_source=SOURCE_TOPIC,
         config_type=ConfigType.STRING.value,
         documentation=documentation,
     )
@@ -179,8 +179,8 @@ async def describe_hidden(
         if len(keys) != 1:
             raise ProtocolError(ErrorCode.INVALID_REQUEST, "ask about exactly one list")
         listing, _, subject = keys[0].partition(":")
-        is_hidden = await hides(services, session, HiddenQuestion(listing, subject))
-        result.configs = [of_report(keys[0], "true" if is_hidden else "false")]
+        is_hidden = await has_hidden_entries(services, session, HiddenQuestion(listing, subject))
+        result.configs = [report_entry(keys[0], "true" if is_hidden else "false")]
     except ProtocolError as error:
         result.error_code, result.error_message = int(error.code), error.message
     return DescribeConfigsResponse(results=[result])

@@ -52,7 +52,7 @@ async def call_scrubber(
         case Action.RESET_COUNT:
             scrubber.reset_count()
     if not validate_only:
-        await scrubber.until_saved()
+        await scrubber.wait_until_saved()
     ranges = [status for status in repair.ranges() if topic in (None, status.topic)]
     return ScrubStatus(
         broker_id=services.node_id,

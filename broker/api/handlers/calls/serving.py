@@ -76,8 +76,8 @@ async def serve(
             is_unknown=True,
         )
     try:
-        result = await _result(services, session, call, request)
-        return OttlaCallResponse(result=await Work(partial(_encoded, result)))
+        result = await _run_handler(services, session, call, request)
+        return OttlaCallResponse(result=await Work(partial(_encode_result, result)))
     except ProtocolError as error:
         code, message = error.code, error.message or ""
         is_pending = isinstance(error, CallPendingError)
@@ -89,19 +89,19 @@ async def serve(
     return OttlaCallResponse(error_code=int(code), error_message=message, is_pending=is_pending)
 
 
-async def _result(
+async def _run_handler(
     services: BrokerServices, session: Session, call: Call[Any, Any], request: OttlaCallRequest
 ) -> object:
     context = CallContext(services, session, call, request.validate_only)
     if (right := call.right_for(validate_only=request.validate_only)) is not None:
         context.check_right(Access(right, ResourceType.CLUSTER), CLUSTER_NAME)
-    parse = partial(_arguments, call, request.arguments)
+    parse = partial(_parse_arguments, call, request.arguments)
     is_short = len(request.arguments) <= _INLINE_BYTES_MAX
     arguments = parse() if is_short else await compute_in_thread(parse)
     return await handler_of(call).handle(context, arguments)
 
 
-def _arguments(call: Call[ArgumentsT, Any], text: bytes) -> ArgumentsT:
+def _parse_arguments(call: Call[ArgumentsT, Any], text: bytes) -> ArgumentsT:
     try:
         if len(text) > call.arguments_bytes_max:
             raise ValueError(f"they have more than {call.arguments_bytes_max} bytes")
@@ -112,5 +112,5 @@ def _arguments(call: Call[ArgumentsT, Any], text: bytes) -> ArgumentsT:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, message) from None
 
 
-def _encoded(result: object) -> bytes:
+def _encode_result(result: object) -> bytes:
     return "".join(paced(json.JSONEncoder(default=as_json).iterencode(result))).encode()

@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Final
 from broker.api.handlers.calls.serving import CallContext, CallHandler
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
-from broker.api.security.sasl.credentials import Credentials, Derivations
-from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck
+from broker.api.security.sasl.credentials import Credentials, KeyDeriver
+from broker.api.security.sasl.exchange import AuthenticationFailed, AuthenticationUnavailable
 from broker.api.security.sasl.plain import PlainExchange
-from broker.control.commands import ask
+from broker.control.commands import await_controller
 from controller.decisions.account_commands import GROUPS_MAX
 from controller.decisions.bounds import check_count
 from controller.generated import metadata_pb2 as pb
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from broker.api.security.session import Session
     from controller.metadata.state import ClusterState
 
-ALTER_MS: Final = 15_000
+CONTROLLER_TIMEOUT_MS: Final = 15_000
 GUESS_DELAY_MS: Final = 100
 """The base of the delay for wrong current passwords."""
 PASSWORDS_WAITING_MAX: Final = 32
@@ -61,11 +61,12 @@ def user_statuses(
     state, effects = services.metadata.state, services.cut_off_effects.by_principal
     names = names or [principal.removeprefix("User:") for principal in state.accounts]
     return tuple(
-        UserStatus.of(_described(state, name), effects.get(f"User:{name}")) for name in paced(names)
+        UserStatus.of(_describe_account(state, name), effects.get(f"User:{name}"))
+        for name in paced(names)
     )
 
 
-def _described(state: ClusterState, name: str) -> Account:
+def _describe_account(state: ClusterState, name: str) -> Account:
     account = state.account(f"User:{name}")
     return Account(
         name,
@@ -88,7 +89,7 @@ def _credentials(state: ClusterState, name: str) -> dict[ScramMechanism, ScramCr
 async def alter(context: CallContext, change: UserChange) -> tuple[int, ...]:
     groups = (*change.join, *change.leave)
     if len(groups) > 2 * GROUPS_MAX or (not groups and change.cut_off is None):
-        raise _malformed()
+        raise _malformed_error()
     _check_request(context, groups)
     command = pb.AlterAccount(
         principal=f"User:{change.name}",
@@ -99,16 +100,20 @@ async def alter(context: CallContext, change: UserChange) -> tuple[int, ...]:
     if change.cut_off is not None:
         command.is_blocked = change.cut_off
     users = context.services.controller.users
-    return tuple(await ask(users.alter_account(command, ALTER_MS), ALTER_MS))
+    return tuple(
+        await await_controller(
+            users.alter_account(command, CONTROLLER_TIMEOUT_MS), CONTROLLER_TIMEOUT_MS
+        )
+    )
 
 
 def _check_request(context: CallContext, texts: Sequence[str]) -> None:
     """Refuse texts that are too long, and dry runs, which these changes do not support."""
     if context.validate_only or any(len(text) > TEXT_CHARACTERS_MAX for text in texts):
-        raise _malformed()
+        raise _malformed_error()
 
 
-def _malformed() -> ProtocolError:
+def _malformed_error() -> ProtocolError:
     return ProtocolError(
         ErrorCode.INVALID_REQUEST,
         f"the change is not valid: a user can join or leave {GROUPS_MAX} groups at once, "
@@ -125,21 +130,26 @@ async def change_password(context: CallContext, change: PasswordChange) -> tuple
     _check_request(context, [change.current, *values.values()])
     before = _credentials(services.metadata.state, name)
     if not before:
-        raise _unacceptable("you have no password in this cluster; an administrator can set one")
+        raise _credential_error(
+            "you have no password in this cluster; an administrator can set one"
+        )
     upsertions = [
         (name, int(key), _new_credential(key, values.get(key.sasl_name, ""), old.iterations))
         for key, old in before.items()
     ]
-    if not await _is_password(services, host, name, change.current):
-        raise _unacceptable("the current password is wrong; nothing was changed")
+    if not await _verify_password(services, host, name, change.current):
+        raise _credential_error("the current password is wrong; nothing was changed")
     # The check can take seconds. It must not undo what an administrator has done since.
-    await services.controller.catch_up.wait(ALTER_MS)
+    await services.controller.catch_up.wait(CONTROLLER_TIMEOUT_MS)
     state = services.metadata.state
     if _credentials(state, name) != before or not state.admits(f"User:{name}"):
-        raise _unacceptable("somebody has just changed this user; your change was not made")
-    code, message = (await ask(services.controller.users.alter(upsertions, ALTER_MS), ALTER_MS))[
-        name
-    ]
+        raise _credential_error("somebody has just changed this user; your change was not made")
+    code, message = (
+        await await_controller(
+            services.controller.users.alter(upsertions, CONTROLLER_TIMEOUT_MS),
+            CONTROLLER_TIMEOUT_MS,
+        )
+    )[name]
     if code:
         raise ProtocolError(code, message)
     return ()
@@ -149,26 +159,26 @@ def _new_credential(mechanism: ScramMechanism, value: str, iterations: int) -> S
     try:
         salt, salted = map(bytes.fromhex, value.split(","))
     except ValueError:
-        raise _malformed() from None
+        raise _malformed_error() from None
     if len(salted) != mechanism.key_bytes:
-        raise _malformed()
+        raise _malformed_error()
     return ScramCredential.from_salted_password(mechanism, salted, salt, iterations)
 
 
 @cache
-def _derivations() -> Derivations:
+def _derivations() -> KeyDeriver:
     """Return a separate password queue, so that password changes never delay a login."""
-    return Derivations(PASSWORDS_WAITING_MAX)
+    return KeyDeriver(PASSWORDS_WAITING_MAX)
 
 
-async def _is_password(services: BrokerServices, host: str, name: str, password: str) -> bool:
+async def _verify_password(services: BrokerServices, host: str, name: str, password: str) -> bool:
     exchange = PlainExchange(Credentials(services.metadata), _derivations(), host)
     is_right = True
     try:
         await exchange.step(f"\0{name}\0{password}".encode(errors="replace"))
     except AuthenticationFailed:
         is_right = False
-    except CannotCheck as error:
+    except AuthenticationUnavailable as error:
         raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, f"{error}; try again") from None
     delay_ms = services.guesses.delay_ms(
         host, name, is_right=is_right, now_ms=services.clock.now_ms(), base_ms=GUESS_DELAY_MS
@@ -177,7 +187,7 @@ async def _is_password(services: BrokerServices, host: str, name: str, password:
     return is_right
 
 
-def _unacceptable(why: str) -> ProtocolError:
+def _credential_error(why: str) -> ProtocolError:
     return ProtocolError(ErrorCode.UNACCEPTABLE_CREDENTIAL, why)
 
 

@@ -20,7 +20,7 @@ from collections.abc import Mapping
 from enum import Enum
 from typing import Final, Protocol
 
-from broker.api.security.sasl.exchange import AuthenticationFailed, Exchange, NewExchange, Proof
+from broker.api.security.sasl.exchange import AuthenticationFailed, Exchange, ExchangeFactory, Proof
 from broker.api.security.sasl.settings import SaslSettings
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
@@ -40,7 +40,7 @@ class SaslListener:
         name: str,
         security_protocol: str,
         settings: SaslSettings,
-        mechanisms: Mapping[str, NewExchange],
+        mechanisms: Mapping[str, ExchangeFactory],
     ) -> None:
         self.name = name
         self.security_protocol = security_protocol
@@ -54,9 +54,9 @@ class SaslListener:
         client did not name one that is offered."""
 
 
-REPEAT_MS_MIN: Final = 1_000
+REAUTH_INTERVAL_MS_MIN: Final = 1_000
 """The shortest time between two authentications of a connection, as in Kafka."""
-_SASL: Final = frozenset({ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE})
+_SASL_APIS: Final = frozenset({ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE})
 
 
 class Identity(Protocol):
@@ -129,7 +129,7 @@ class Authentication:
             if expires_ms is None or now_ms < expires_ms or api_key == ApiKey.SASL_HANDSHAKE:
                 return None
             return "its session has expired, and the client did not authenticate again"
-        if api_key in _SASL or (
+        if api_key in _SASL_APIS or (
             api_key == ApiKey.API_VERSIONS and self.state in (State.NEW, State.CHOSEN)
         ):
             return None  # a SASL request at the wrong time gets a response that says so
@@ -156,7 +156,7 @@ class Authentication:
         """
         if self.state is State.AUTHENTICATED:
             # As in Kafka, a client that has no reason to authenticate again keeps its connection.
-            if self._session.expires_ms is None or now_ms - self._begun_ms < REPEAT_MS_MIN:
+            if self._session.expires_ms is None or now_ms - self._begun_ms < REAUTH_INTERVAL_MS_MIN:
                 return ErrorCode.ILLEGAL_SASL_STATE
             state = State.CHOSEN_AGAIN
         elif self.state is State.NEW:

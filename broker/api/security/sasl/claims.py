@@ -16,25 +16,25 @@ from broker.api.security.sasl.settings import SCOPE_CLAIM, OAuthSettings
 
 GROUPS_MAX: Final = 1_000
 """The most groups in one claim. Entra ID sends at most 200, and Okta 100."""
-_TIME_MAX: Final = 253_402_300_799
+_TIMESTAMP_SECONDS_MAX: Final = 253_402_300_799
 """The end of the year 9999, so that the lifetime of a session fits into its field."""
-_REFUSED: Final = "Authentication failed: the token is not valid for this broker"
+_REFUSAL_MESSAGE: Final = "Authentication failed: the token is not valid for this broker"
 _EMAIL_FLAGS: Final = ("email_verified", "xms_edov")
 """The claims that report a verified email address. The first is from OpenID Connect Core, 5.1.
 Entra ID sends only the second.
 """
 _GOOGLE_ISSUERS: Final = ("https://accounts.google.com", "accounts.google.com")
-_GOOGLE_ENDINGS: Final = ("@gmail.com", "@googlemail.com", ".gserviceaccount.com")
+_GOOGLE_SUFFIXES: Final = ("@gmail.com", "@googlemail.com", ".gserviceaccount.com")
 
 
-def refused(cause: str) -> AuthenticationFailed:
+def token_error(cause: str) -> AuthenticationFailed:
     """Return the error for a refused token. Clients do not learn the cause, because it could help
     to forge a token.
     """
-    return AuthenticationFailed(_REFUSED, cause)
+    return AuthenticationFailed(_REFUSAL_MESSAGE, cause)
 
 
-def shown(value: object) -> str:
+def loggable(value: object) -> str:
     """Return a value of a token for a line of the log: short, and without control characters."""
     short = reprlib.Repr()
     short.maxstring, short.maxlevel = 200, 1
@@ -48,9 +48,11 @@ def proof_of(claims: Mapping[str, Any], settings: OAuthSettings) -> Proof:
     """
     name = _claim(claims, settings.name_claim)
     if name is not None and not isinstance(name, str):
-        raise refused(f"the claim {settings.name_claim} is {shown(name)}, which is not a string")
+        raise token_error(
+            f"the claim {settings.name_claim} is {loggable(name)}, which is not a string"
+        )
     if not _is_text(name) or not name:
-        raise refused(f"the token has no claim {settings.name_claim}, which names the user")
+        raise token_error(f"the token has no claim {settings.name_claim}, which names the user")
     _check_verified(claims, name, settings)
     prefix = settings.prefix_of_groups
     groups = frozenset(
@@ -59,12 +61,12 @@ def proof_of(claims: Mapping[str, Any], settings: OAuthSettings) -> Proof:
         for group in _groups(claims, path, settings.groups_delimiter)
         if group
     )
-    expires_s = min(int(claims["exp"]), _TIME_MAX) + settings.clock_skew_seconds
+    expires_s = min(int(claims["exp"]), _TIMESTAMP_SECONDS_MAX) + settings.clock_skew_seconds
     return Proof(
         f"User:{settings.name_prefix}{name}",
         expires_timestamp_ms=expires_s * 1000,
         groups=groups,
-        issued_timestamp_ms=min(int(claims.get("iat", 0)), _TIME_MAX) * 1000,
+        issued_timestamp_ms=min(int(claims.get("iat", 0)), _TIMESTAMP_SECONDS_MAX) * 1000,
     )
 
 
@@ -73,7 +75,9 @@ def lacks_verification(claims: Mapping[str, Any], name_claim: str) -> bool:
     report on it.
     """
     is_verifiable = _is_email_claim(name_claim) or name_claim == "phone_number"
-    return (is_verifiable or _is_own_email(claims, name_claim)) and not _flags(claims, name_claim)
+    return (is_verifiable or _name_equals_email(claims, name_claim)) and not _verification_flags(
+        claims, name_claim
+    )
 
 
 def with_user_info(
@@ -95,30 +99,32 @@ def with_user_info(
 
 
 def _check_verified(claims: Mapping[str, Any], name: str, settings: OAuthSettings) -> None:
-    flags = _flags(claims, settings.name_claim)
+    flags = _verification_flags(claims, settings.name_claim)
     for flag, value in flags.items():
         if not _is_true(value):
-            raise refused(f"the provider has not verified {shown(name)}: {flag} is false")
+            raise token_error(f"the provider has not verified {loggable(name)}: {flag} is false")
     if not (settings.requires_verified_email and _is_email_claim(settings.name_claim)):
         return
     if not flags:
-        raise refused(
-            f"the provider does not confirm {shown(name)}, and ottla.verified.email.required is "
+        raise token_error(
+            f"the provider does not confirm {loggable(name)}, and ottla.verified.email.required is "
             "set; let it send email_verified (Entra ID: xms_edov), or name users by sub"
         )
     # Google verifies a foreign address only once, so a former employee can keep such an account.
-    is_hosted = claims.get("hd") or name.lower().endswith(_GOOGLE_ENDINGS)
+    is_hosted = claims.get("hd") or name.lower().endswith(_GOOGLE_SUFFIXES)
     if claims.get("iss") in _GOOGLE_ISSUERS and not is_hosted:
-        raise refused(
-            f"Google does not manage {shown(name)} (the claim hd is missing), and "
+        raise token_error(
+            f"Google does not manage {loggable(name)} (the claim hd is missing), and "
             "ottla.verified.email.required is set; use an account of Google Workspace"
         )
 
 
-def _flags(claims: Mapping[str, Any], name_claim: str) -> dict[str, Any]:
+def _verification_flags(claims: Mapping[str, Any], name_claim: str) -> dict[str, Any]:
     """Return the claims that report whether the user's name is verified."""
     paths = [f"{name_claim}_verified"]
-    if _is_own_email(claims, name_claim) or (_is_email_claim(name_claim) and "email" not in claims):
+    if _name_equals_email(claims, name_claim) or (
+        _is_email_claim(name_claim) and "email" not in claims
+    ):
         paths += _EMAIL_FLAGS
     return {path: value for path in paths if (value := _claim(claims, path)) is not None}
 
@@ -130,7 +136,7 @@ def _is_email_claim(name_claim: str) -> bool:
     return re.split("[./:]", name_claim)[-1] == "email"
 
 
-def _is_own_email(claims: Mapping[str, Any], name_claim: str) -> bool:
+def _name_equals_email(claims: Mapping[str, Any], name_claim: str) -> bool:
     """Return whether the user's name equals the claim email.
 
     This never applies to sub, which the provider itself assigns.
@@ -157,7 +163,7 @@ def check_scopes(claims: Mapping[str, Any], settings: OAuthSettings) -> None:
     scopes = found.split(" ") if isinstance(found, str) else found
     for scope in settings.required_scopes:
         if not isinstance(scopes, list) or scope not in scopes:
-            raise refused(f"the token lacks the scope {scope}")
+            raise token_error(f"the token lacks the scope {scope}")
 
 
 def _claim(claims: Mapping[str, Any], path: str) -> Any:
@@ -180,7 +186,7 @@ def _claim(claims: Mapping[str, Any], path: str) -> Any:
 def _groups(claims: Mapping[str, Any], path: str, delimiter: str | None) -> Iterator[str]:
     found = _claim(claims, path)
     if _is_incomplete(claims, path):
-        raise refused(
+        raise token_error(
             f"the identity provider left the claim {path} out of the token, as Entra ID does for a "
             "user with many groups; let it send only the groups of this application, or use roles"
         )
@@ -189,11 +195,11 @@ def _groups(claims: Mapping[str, Any], path: str, delimiter: str | None) -> Iter
     if isinstance(found, str):  # some providers send a single group without a list
         found = [group.strip() for group in found.split(delimiter)] if delimiter else [found]
     if isinstance(found, list) and len(found) > GROUPS_MAX:
-        raise refused(f"the claim {path} has more than {GROUPS_MAX} groups")
+        raise token_error(f"the claim {path} has more than {GROUPS_MAX} groups")
     if not isinstance(found, list) or not all(
         _is_text(group) or type(group) is int for group in found
     ):
-        raise refused(f"the claim {path} is neither a group nor a list of groups")
+        raise token_error(f"the claim {path} is neither a group nor a list of groups")
     yield from map(str, found)
 
 

@@ -11,15 +11,18 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final, Protocol
 
-from broker.api.security.sasl.exchange import CannotCheck
+from broker.api.security.sasl.exchange import AuthenticationUnavailable
 from broker.control.metadata_cache import MetadataCache
-from broker.ports.fair_share import Budget
+from broker.ports.fair_share import FairShareBudget
 from ottla.core.security.scram import ScramCredential, ScramMechanism, salted_password
 
-MODELS_MAX: Final = 16
+DECOY_MODELS_MAX: Final = 16
 """The number of the oldest credentials that serve as models for decoy credentials."""
 _DIGITS: Final = b"0123456789abcdefghijklmnopqrstuvwxyz"
-_NO_USER: Final = (ScramMechanism.SCRAM_SHA_512, ScramCredential(bytes(16), b"", b"", 4096))
+_DEFAULT_DECOY_MODEL: Final = (
+    ScramMechanism.SCRAM_SHA_512,
+    ScramCredential(bytes(16), b"", b"", 4096),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,42 +66,44 @@ class Credentials:
         """Whether this node has received the cluster's metadata."""
         return self._cache.offset > 0
 
-    def of_user(self, user: str, mechanism: ScramMechanism) -> ScramCredential | None:
+    def user_credential(self, user: str, mechanism: ScramMechanism) -> ScramCredential | None:
         return self._cache.state.scram_credentials.get((user, mechanism))
 
-    async def of_token(self, token_id: str, mechanism: ScramMechanism) -> TokenCredential | None:
+    async def token_credential(
+        self, token_id: str, mechanism: ScramMechanism
+    ) -> TokenCredential | None:
         return None if self._tokens is None else await self._tokens.find(token_id, mechanism)
 
-    def for_password(self, user: str) -> tuple[ScramMechanism, ScramCredential | None]:
+    def strongest_credential(self, user: str) -> tuple[ScramMechanism, ScramCredential | None]:
         """Return the user's strongest credential, against which a plain password is checked."""
         for mechanism in sorted(ScramMechanism, reverse=True):
-            credential = self.of_user(user, mechanism)
+            credential = self.user_credential(user, mechanism)
             if credential is not None:
                 return mechanism, credential
-        return self._model(self._seed(user))[0], None
+        return self._decoy_model(self._decoy_seed(user))[0], None
 
     def decoy(self, user: str, mechanism: ScramMechanism) -> ScramCredential:
         """Return a decoy credential for a user who does not exist."""
-        seed = self._seed(user)
-        _, model = self._model(seed)
+        seed = self._decoy_seed(user)
+        _, model = self._decoy_model(seed)
         salt = hashlib.shake_256(seed + bytes([mechanism])).digest(len(model.salt))
         if model.salt.isalnum():  # Kafka's tools write a number to base 36
             salt = bytes(_DIGITS[byte % len(_DIGITS)] for byte in salt)
         key = secrets.token_bytes(mechanism.key_bytes)
         return ScramCredential(salt, key, key, model.iterations)
 
-    def _seed(self, user: str) -> bytes:
+    def _decoy_seed(self, user: str) -> bytes:
         oldest = next(iter(self._cache.state.scram_credentials.values()), None)
         secret = self._secret if oldest is None else oldest.server_key
         return hmac.digest(secret, user.encode(), "sha256")
 
-    def _model(self, seed: bytes) -> tuple[ScramMechanism, ScramCredential]:
+    def _decoy_model(self, seed: bytes) -> tuple[ScramMechanism, ScramCredential]:
         """Return the real credential that a decoy resembles.
 
         A new user changes few or no decoys.
         """
-        found = _NO_USER
-        oldest = islice(self._cache.state.scram_credentials.items(), MODELS_MAX)
+        found = _DEFAULT_DECOY_MODEL
+        oldest = islice(self._cache.state.scram_credentials.items(), DECOY_MODELS_MAX)
         for number, ((_, mechanism), credential) in enumerate(oldest, start=1):
             if seed[number] % number == 0:
                 found = mechanism, credential
@@ -110,7 +115,7 @@ WAITING_MAX: Final = 512
 """The limit on queued passwords. At 16,384 iterations of SHA-512, the last waits about 4 s."""
 
 
-class Derivations:
+class KeyDeriver:
     """Derives keys from passwords without blocking the event loop.
 
     PBKDF2 takes milliseconds by design. Two threads compute it, and release the interpreter's lock.
@@ -121,7 +126,7 @@ class Derivations:
     """
 
     def __init__(self, waiting_max: int = WAITING_MAX) -> None:
-        self._waiting = Budget(waiting_max)
+        self._waiting = FairShareBudget(waiting_max)
         # The executor starts its threads when the first password arrives.
         self._executor = ThreadPoolExecutor(THREADS, thread_name_prefix="passwords")
 
@@ -130,7 +135,7 @@ class Derivations:
     ) -> bytes:
         """Return the salted password (RFC 5802). Raises CannotCheck if the queue is full."""
         if not self._waiting.allows(host):
-            raise CannotCheck(f"{self._waiting.total} passwords wait already")
+            raise AuthenticationUnavailable(f"{self._waiting.total} passwords wait already")
         self._waiting.add(host)
         try:
             return await asyncio.get_running_loop().run_in_executor(

@@ -49,7 +49,7 @@ class AuthenticationFailed(OttlaError):
         self.cause = cause
 
 
-class CannotCheck(OttlaError):
+class AuthenticationUnavailable(OttlaError):
     """This node cannot check credentials at the moment. The client should connect again."""
 
 
@@ -67,4 +67,4 @@ class Exchange(Protocol):
         ...
 
 
-NewExchange: TypeAlias = Callable[[], Exchange]
+ExchangeFactory: TypeAlias = Callable[[], Exchange]

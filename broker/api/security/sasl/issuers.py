@@ -19,12 +19,12 @@ from ottla.client.security import client_context
 from ottla.core.errors import ConfigError
 from ottla.core.text.text_files import read_text_file
 
-_SOURCE: Final = "sasl.oauthbearer.jwks.endpoint.url"
-_ISSUER: Final = "sasl.oauthbearer.expected.issuer"
-_FILES: Final = "ottla.oauthbearer.issuer.files"
-_NAME_PREFIX: Final = "ottla.oauthbearer.name.prefix"
-_GROUPS_PREFIX: Final = "ottla.oauthbearer.groups.prefix"
-_UNSECURED: Final = "sasl.oauthbearer.allow.unsecured.tokens"
+_JWKS_URL_SETTING: Final = "sasl.oauthbearer.jwks.endpoint.url"
+_ISSUER_SETTING: Final = "sasl.oauthbearer.expected.issuer"
+_ISSUER_FILES_SETTING: Final = "ottla.oauthbearer.issuer.files"
+_NAME_PREFIX_SETTING: Final = "ottla.oauthbearer.name.prefix"
+_GROUPS_PREFIX_SETTING: Final = "ottla.oauthbearer.groups.prefix"
+_UNSECURED_SETTING: Final = "sasl.oauthbearer.allow.unsecured.tokens"
 
 
 def issuers_of(settings: OAuthSettings) -> list[OAuthSettings]:
@@ -32,14 +32,16 @@ def issuers_of(settings: OAuthSettings) -> list[OAuthSettings]:
 
     Reads the issuers' files, and raises ConfigError if they are invalid.
     """
-    found = [settings, *(_read(path, settings) for path in settings.issuer_files)]
+    found = [settings, *(_read_issuer_file(path, settings) for path in settings.issuer_files)]
     for issuer, other in combinations(found, 2):
         if issuer.issuer == other.issuer:
-            raise ConfigError(f"{_FILES}: the issuer {issuer.issuer} is named twice; remove one")
+            raise ConfigError(
+                f"{_ISSUER_FILES_SETTING}: the issuer {issuer.issuer} is named twice; remove one"
+            )
     return found
 
 
-def _read(path: str, first: OAuthSettings) -> OAuthSettings:
+def _read_issuer_file(path: str, first: OAuthSettings) -> OAuthSettings:
     """Read the settings of an additional issuer from its file.
 
     A setting that the file lacks has the value of the first issuer, with two exceptions. The
@@ -49,23 +51,25 @@ def _read(path: str, first: OAuthSettings) -> OAuthSettings:
     try:
         loaded = load(OAuthSettings, text=read_text_file(path), file_name=path)
     except ConfigError as error:
-        raise ConfigError(f"{_FILES}: {error}") from None
+        raise ConfigError(f"{_ISSUER_FILES_SETTING}: {error}") from None
     overrides = {
         name: value for name, value in values(loaded.settings).items() if name in loaded.sources
     }
     for name, where in loaded.sources.items():
-        if name in (_FILES, _UNSECURED) or name not in overrides:
+        if name in (_ISSUER_FILES_SETTING, _UNSECURED_SETTING) or name not in overrides:
             raise ConfigError(f"{where}: {name} belongs in the settings of the node")
-    for name in (_ISSUER, _SOURCE):
+    for name in (_ISSUER_SETTING, _JWKS_URL_SETTING):
         if not overrides.get(name):
-            raise ConfigError(f"{_FILES}: {path} lacks {name}; each issuer needs its own")
+            raise ConfigError(
+                f"{_ISSUER_FILES_SETTING}: {path} lacks {name}; each issuer needs its own"
+            )
     shared = replace(first, keys_authority=None, issuer_files=(), allow_unsecured=False)
-    if _NAME_PREFIX in overrides:
+    if _NAME_PREFIX_SETTING in overrides:
         shared = replace(shared, groups_prefix=None)
     return with_values(shared, overrides)
 
 
-def check_tokens(
+def check_oauth_settings(
     settings: OAuthSettings, listener: str, *, is_open: bool, reads_files: bool = True
 ) -> list[str]:
     """Raise ConfigError for settings that cannot work, and return warnings for dangerous ones.
@@ -77,7 +81,7 @@ def check_tokens(
     if settings.allow_unsecured:
         if is_open:
             raise ConfigError(
-                f"{_UNSECURED}: other machines can reach listener {listener}, and each of them "
+                f"{_UNSECURED_SETTING}: other machines can reach listener {listener}, and each of them "
                 "could be any user; remove this setting"
             )
         warnings.append(
@@ -85,14 +89,14 @@ def check_tokens(
         )
     elif not settings.keys_source:
         raise ConfigError(
-            f"listener {listener} offers OAUTHBEARER: set {_SOURCE} to the address of the public "
+            f"listener {listener} offers OAUTHBEARER: set {_JWKS_URL_SETTING} to the address of the public "
             "keys of your identity provider"
         )
     issuers = issuers_of(settings) if reads_files else [settings]
     for issuer in issuers:
         _check_claims(issuer)
         if issuer.keys_source:
-            _check_expected(issuer, listener)
+            _check_issuer_and_audience(issuer, listener)
         if issuer.keys_source and reads_files:
             warnings += _check_keys(issuer.keys_source, issuer.keys_authority)
     for issuer, other in combinations(issuers, 2):
@@ -111,10 +115,10 @@ def _shared_prefixes(issuer: OAuthSettings, other: OAuthSettings) -> list[str]:
     An issuer without a prefix can name every user. That is intended if only one issuer has no
     prefix.
     """
-    pairs = {_NAME_PREFIX: sorted((issuer.name_prefix, other.name_prefix))}
+    pairs = {_NAME_PREFIX_SETTING: sorted((issuer.name_prefix, other.name_prefix))}
     is_set = issuer.groups_prefix is not None or other.groups_prefix is not None
     if is_set and issuer.groups_claims and other.groups_claims:
-        pairs[_GROUPS_PREFIX] = sorted((issuer.prefix_of_groups, other.prefix_of_groups))
+        pairs[_GROUPS_PREFIX_SETTING] = sorted((issuer.prefix_of_groups, other.prefix_of_groups))
     return [name for name, (a, b) in pairs.items() if a == b or (a and b.startswith(a))]
 
 
@@ -133,7 +137,7 @@ def _check_claims(settings: OAuthSettings) -> None:
             )
 
 
-def _check_expected(settings: OAuthSettings, listener: str) -> None:
+def _check_issuer_and_audience(settings: OAuthSettings, listener: str) -> None:
     for name, value in (("issuer", settings.issuer), ("audience", settings.audience)):
         if not value:
             raise ConfigError(
@@ -141,7 +145,9 @@ def _check_expected(settings: OAuthSettings, listener: str) -> None:
                 "tokens for other services would be valid here"
             )
     if ",https://" in (settings.issuer or "").replace(" ", ""):
-        raise ConfigError(f"{_ISSUER} names one issuer; add the others with {_FILES}")
+        raise ConfigError(
+            f"{_ISSUER_SETTING} names one issuer; add the others with {_ISSUER_FILES_SETTING}"
+        )
 
 
 def _check_keys(source: str, authority: str | None) -> list[str]:
@@ -159,15 +165,17 @@ def _check_keys(source: str, authority: str | None) -> list[str]:
         try:
             read_keys(source)
         except (OSError, ValueError) as error:
-            raise ConfigError(f"{_SOURCE}: cannot use {source}: {error}") from None
+            raise ConfigError(f"{_JWKS_URL_SETTING}: cannot use {source}: {error}") from None
         return []
     url = urlsplit(source)
     if url.username is not None or not url.hostname:
         # The value is not repeated here, since it may contain a password.
-        raise ConfigError(f"{_SOURCE}: expected https://host/path, without a user or a password")
+        raise ConfigError(
+            f"{_JWKS_URL_SETTING}: expected https://host/path, without a user or a password"
+        )
     if url.scheme == "http" and not is_loopback(url.hostname):
         return [
-            f"{_SOURCE}: {source} is not encrypted: whoever can change the keys on the way can be "
+            f"{_JWKS_URL_SETTING}: {source} is not encrypted: whoever can change the keys on the way can be "
             "any user; use https"
         ]
     return []

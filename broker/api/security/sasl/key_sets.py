@@ -96,7 +96,9 @@ def _fetch(source: str, authority: str | None) -> bytes:
     deadline_s = time.monotonic() + SECONDS_MAX
     context = client_context(authority or None)
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the authority may be an intermediate
-    opener = urllib.request.build_opener(_SameScheme, urllib.request.HTTPSHandler(context=context))
+    opener = urllib.request.build_opener(
+        _SameSchemeRedirects, urllib.request.HTTPSHandler(context=context)
+    )
     opener.addheaders = list(_HEADERS.items())
     body = bytearray()
     with opener.open(source, timeout=SECONDS_MAX) as response:
@@ -160,7 +162,7 @@ def _public_key(entry: Mapping[str, Any]) -> jwk.Key:
     return jwk.import_key(public)
 
 
-class _SameScheme(urllib.request.HTTPRedirectHandler):
+class _SameSchemeRedirects(urllib.request.HTTPRedirectHandler):
     """Refuses redirects to another scheme, since leaving HTTPS would let others replace
     the keys.
     """

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from functools import partial
 
-from broker.api.security.sasl.credentials import Credentials, Derivations
-from broker.api.security.sasl.exchange import NewExchange
+from broker.api.security.sasl.credentials import Credentials, KeyDeriver
+from broker.api.security.sasl.exchange import ExchangeFactory
 from broker.api.security.sasl.issuers import issuers_of
 from broker.api.security.sasl.settings import OAuthSettings, SaslSettings
 from broker.api.security.sasl.token_keys import TokenKeys
@@ -23,7 +23,7 @@ class Mechanisms:
 
     def __init__(self, credentials: Credentials) -> None:
         self._credentials = credentials
-        self._derivations = Derivations()
+        self._derivations = KeyDeriver()
         self._keys: dict[OAuthSettings, TokenKeys] = {}
 
     @property
@@ -31,21 +31,25 @@ class Mechanisms:
         """The keys of OAuth tokens, which have to be refreshed."""
         return list(self._keys.values())
 
-    def offered(self, settings: SaslSettings) -> dict[str, NewExchange]:
+    def offered(self, settings: SaslSettings) -> dict[str, ExchangeFactory]:
         """Return the mechanisms of a listener with these settings, by name, in their order."""
         return {name: self._mechanism(name, settings.oauth) for name in settings.mechanisms}
 
-    def _mechanism(self, name: str, oauth: OAuthSettings) -> NewExchange:
+    def _mechanism(self, name: str, oauth: OAuthSettings) -> ExchangeFactory:
         match name:
             case "PLAIN":
                 from broker.api.security.sasl.plain import PlainExchange
 
                 return partial(PlainExchange, self._credentials, self._derivations)
             case "OAUTHBEARER":
-                from broker.api.security.sasl.oauthbearer import BearerTokens, OAuthBearerExchange
+                from broker.api.security.sasl.oauthbearer import (
+                    BearerTokenValidator,
+                    OAuthBearerExchange,
+                )
 
                 issuers = [
-                    BearerTokens(issuer, self._keys_for(issuer)) for issuer in issuers_of(oauth)
+                    BearerTokenValidator(issuer, self._keys_for(issuer))
+                    for issuer in issuers_of(oauth)
                 ]
                 return partial(OAuthBearerExchange, *issuers)
         from broker.api.security.sasl.scram import ScramExchange

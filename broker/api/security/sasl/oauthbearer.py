@@ -12,17 +12,17 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
-from broker.api.security.sasl.claims import check_scopes, proof_of, refused, shown
+from broker.api.security.sasl.claims import check_scopes, loggable, proof_of, token_error
 from broker.api.security.sasl.exchange import AuthenticationFailed, Proof
 from broker.api.security.sasl.key_sets import TokenKey
 from broker.api.security.sasl.settings import OAuthSettings
 from broker.api.security.sasl.token_keys import TokenKeys
 from broker.api.security.sasl.web_tokens import (
     WebToken,
-    another_issuer,
     check_signed,
     check_unsecured,
     parse_token,
+    wrong_issuer_error,
 )
 
 TOKEN_CHARACTERS_MAX: Final = 64 * 1024
@@ -32,7 +32,7 @@ _SEPARATOR: Final = "\x01"
 _SCHEME: Final = "bearer "
 
 
-class BearerTokens:
+class BearerTokenValidator:
     """Validates the tokens of one issuer on one listener.
 
     A token must have a signature of a known key, the expected issuer and audience, the required
@@ -62,11 +62,11 @@ class BearerTokens:
 
     async def _check_signature(self, token: WebToken) -> None:
         if self._keys is None:
-            raise refused("this listener accepts only tokens without a signature")
+            raise token_error("this listener accepts only tokens without a signature")
         keys = await self._keys.find(token.key_id)
         if not keys:
-            raise refused(
-                f"no known key has signed the token, whose key id is {shown(token.key_id)}"
+            raise token_error(
+                f"no known key has signed the token, whose key id is {loggable(token.key_id)}"
             )
         try:
             _verify(token, keys)
@@ -81,30 +81,30 @@ def _verify(token: WebToken, keys: Sequence[TokenKey]) -> None:
     """Raises AuthenticationFailed unless one of `keys` has signed the token."""
     fitting = [key for key in keys if token.algorithm in key.algorithms][:KEYS_TRIED_MAX]
     if not fitting:
-        raise refused("the token's algorithm does not fit its key")
+        raise token_error("the token's algorithm does not fit its key")
     if not any(
         key.verifies(str(token.algorithm), token.signed, token.signature) for key in fitting
     ):
-        raise refused("the token's signature is wrong")
+        raise token_error("the token's signature is wrong")
 
 
 class OAuthBearerExchange:
     """One authentication by OAUTHBEARER, with a token of any of the issuers."""
 
-    def __init__(self, first: BearerTokens, *others: BearerTokens) -> None:
+    def __init__(self, first: BearerTokenValidator, *others: BearerTokenValidator) -> None:
         self.user = ""
         self._first = first
         self._others = others
 
     async def step(self, token: bytes) -> Proof:
-        acts_as, bearer = _parsed(token)
+        acts_as, bearer = _parse_message(token)
         if len(bearer) > TOKEN_CHARACTERS_MAX:
-            raise refused("the token is too long")
+            raise token_error("the token is too long")
         issuer = self._issuer_of(bearer)
         try:
             proof = await issuer.check(bearer)
         except (ValueError, TypeError, OverflowError, RecursionError):
-            raise refused("the token is malformed") from None
+            raise token_error("the token is malformed") from None
         # The client need not know the prefix.
         names = (f"User:{acts_as}", f"User:{issuer.settings.name_prefix}{acts_as}")
         if acts_as and proof.principal not in names:
@@ -115,7 +115,7 @@ class OAuthBearerExchange:
             )
         return proof
 
-    def _issuer_of(self, token: str) -> BearerTokens:
+    def _issuer_of(self, token: str) -> BearerTokenValidator:
         """Return the validator for the issuer that the token names.
 
         The claim is not verified yet. It only selects the keys and rules that check the token.
@@ -128,12 +128,12 @@ class OAuthBearerExchange:
                 return validator
         if self._first.settings.allow_unsecured:
             return self._first
-        raise another_issuer(
+        raise wrong_issuer_error(
             named, (validator.settings.issuer for validator in (self._first, *self._others))
         )
 
 
-def _parsed(message: bytes) -> tuple[str, str]:
+def _parse_message(message: bytes) -> tuple[str, str]:
     """Return the identity to act as, which is often empty, and the token."""
     try:
         header, *pairs = message.decode().split(_SEPARATOR)
@@ -148,6 +148,6 @@ def _parsed(message: bytes) -> tuple[str, str]:
         or len(values) != 1
         or not values[0].lower().startswith(_SCHEME)
     ):
-        raise refused("its OAUTHBEARER message is malformed")
+        raise token_error("its OAUTHBEARER message is malformed")
     name = acts_as[:-1].removeprefix("a=").replace("=2C", ",").replace("=3D", "=")
     return name, values[0][len(_SCHEME) :].strip()

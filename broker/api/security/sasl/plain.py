@@ -5,11 +5,11 @@ from __future__ import annotations
 import hmac
 from typing import Final
 
-from broker.api.security.sasl.credentials import Credentials, Derivations
-from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck, Proof
+from broker.api.security.sasl.credentials import Credentials, KeyDeriver
+from broker.api.security.sasl.exchange import AuthenticationFailed, AuthenticationUnavailable, Proof
 from ottla.core.security.scram import ScramCredential
 
-_REFUSED: Final = "Authentication failed: Invalid username or password"
+_REFUSAL_MESSAGE: Final = "Authentication failed: Invalid username or password"
 
 
 class PlainExchange:
@@ -20,7 +20,7 @@ class PlainExchange:
     The password is checked against the user's SCRAM credential. PLAIN needs no storage of its own.
     """
 
-    def __init__(self, credentials: Credentials, derivations: Derivations, host: str = "") -> None:
+    def __init__(self, credentials: Credentials, derivations: KeyDeriver, host: str = "") -> None:
         self.host = host
         """The client's address. The check counts against that address's share of the queue."""
         self._credentials = credentials
@@ -28,7 +28,7 @@ class PlainExchange:
         self.user = ""
 
     async def step(self, token: bytes) -> Proof:
-        acts_as, user, password = _parsed(token)
+        acts_as, user, password = _parse_message(token)
         self.user = user
         if acts_as not in ("", user):
             raise AuthenticationFailed(
@@ -37,8 +37,8 @@ class PlainExchange:
                 "it asked to act as another user",
             )
         if not self._credentials.are_known:
-            raise CannotCheck("this node has not received the cluster's metadata")
-        mechanism, credential = self._credentials.for_password(user)
+            raise AuthenticationUnavailable("this node has not received the cluster's metadata")
+        mechanism, credential = self._credentials.strongest_credential(user)
         # The decoy is made for known users too, so that the response takes the same time.
         decoy = self._credentials.decoy(user, mechanism)
         expected = credential or decoy
@@ -52,11 +52,11 @@ class PlainExchange:
             cause = (
                 "the user does not exist" if credential is None else f"wrong password of {user!r}"
             )
-            raise AuthenticationFailed(_REFUSED, cause)
+            raise AuthenticationFailed(_REFUSAL_MESSAGE, cause)
         return Proof(f"User:{user}")
 
 
-def _parsed(token: bytes) -> tuple[str, str, str]:
+def _parse_message(token: bytes) -> tuple[str, str, str]:
     try:
         authorization_id, username, password = token.decode().split("\0")
     except ValueError:  # not UTF-8, or not three parts

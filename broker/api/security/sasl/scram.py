@@ -9,7 +9,12 @@ from dataclasses import dataclass
 from typing import Final
 
 from broker.api.security.sasl.credentials import Credentials, TokenCredential
-from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck, Challenge, Proof
+from broker.api.security.sasl.exchange import (
+    AuthenticationFailed,
+    AuthenticationUnavailable,
+    Challenge,
+    Proof,
+)
 from ottla.core.security.scram import (
     BASE64_PATTERN,
     EXTENSIONS_PATTERN,
@@ -18,22 +23,22 @@ from ottla.core.security.scram import (
     ScramMechanism,
 )
 
-_FIRST: Final = re.compile(
+_CLIENT_FIRST_MESSAGE: Final = re.compile(
     r"(?P<header>[ny],(?:a=(?P<acts_as>[^,]+))?,)"
     rf"(?P<bare>n=(?P<name>(?:[^=,\0]|=2C|=3D)+),r=(?P<nonce>{NONCE_PATTERN})"
     r"(?P<extensions>(?:,[A-Za-z]+=[^,]+)*))"
 )
-_FINAL: Final = re.compile(
+_CLIENT_FINAL_MESSAGE: Final = re.compile(
     rf"(?P<signed>c=(?P<header>{BASE64_PATTERN}),r=(?P<nonce>[^,]+){EXTENSIONS_PATTERN})"
     rf",p=(?P<proof>{BASE64_PATTERN})"
 )
 MESSAGE_BYTES_MAX: Final = 8_192
 """The size limit of a message, which is parsed in one step. Real ones have a few hundred bytes."""
-_TOKEN: Final = "tokenauth=true"
+_TOKEN_EXTENSION: Final = "tokenauth=true"
 
 
 @dataclass(frozen=True, slots=True)
-class _Challenged:
+class _PendingChallenge:
     """The values of a challenge, against which the client's final message is checked."""
 
     header: bytes
@@ -57,7 +62,7 @@ class ScramExchange:
     def __init__(self, mechanism: ScramMechanism, credentials: Credentials) -> None:
         self._mechanism = mechanism
         self._credentials = credentials
-        self._challenged: _Challenged | None = None
+        self._pending_challenge: _PendingChallenge | None = None
         self.user = ""
         self._token: TokenCredential | None = None
         self._cause = ""
@@ -69,12 +74,15 @@ class ScramExchange:
             text = token.decode()
         except UnicodeDecodeError:
             raise self._refusal() from None
-        challenged, self._challenged = self._challenged, None  # a challenge allows one attempt
+        challenged, self._pending_challenge = (
+            self._pending_challenge,
+            None,
+        )  # a challenge allows one attempt
         if challenged is not None:
-            return self._proof(challenged, text)
+            return self._verify_proof(challenged, text)
         if self.user:  # the exchange has ended
             raise self._refusal()
-        return await self._challenge(text)
+        return await self._create_challenge(text)
 
     def _refusal(self) -> AuthenticationFailed:
         return AuthenticationFailed(
@@ -83,10 +91,10 @@ class ScramExchange:
             self._cause or "its SCRAM message is malformed",
         )
 
-    async def _challenge(self, text: str) -> Challenge:
+    async def _create_challenge(self, text: str) -> Challenge:
         if not self._credentials.are_known:
-            raise CannotCheck("this node has not received the cluster's metadata")
-        first = _FIRST.fullmatch(text)
+            raise AuthenticationUnavailable("this node has not received the cluster's metadata")
+        first = _CLIENT_FIRST_MESSAGE.fullmatch(text)
         if first is None:
             raise self._refusal()
         if first["acts_as"] not in (None, first["name"]):
@@ -96,24 +104,28 @@ class ScramExchange:
                 "it asked to act as another user",
             )
         self.user = name = first["name"].replace("=2C", ",").replace("=3D", "=")
-        expected = await self._expected(name, _TOKEN in first["extensions"].split(","))
+        expected = await self._expected_credential(
+            name, _TOKEN_EXTENSION in first["extensions"].split(",")
+        )
         nonce = first["nonce"] + secrets.token_hex(32)
         challenge = f"r={nonce},s={b64encode(expected.salt).decode()},i={expected.iterations}"
         messages = f"{first['bare']},{challenge}"
-        self._challenged = _Challenged(first["header"].encode(), nonce, messages, expected)
+        self._pending_challenge = _PendingChallenge(
+            first["header"].encode(), nonce, messages, expected
+        )
         return Challenge(challenge.encode())
 
-    async def _expected(self, name: str, is_token: bool) -> ScramCredential:
+    async def _expected_credential(self, name: str, is_token: bool) -> ScramCredential:
         """Return the credential that the proof must match, and note the delegation token,
         if any.
         """
         # The decoy is made for known users too, so that the response takes the same time.
         decoy = self._credentials.decoy(name, self._mechanism)
         if is_token:
-            self._token = await self._credentials.of_token(name, self._mechanism)
+            self._token = await self._credentials.token_credential(name, self._mechanism)
             credential = None if self._token is None else self._token.credential
         else:
-            credential = self._credentials.of_user(name, self._mechanism)
+            credential = self._credentials.user_credential(name, self._mechanism)
         if credential is not None:
             what = "secret of a delegation token" if is_token else f"password of {name!r}"
             self._cause = f"wrong {what}"
@@ -125,8 +137,8 @@ class ScramExchange:
         )
         return decoy
 
-    def _proof(self, challenged: _Challenged, text: str) -> Proof:
-        final = _FINAL.fullmatch(text)
+    def _verify_proof(self, challenged: _PendingChallenge, text: str) -> Proof:
+        final = _CLIENT_FINAL_MESSAGE.fullmatch(text)
         if final is None or b64decode(final["header"]) != challenged.header:
             raise self._refusal()
         if final["nonce"] != challenged.nonce:

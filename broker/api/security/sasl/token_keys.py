@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from broker.api.security.sasl.exchange import CannotCheck
+from broker.api.security.sasl.exchange import AuthenticationUnavailable
 from broker.api.security.sasl.settings import OAuthSettings, is_file
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock, SystemClock
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-EARLY_MS_MIN: Final = 10_000
+REFRESH_INTERVAL_MS_MIN: Final = 10_000
 FILE_REFRESH_MS: Final = 10_000
 """How often a key set in a file is read again. Reading a file costs almost nothing."""
 
@@ -27,7 +27,7 @@ class TokenKeys:
     """The current key set of one source.
 
     The set is read at the start, then after `refresh_ms`, and earlier if no known key has signed a
-    token, but not more often than every `EARLY_MS_MIN`. Reading runs on a thread (key_sets.py). If
+    token, but not more often than every `REFRESH_INTERVAL_MS_MIN`. Reading runs on a thread (key_sets.py). If
     it fails, the previous keys stay in use, and the next attempts follow with growing pauses.
 
     `run` has to run for as long as the keys are used.
@@ -62,11 +62,14 @@ class TokenKeys:
             asked_ms = self._clock.now_ms()
             async with self._reading:
                 # A caller that waited for the lock uses the keys that the previous caller read.
-                if self._attempted_ms is None or asked_ms - self._attempted_ms >= EARLY_MS_MIN:
+                if (
+                    self._attempted_ms is None
+                    or asked_ms - self._attempted_ms >= REFRESH_INTERVAL_MS_MIN
+                ):
                     await self._refresh()
             keys = self._keys
         if keys is None:
-            raise CannotCheck("the keys that sign tokens could not be read yet")
+            raise AuthenticationUnavailable("the keys that sign tokens could not be read yet")
         return keys.get(key_id, ())
 
     def reasons(self) -> Iterator[str]:

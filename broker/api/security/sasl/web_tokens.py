@@ -15,7 +15,7 @@ from typing import Any
 
 from joserfc.util import urlsafe_b64decode
 
-from broker.api.security.sasl.claims import refused, shown
+from broker.api.security.sasl.claims import loggable, token_error
 from broker.api.security.sasl.exchange import AuthenticationFailed
 from broker.api.security.sasl.settings import OAuthSettings
 
@@ -34,101 +34,103 @@ class WebToken:
 def parse_token(text: str) -> WebToken:
     parts = text.encode().split(b".")
     if len(parts) != 3:
-        raise _malformed("it does not have three parts")
+        raise _malformed_error("it does not have three parts")
     encoded_header, payload, signature = parts
-    header = _object(encoded_header, "header")
+    header = _decode_json_object(encoded_header, "header")
     if not isinstance(header.get("kid", ""), str):
-        raise _malformed("its key id is not a string")
+        raise _malformed_error("its key id is not a string")
     if header.get("b64") is False:
-        raise _malformed("its payload is not encoded")
+        raise _malformed_error("its payload is not encoded")
     if "crit" in header:
         names = header["crit"]  # b64 (RFC 7797) is the only known extension
         is_known = isinstance(names, list) and names and all(name == "b64" for name in names)
         if not is_known or "b64" not in header:
-            raise _malformed(f"it has the critical extensions {shown(names)}")
+            raise _malformed_error(f"it has the critical extensions {loggable(names)}")
     return WebToken(
         algorithm=header.get("alg"),
         key_id=header.get("kid"),
-        claims=_object(payload, "payload"),
+        claims=_decode_json_object(payload, "payload"),
         signed=encoded_header + b"." + payload,
-        signature=_decoded(signature, "signature"),
+        signature=_decode_base64url(signature, "signature"),
     )
 
 
 def check_unsecured(claims: Mapping[str, Any], settings: OAuthSettings, now_s: float) -> None:
     """Check the claims of a token without a signature."""
-    _require(claims, "exp")
+    _require_claims(claims, "exp")
     _check_times(claims, ("nbf",), now_s, settings.clock_skew_seconds)
 
 
 def check_signed(claims: Mapping[str, Any], settings: OAuthSettings, now_s: float) -> None:
     """Check the claims of a token whose signature is right."""
-    _require(claims, "exp", "iat", "iss", "aud")
+    _require_claims(claims, "exp", "iat", "iss", "aud")
     _check_times(claims, ("iat", "nbf"), now_s, settings.clock_skew_seconds)
     if claims["iss"] != settings.issuer:
-        raise another_issuer(claims["iss"], [settings.issuer])
+        raise wrong_issuer_error(claims["iss"], [settings.issuer])
     _check_audience(claims["aud"], settings.audience)
     for name in ("sub", "jti"):
         if not isinstance(claims.get(name, ""), str):
-            raise refused(f"the claim {name} is {shown(claims[name])}, which is not a string")
+            raise token_error(
+                f"the claim {name} is {loggable(claims[name])}, which is not a string"
+            )
 
 
-def another_issuer(found: object, expected: Iterable[str | None]) -> AuthenticationFailed:
+def wrong_issuer_error(found: object, expected: Iterable[str | None]) -> AuthenticationFailed:
     known = " or ".join(map(repr, expected))
-    return refused(f"the token has another issuer: {shown(found)}, expected {known}")
+    return token_error(f"the token has another issuer: {loggable(found)}, expected {known}")
 
 
-def _require(claims: Mapping[str, Any], *names: str) -> None:
+def _require_claims(claims: Mapping[str, Any], *names: str) -> None:
     for name in names:
         if claims.get(name) is None:
-            raise refused(f"the token lacks a claim: {name}")
+            raise token_error(f"the token lacks a claim: {name}")
 
 
 def _check_times(
     claims: Mapping[str, Any], starts: Iterable[str], now_s: float, skew_s: float
 ) -> None:
-    if any(name in claims and _seconds(claims, name) > now_s + skew_s for name in starts):
-        raise refused("the token is not valid yet; compare the clocks")
-    if _seconds(claims, "exp") <= now_s - skew_s:
-        raise refused("the token has expired")
+    if any(name in claims and _time_claim(claims, name) > now_s + skew_s for name in starts):
+        raise token_error("the token is not valid yet; compare the clocks")
+    if _time_claim(claims, "exp") <= now_s - skew_s:
+        raise token_error("the token has expired")
 
 
-def _seconds(claims: Mapping[str, Any], name: str) -> int:
+def _time_claim(claims: Mapping[str, Any], name: str) -> int:
     try:
         return int(claims[name])
     except (ValueError, TypeError, OverflowError):
-        raise _malformed(f"the claim {name} is not a number") from None
+        raise _malformed_error(f"the claim {name} is not a number") from None
 
 
 def _check_audience(found: object, expected: tuple[str, ...]) -> None:
     if not found:
-        raise refused("the token lacks a claim: aud")
+        raise token_error("the token lacks a claim: aud")
     names = found if isinstance(found, list) else [found]
     if not all(isinstance(name, str) for name in names) or set(names).isdisjoint(expected):
         known = " or ".join(map(repr, expected))
-        raise refused(f"the token is for another audience: {shown(found)}, expected {known}")
+        raise token_error(f"the token is for another audience: {loggable(found)}, expected {known}")
 
 
-def _object(part: bytes, name: str) -> dict[str, Any]:
-    data = _decoded(part, name)
+def _decode_json_object(part: bytes, name: str) -> dict[str, Any]:
+    data = _decode_base64url(part, name)
     try:
         found = json.loads(data)
     except (ValueError, RecursionError):
         found = None
     if not isinstance(found, dict):
-        raise _malformed(f"its {name} is not a JSON object")
+        raise _malformed_error(f"its {name} is not a JSON object")
     return found
 
 
-def _decoded(part: bytes, name: str) -> bytes:
+def _decode_base64url(part: bytes, name: str) -> bytes:
     bare = part.rstrip(b"=")
     if len(part) - len(bare) not in (0, -len(bare) % 4):
-        raise _malformed(f"its {name} has wrong padding")
+        raise _malformed_error(f"its {name} has wrong padding")
     try:
         return urlsafe_b64decode(bare)
     except ValueError:
-        raise _malformed(f"its {name} is not in base64url") from None
+        raise _malformed_error(f"its {name} is not in base64url") from None
 
 
-def _malformed(detail: str) -> AuthenticationFailed:
-    return refused(f"the token is malformed: {detail}")
+def _malformed_error(detail: str) -> AuthenticationFailed:
+    return token_error(f"the token is malformed: {detail}")

@@ -22,7 +22,7 @@ from broker.coordinators.groups.classic.records import (
     GroupRecord,
     StoredGroup,
 )
-from broker.coordinators.groups.classic.states import VALID_PREVIOUS, GroupState
+from broker.coordinators.groups.classic.states import VALID_PREVIOUS_STATES, GroupState
 from broker.coordinators.groups.classic.subscriptions import (
     CONSUMER_PROTOCOL,
     read_assignment,
@@ -46,7 +46,7 @@ class JoinRound:
     delay_ms: int | None = None
     """How long a new member postpones the deadline of a first round. None for later rounds, which
     end as soon as all members have joined."""
-    has_newcomer: bool = False
+    has_new_member: bool = False
     """Whether a member has joined since the deadline was last set."""
 
 
@@ -145,16 +145,16 @@ class ClassicGroup(Group):
         if self.stored is None:
             return
         for stored in self.stored.members:
-            member = Member.of_stored(stored, self.stored.protocol)
+            member = Member.from_stored(stored, self.stored.protocol)
             self.add(member)
             member.refresh(now_ms)
         if self.state is GroupState.COMPLETING_REBALANCE:
-            self.expect_syncs(now_ms)
+            self.start_sync_timeout(now_ms)
 
     def move(self, state: GroupState) -> None:
         """Change the state. Raises InvariantError if the transition is invalid."""
         check(
-            self.state in VALID_PREVIOUS[state],
+            self.state in VALID_PREVIOUS_STATES[state],
             "invalid change of a group's state",
             group_id=self.group_id,
             state=self.state,
@@ -293,7 +293,7 @@ class ClassicGroup(Group):
 
     # ---- offsets
 
-    def check_committer(
+    def check_offset_commit(
         self, request: CommitRequest, now_ms: int, *, is_transactional: bool
     ) -> None:
         if request.generation < 0 and self.state is GroupState.EMPTY:
@@ -321,7 +321,7 @@ class ClassicGroup(Group):
             return frozenset()
         if self.state is not GroupState.STABLE or self.protocol_type != CONSUMER_PROTOCOL:
             return None
-        return self._topics_of_generation()
+        return self._generation_topics()
 
     def subscribed_topics(self) -> frozenset[str] | None:
         """Return the subscribed topics.
@@ -333,9 +333,9 @@ class ClassicGroup(Group):
             return in_use
         if self.protocol_type != CONSUMER_PROTOCOL:
             raise ProtocolError(ErrorCode.NON_EMPTY_GROUP, "its members are not consumers")
-        return self._topics_of_generation()
+        return self._generation_topics()
 
-    def _topics_of_generation(self) -> frozenset[str] | None:
+    def _generation_topics(self) -> frozenset[str] | None:
         """Return the topics to which the members of the stored generation subscribe.
 
         Returns None if there is no such generation, or if a subscription cannot be read."""
@@ -396,7 +396,7 @@ class ClassicGroup(Group):
 
     # ---- time
 
-    def expect_syncs(self, now_ms: int) -> None:
+    def start_sync_timeout(self, now_ms: int) -> None:
         """Wait for SyncGroup from all members, for at most the rebalance time-out."""
         self.sync_pending = set(self.members)
         self.sync_deadline_ms = now_ms + self.rebalance_timeout_ms

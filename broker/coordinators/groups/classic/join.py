@@ -12,12 +12,12 @@ from dataclasses import replace
 from broker.coordinators.groups.classic.group import ClassicGroup
 from broker.coordinators.groups.classic.member import Member, Protocols
 from broker.coordinators.groups.classic.rebalance import (
-    joined_response,
+    join_result,
     maybe_complete_join,
     prepare_rebalance,
-    rebalancing,
+    rebalance_in_progress_error,
 )
-from broker.coordinators.groups.classic.records import GroupRecord, names_bytes
+from broker.coordinators.groups.classic.records import GroupRecord, member_overhead_bytes
 from broker.coordinators.groups.classic.states import GroupState
 from broker.coordinators.groups.classic.subscriptions import CONSUMER_PROTOCOL, subscribed_topics
 from broker.coordinators.groups.requests import JoinRequest, JoinResult
@@ -26,7 +26,7 @@ from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.machine import Ticket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
 
-PENDING_MAX = 10_000
+PENDING_MEMBERS_MAX = 10_000
 """The most ids of one group that were sent out but have not joined. Further clients are refused."""
 
 
@@ -59,7 +59,7 @@ def decide_join(
     elif request.member_id == "":
         _replace_static(group, known, request, ticket, turn, settings)
     else:
-        _join_again(group, known, request, ticket, turn, settings)
+        _rejoin(group, known, request, ticket, turn, settings)
 
 
 def _known_member(group: ClassicGroup, request: JoinRequest) -> Member | None:
@@ -77,7 +77,7 @@ def _has_capacity(
 ) -> bool:
     """Whether the member fits the group, by group.max.size and by the size of its record."""
     if known is None:
-        if len(group.pending) >= PENDING_MAX and request.member_id == "":
+        if len(group.pending) >= PENDING_MEMBERS_MAX and request.member_id == "":
             return False
         count = len(group.members)
         if group.state is GroupState.PREPARING_REBALANCE and count >= settings.max_size:
@@ -88,7 +88,7 @@ def _has_capacity(
     size = group.members_bytes - (0 if known is None else known.record_bytes)
     size += max((len(metadata) for _, metadata in request.protocols), default=0)
     member_id = request.member_id or request.fresh_member_id
-    size += names_bytes(member_id, request.instance_id, request.client_id)
+    size += member_overhead_bytes(member_id, request.instance_id, request.client_id)
     return size <= settings.record_bytes_max
 
 
@@ -112,12 +112,12 @@ def _join_new(
     group.pending.pop(member_id, None)
     if not group.members:
         group.protocol_type = request.protocol_type
-    member = Member.of_request(member_id, request)
+    member = Member.from_request(member_id, request)
     group.add(member)
     if group.leader_id is None:
         group.leader_id = member_id
-    reason = _reason(request, "joins")
-    _rebalance(group, member, ticket, turn, settings, reason, "member_joined")
+    reason = _rebalance_reason(request, "joins")
+    _add_to_round(group, member, ticket, turn, settings, reason, "member_joined")
 
 
 def _replace_static(
@@ -141,13 +141,13 @@ def _replace_static(
         turn.respond(member.sync_ticket, ProtocolError(ErrorCode.FENCED_INSTANCE_ID))
     member.join_ticket = member.sync_ticket = None
     group.replace_id(member, request.fresh_member_id)
-    _update(group, member, request)
-    reason = _reason(request, f"(instance {request.instance_id}) replaces {former_id}")
+    _update_member(group, member, request)
+    reason = _rebalance_reason(request, f"(instance {request.instance_id}) replaces {former_id}")
     if group.state is not GroupState.STABLE or stored is None:
-        _rebalance(group, member, ticket, turn, settings, reason, "member_replaced")
+        _add_to_round(group, member, ticket, turn, settings, reason, "member_replaced")
         return
     if not is_same_subscription or group.select_protocol() != group.protocol:
-        _rebalance(group, member, ticket, turn, settings, reason, "member_replaced")
+        _add_to_round(group, member, ticket, turn, settings, reason, "member_replaced")
         return
     member.refresh(turn.moment.now_ms)
     replaced = replace(
@@ -165,7 +165,7 @@ def _replace_static(
     turn.append(GroupRecord(group.group_id, replaced))
     is_leader = group.leader_id == member.member_id
     if request.supports_skipping_assignment:
-        response = joined_response(replaced, member.member_id, skip_assignment=is_leader)
+        response = join_result(replaced, member.member_id, skip_assignment=is_leader)
     else:
         # An old client would assign if it learned that it is the leader, so send the former id.
         response = JoinResult(
@@ -192,7 +192,7 @@ def _is_same_subscription(group: ClassicGroup, member: Member, protocols: Protoc
     return before is None or before == after
 
 
-def _join_again(
+def _rejoin(
     group: ClassicGroup,
     member: Member,
     request: JoinRequest,
@@ -213,15 +213,15 @@ def _join_again(
         member.session_timeout_ms = request.session_timeout_ms
         member.rebalance_timeout_ms = request.rebalance_timeout_ms
         member.refresh(turn.moment.now_ms)
-        turn.respond(ticket, joined_response(stored, member.member_id))
+        turn.respond(ticket, join_result(stored, member.member_id))
         return
     what = "changed its metadata" if is_changed else "leads and joins again"
-    _update(group, member, request)
-    reason = _reason(request, what, member.member_id)
-    _rebalance(group, member, ticket, turn, settings, reason, "member_rejoined")
+    _update_member(group, member, request)
+    reason = _rebalance_reason(request, what, member.member_id)
+    _add_to_round(group, member, ticket, turn, settings, reason, "member_rejoined")
 
 
-def _update(group: ClassicGroup, member: Member, request: JoinRequest) -> None:
+def _update_member(group: ClassicGroup, member: Member, request: JoinRequest) -> None:
     group.update(member, request.protocols, request.client_id)
     if len(group.members) == 1:
         group.protocol_type = request.protocol_type
@@ -230,7 +230,7 @@ def _update(group: ClassicGroup, member: Member, request: JoinRequest) -> None:
     member.rebalance_timeout_ms = request.rebalance_timeout_ms
 
 
-def _rebalance(
+def _add_to_round(
     group: ClassicGroup,
     member: Member,
     ticket: Ticket,
@@ -245,12 +245,12 @@ def _rebalance(
     """
     if member.join_ticket is not None:
         # The client has sent a second request, so nobody waits for the response to the first.
-        turn.respond(member.join_ticket, rebalancing())
+        turn.respond(member.join_ticket, rebalance_in_progress_error())
         member.join_ticket = None
     if group.join_round is None:
         prepare_rebalance(group, turn, settings, reason, cause)
     else:
-        group.join_round.has_newcomer = True
+        group.join_round.has_new_member = True
         turn.note(f"group {group.group_id}: in the open round: {reason}")
     member.join_ticket = ticket
     member.has_joined = True
@@ -258,7 +258,7 @@ def _rebalance(
     maybe_complete_join(group, turn)
 
 
-def _reason(request: JoinRequest, what: str, member_id: str = "") -> str:
+def _rebalance_reason(request: JoinRequest, what: str, member_id: str = "") -> str:
     joining_id = member_id or request.member_id or request.fresh_member_id
     client_reason = f" ({request.reason})" if request.reason else ""
     return f"{joining_id} {what}{client_reason}"

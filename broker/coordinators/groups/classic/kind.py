@@ -17,7 +17,7 @@ from broker.coordinators.groups.classic.rebalance import expire
 from broker.coordinators.groups.classic.records import CLASSIC
 from broker.coordinators.groups.classic.states import GroupState
 from broker.coordinators.groups.group import Group
-from broker.coordinators.groups.kind import GroupKind, RecordFormat, Surroundings
+from broker.coordinators.groups.kind import GroupContext, GroupKind, RecordFormat
 from broker.coordinators.groups.requests import (
     HeartbeatRequest,
     JoinRequest,
@@ -49,7 +49,7 @@ class ClassicKind(GroupKind[ClassicGroup]):
         self, group: ClassicGroup, request: JoinRequest, ticket: Ticket, turn: Turn[Record]
     ) -> None:
         decide_join(group, request, ticket, turn, self._settings)
-        self._surroundings.groups[group.group_id] = group  # the group may be new
+        self._context.groups[group.group_id] = group  # the group may be new
 
     def sync(
         self, group: ClassicGroup, request: SyncRequest, ticket: Ticket, turn: Turn[Record]
@@ -75,7 +75,7 @@ def replace_by_classic(
     request: JoinRequest,
     ticket: Ticket,
     turn: Turn[Record],
-    surroundings: Surroundings,
+    surroundings: GroupContext,
 ) -> None:
     """Respond to JoinGroup for an empty group of another kind. The group keeps only its offsets."""
     if request.member_id != "":

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, TypeAlias
 
-from broker.coordinators.groups.classic.records import StoredMember, names_bytes
+from broker.coordinators.groups.classic.records import StoredMember, member_overhead_bytes
 from broker.coordinators.groups.requests import JoinRequest
 from broker.coordinators.runtime.machine import Ticket
 
@@ -66,7 +66,7 @@ class Member:
         """The end of the session in monotonic ms, or None while the member waits for a response."""
 
     @classmethod
-    def of_request(cls, member_id: str, request: JoinRequest) -> Member:
+    def from_request(cls, member_id: str, request: JoinRequest) -> Member:
         return cls(
             member_id,
             request.instance_id,
@@ -78,7 +78,7 @@ class Member:
         )
 
     @classmethod
-    def of_stored(cls, stored: StoredMember, protocol: str | None) -> Member:
+    def from_stored(cls, stored: StoredMember, protocol: str | None) -> Member:
         member = cls(
             stored.member_id,
             stored.instance_id,
@@ -99,7 +99,7 @@ class Member:
     def record_bytes(self) -> int:
         """The most bytes that the member needs in the group's record, without its assignment."""
         size = max((len(metadata) for _, metadata in self.protocols), default=0)
-        return size + names_bytes(self.member_id, self.instance_id, self.client_id)
+        return size + member_overhead_bytes(self.member_id, self.instance_id, self.client_id)
 
     def metadata(self, protocol: str | None) -> bytes:
         """Return the member's metadata for `protocol`, or empty bytes if it has none."""

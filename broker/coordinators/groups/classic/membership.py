@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from broker.coordinators.groups.classic.group import ClassicGroup
 from broker.coordinators.groups.classic.member import Member
-from broker.coordinators.groups.classic.rebalance import rebalancing, remove_members
+from broker.coordinators.groups.classic.rebalance import rebalance_in_progress_error, remove_members
 from broker.coordinators.groups.classic.records import GroupRecord, StoredGroup
 from broker.coordinators.groups.classic.states import GroupState
 from broker.coordinators.groups.requests import (
@@ -44,13 +44,13 @@ def decide_sync(
     _check_protocol(request, stored)
     match group.state:
         case GroupState.PREPARING_REBALANCE:
-            raise rebalancing()
+            raise rebalance_in_progress_error()
         case GroupState.COMPLETING_REBALANCE:
             if member.member_id == stored.leader_id:
-                _assign(group, stored, request, turn, settings)
-            _park(group, member, ticket, turn)
+                _append_assignment(group, stored, request, turn, settings)
+            _defer_sync_response(group, member, ticket, turn)
             if turn.records:
-                _respond_to_all(group, stored, turn)
+                _send_assignments(group, stored, turn)
         case GroupState.STABLE:
             group.sync_pending.discard(member.member_id)
             member.refresh(turn.moment.now_ms)
@@ -70,7 +70,7 @@ def _check_protocol(request: SyncRequest, stored: StoredGroup) -> None:
         raise ProtocolError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
 
 
-def _assign(
+def _append_assignment(
     group: ClassicGroup,
     stored: StoredGroup,
     request: SyncRequest,
@@ -99,9 +99,13 @@ def _assign(
     turn.append(GroupRecord(group.group_id, assigned))
 
 
-def _park(group: ClassicGroup, member: Member, ticket: Ticket, turn: Turn[Record]) -> None:
+def _defer_sync_response(
+    group: ClassicGroup, member: Member, ticket: Ticket, turn: Turn[Record]
+) -> None:
     if member.sync_ticket is not None:
-        turn.respond(member.sync_ticket, rebalancing())  # the client has sent a second request
+        turn.respond(
+            member.sync_ticket, rebalance_in_progress_error()
+        )  # the client has sent a second request
     member.sync_ticket = ticket
     group.sync_pending.discard(member.member_id)
     if not group.sync_pending:
@@ -109,7 +113,7 @@ def _park(group: ClassicGroup, member: Member, ticket: Ticket, turn: Turn[Record
     member.refresh(turn.moment.now_ms)
 
 
-def _respond_to_all(group: ClassicGroup, stored: StoredGroup, turn: Turn[Record]) -> None:
+def _send_assignments(group: ClassicGroup, stored: StoredGroup, turn: Turn[Record]) -> None:
     """Send all waiting members their assignments after the leader has assigned."""
     record = turn.records[-1]
     assigned = record.group if isinstance(record, GroupRecord) else None
@@ -138,7 +142,7 @@ def decide_heartbeat(
     group.check_generation(request.generation)
     member.refresh(turn.moment.now_ms)
     if group.state is GroupState.PREPARING_REBALANCE:
-        turn.respond(ticket, rebalancing())
+        turn.respond(ticket, rebalance_in_progress_error())
     else:
         turn.respond(ticket, None)
 

@@ -26,11 +26,11 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
 
 
-def rebalancing() -> ProtocolError:
+def rebalance_in_progress_error() -> ProtocolError:
     return ProtocolError(ErrorCode.REBALANCE_IN_PROGRESS)
 
 
-def unknown_member() -> ProtocolError:
+def unknown_member_error() -> ProtocolError:
     return ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID)
 
 
@@ -51,7 +51,7 @@ def prepare_rebalance(
         join_round.deadline_ms = min(now_ms + join_round.delay_ms, limit_ms)
     for member in group.members.values():
         if member.sync_ticket is not None:
-            turn.respond(member.sync_ticket, rebalancing())
+            turn.respond(member.sync_ticket, rebalance_in_progress_error())
             member.sync_ticket = None
             member.refresh(now_ms)
     group.sync_pending.clear()
@@ -73,8 +73,8 @@ def maybe_complete_join(group: ClassicGroup, turn: Turn[Record]) -> bool:
         if now_ms < join_round.deadline_ms and not group.all_joined:
             return False
     else:
-        if now_ms >= join_round.deadline_ms and join_round.has_newcomer:
-            join_round.has_newcomer = False
+        if now_ms >= join_round.deadline_ms and join_round.has_new_member:
+            join_round.has_new_member = False
             join_round.deadline_ms = min(now_ms + join_round.delay_ms, join_round.limit_ms)
         if now_ms < join_round.deadline_ms:
             return False
@@ -114,13 +114,13 @@ def _complete_join(group: ClassicGroup, join_round: JoinRound, turn: Turn[Record
         )
     for member in paced(group.members.values()):
         if member.join_ticket is not None:
-            turn.respond(member.join_ticket, joined_response(stored, member.member_id))
+            turn.respond(member.join_ticket, join_result(stored, member.member_id))
             member.join_ticket = None
         member.has_joined = False
         member.is_new = False
         member.refresh(now_ms)
     if group.members:
-        group.expect_syncs(now_ms)
+        group.start_sync_timeout(now_ms)
     return True
 
 
@@ -142,7 +142,7 @@ def _elect_leader(group: ClassicGroup) -> bool:
     return True
 
 
-def joined_response(
+def join_result(
     stored: StoredGroup, member_id: str, *, skip_assignment: bool = False
 ) -> JoinResult:
     """Return the JoinGroup result for a member. The leader's result has all members' metadata."""
@@ -176,9 +176,9 @@ def remove_members(
     for member in members:
         was_changed = True
         if member.join_ticket is not None:
-            turn.respond(member.join_ticket, unknown_member())
+            turn.respond(member.join_ticket, unknown_member_error())
         if member.sync_ticket is not None:
-            turn.respond(member.sync_ticket, unknown_member())
+            turn.respond(member.sync_ticket, unknown_member_error())
         group.remove(member)
     if was_changed and group.state in (GroupState.STABLE, GroupState.COMPLETING_REBALANCE):
         prepare_rebalance(group, turn, settings, reason, cause)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from broker.coordinators.groups.stored import GroupPart
+from broker.coordinators.groups.stored import GroupStateRecord
 from broker.coordinators.runtime.machine import VERSION, read_version
 from ottla.protocol.messages.group_metadata_key import GroupMetadataKey
 from ottla.protocol.messages.group_metadata_value import GroupMetadataValue, MemberMetadata
@@ -17,12 +17,12 @@ CLASSIC: Final = "classic"
 GENERATION_MAX = 2**31 - 1
 _MEMBER_FIELDS_BYTES: Final = 128
 """An upper bound for the bytes of a member's numbers, its address and the lengths of its fields."""
-_KEY: Final = 2
-_VALUE: Final = 3
-KEY_VERSIONS: Final = frozenset({_KEY})
+_KEY_VERSION: Final = 2
+_VALUE_VERSION: Final = 3
+KEY_VERSIONS: Final = frozenset({_KEY_VERSION})
 
 
-def names_bytes(member_id: str, instance_id: str | None, client_id: str) -> int:
+def member_overhead_bytes(member_id: str, instance_id: str | None, client_id: str) -> int:
     """Return the most bytes that a member needs in the record for its names and fixed fields.
 
     The subscription and the assignment are not included.
@@ -65,7 +65,7 @@ class StoredGroup:
     def members_bytes(self) -> int:
         """The most bytes that the members need in the record."""
         return sum(
-            names_bytes(m.member_id, m.instance_id, m.client_id)
+            member_overhead_bytes(m.member_id, m.instance_id, m.client_id)
             + len(m.subscription)
             + len(m.assignment)
             for m in self.members
@@ -83,7 +83,7 @@ class StoredGroup:
 
 
 @dataclass(frozen=True, slots=True)
-class GroupRecord(GroupPart):
+class GroupRecord(GroupStateRecord):
     kind = CLASSIC
     group_id: str
     group: StoredGroup | None
@@ -96,7 +96,7 @@ class GroupRecord(GroupPart):
 
 def encode(record: GroupRecord) -> tuple[bytes, bytes | None]:
     """Return key and value. Raises ValueError if a text is longer than 32,767 bytes."""
-    key = VERSION.pack(_KEY) + GroupMetadataKey(record.group_id).encode(_KEY)
+    key = VERSION.pack(_KEY_VERSION) + GroupMetadataKey(record.group_id).encode(_KEY_VERSION)
     return key, None if record.group is None else _encode_group(record.group)
 
 
@@ -104,7 +104,7 @@ def decode(key: bytes, value: bytes | None) -> GroupRecord:
     """Decode a record whose key version is in KEY_VERSIONS.
 
     Raises DecodeError if the record is damaged, or if its value has a later version."""
-    group_id = GroupMetadataKey.decode(key, _KEY, 2).group
+    group_id = GroupMetadataKey.decode(key, _KEY_VERSION, 2).group
     return GroupRecord(group_id, None if value is None else _decode_group(value))
 
 
@@ -129,7 +129,7 @@ def _encode_group(group: StoredGroup) -> bytes:
             for member in group.members
         ],
     )
-    return VERSION.pack(_VALUE) + value.encode(_VALUE)
+    return VERSION.pack(_VALUE_VERSION) + value.encode(_VALUE_VERSION)
 
 
 def _decode_group(data: bytes) -> StoredGroup:

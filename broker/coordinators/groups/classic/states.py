@@ -71,7 +71,7 @@ class GroupState(Enum):
     """
 
 
-VALID_PREVIOUS: Final = {
+VALID_PREVIOUS_STATES: Final = {
     GroupState.EMPTY: frozenset({GroupState.PREPARING_REBALANCE}),
     GroupState.PREPARING_REBALANCE: frozenset(
         {GroupState.EMPTY, GroupState.COMPLETING_REBALANCE, GroupState.STABLE}

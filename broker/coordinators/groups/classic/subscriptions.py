@@ -29,7 +29,7 @@ def read_subscription(metadata: bytes) -> ConsumerProtocolSubscription | None:
 
     Returns None if it cannot be read.
     """
-    version = _version(metadata, ConsumerProtocolSubscription.MAX_VERSION)
+    version = _readable_version(metadata, ConsumerProtocolSubscription.MAX_VERSION)
     if version is None:
         return None
     try:
@@ -46,7 +46,7 @@ def subscribed_topics(metadata: bytes) -> frozenset[str] | None:
 
 def decode_assignment(assignment: bytes) -> ConsumerProtocolAssignment | None:
     """Return the assignment of a consumer, or None if it cannot be read."""
-    version = _version(assignment, ConsumerProtocolAssignment.MAX_VERSION)
+    version = _readable_version(assignment, ConsumerProtocolAssignment.MAX_VERSION)
     if version is None:
         return None
     try:
@@ -65,12 +65,12 @@ def read_assignment(assignment: bytes) -> list[tuple[str, int]]:
 
 def write_assignment(topics: Iterable[tuple[str, list[int]]], metadata: bytes) -> bytes:
     """Encode an assignment for the member with `metadata`, in the version that this member uses."""
-    version = _version(metadata, ConsumerProtocolAssignment.MAX_VERSION) or 0
+    version = _readable_version(metadata, ConsumerProtocolAssignment.MAX_VERSION) or 0
     parts = [consumer_protocol_assignment.TopicPartition(*topic) for topic in topics]
     return _VERSION.pack(version) + ConsumerProtocolAssignment(parts).encode(version)
 
 
-def _version(data: bytes, newest: int) -> int | None:
+def _readable_version(data: bytes, newest: int) -> int | None:
     if len(data) < _VERSION.size:
         return None
     version: int = _VERSION.unpack_from(data)[0]

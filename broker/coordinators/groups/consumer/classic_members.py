@@ -18,8 +18,16 @@ from broker.coordinators.groups.classic.subscriptions import (
 )
 from broker.coordinators.groups.consumer.group import ConsumerGroup
 from broker.coordinators.groups.consumer.heartbeat import check_capacity
-from broker.coordinators.groups.consumer.records import ClassicSide, StoredCurrent, StoredSubscriber
-from broker.coordinators.groups.consumer.step import Step, look_at_topics, take_step
+from broker.coordinators.groups.consumer.records import (
+    ClassicMemberState,
+    CurrentAssignment,
+    StoredSubscriber,
+)
+from broker.coordinators.groups.consumer.step import (
+    MemberUpdate,
+    apply_member_update,
+    refresh_topic_metadata,
+)
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.modern.records import MemberState, TopicPartitions
 from broker.coordinators.groups.requests import (
@@ -37,7 +45,7 @@ from broker.coordinators.runtime.partitions import by_topic
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
 
-PENDING_MAX: Final = 10_000
+PENDING_MEMBERS_MAX: Final = 10_000
 
 
 def decide_join(
@@ -65,13 +73,13 @@ def decide_join(
     is_unknown = request.member_id == ""
     if is_unknown and request.instance_id is None and request.requires_known_member_id:
         check_capacity(group, request.fresh_member_id, settings)
-        if len(group.pending) >= PENDING_MAX:
+        if len(group.pending) >= PENDING_MEMBERS_MAX:
             raise ProtocolError(ErrorCode.GROUP_MAX_SIZE_REACHED)
         group.pending[request.fresh_member_id] = now_ms + request.session_timeout_ms
         required = JoinResult(request.fresh_member_id, error=ErrorCode.MEMBER_ID_REQUIRED)
         turn.respond(ticket, required)
         return
-    member_id, former_id = _identify(group, request, settings)
+    member_id, former_id = _resolve_member_id(group, request, settings)
     subscription = read_subscription(request.protocols[0][1])
     if subscription is None:
         raise ProtocolError(
@@ -85,13 +93,13 @@ def decide_join(
         topics=tuple(sorted(set(subscription.topics))),
         rebalance_timeout_ms=request.rebalance_timeout_ms,
         assignor=None,
-        classic=ClassicSide(request.session_timeout_ms, request.protocols),
+        classic=ClassicMemberState(request.session_timeout_ms, request.protocols),
     )
-    owned = to_ids(
+    owned = partitions_by_topic_id(
         ((t.topic, index) for t in subscription.owned_partitions for index in t.partitions), view
     )
-    step = Step(member_id, former_id, subscriber, owned)
-    next_state = take_step(group, step, view, turn, settings)
+    step = MemberUpdate(member_id, former_id, subscriber, owned)
+    next_state = apply_member_update(group, step, view, turn, settings)
     group.pending.pop(member_id, None)
     group.sessions[member_id] = now_ms + request.session_timeout_ms
     group.revocation_deadlines[member_id] = now_ms + request.rebalance_timeout_ms
@@ -106,7 +114,7 @@ def decide_join(
     )
 
 
-def _identify(
+def _resolve_member_id(
     group: ConsumerGroup, request: JoinRequest, settings: GroupSettings
 ) -> tuple[str, str | None]:
     """Return the member id, and the id of the static member that it replaces, if any.
@@ -151,7 +159,9 @@ def decide_sync(
     Raises UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID, ILLEGAL_GENERATION, INCONSISTENT_GROUP_PROTOCOL or
     REBALANCE_IN_PROGRESS.
     """
-    classic, current = _classic(group, request.member_id, request.instance_id, request.generation)
+    classic, current = _checked_classic_member(
+        group, request.member_id, request.instance_id, request.generation
+    )
     name, metadata = classic.protocols[0]
     if request.protocol_type not in (None, CONSUMER_PROTOCOL) or request.protocol not in (
         None,
@@ -165,7 +175,7 @@ def decide_sync(
     group.sessions[request.member_id] = now_ms + classic.session_timeout_ms
     if not is_unrevoked:
         group.revocation_deadlines.pop(request.member_id, None)
-    assignment = write_assignment(named(current.assigned, view), metadata)
+    assignment = write_assignment(partitions_by_topic_name(current.assigned, view), metadata)
     turn.respond(ticket, SyncResult(CONSUMER_PROTOCOL, name, assignment))
 
 
@@ -184,9 +194,11 @@ def decide_heartbeat(
     again.
     """
     member_id = request.member_id
-    classic, current = _classic(group, member_id, request.instance_id, request.generation)
+    classic, current = _checked_classic_member(
+        group, member_id, request.instance_id, request.generation
+    )
     now_ms = turn.moment.now_ms
-    epoch = _next_epoch(group, look_at_topics(group, view, turn, settings), now_ms)
+    epoch = _next_epoch(group, refresh_topic_metadata(group, view, turn, settings), now_ms)
     group.sessions[member_id] = now_ms + classic.session_timeout_ms
     is_due = epoch > current.member_epoch or current.state is MemberState.UNREVOKED_PARTITIONS
     if not is_due and current.state is MemberState.UNRELEASED_PARTITIONS:
@@ -234,9 +246,9 @@ def leaving_members(
     return codes, list(removed_ids)
 
 
-def _classic(
+def _checked_classic_member(
     group: ConsumerGroup, member_id: str, instance_id: str | None, generation: int
-) -> tuple[ClassicSide, StoredCurrent]:
+) -> tuple[ClassicMemberState, CurrentAssignment]:
     group.check_member(member_id, instance_id)
     classic = group.members[member_id].classic
     if classic is None:
@@ -249,7 +261,9 @@ def _classic(
     return classic, current
 
 
-def to_ids(partitions: Iterable[tuple[str, int]], view: TopicsView) -> TopicPartitions:
+def partitions_by_topic_id(
+    partitions: Iterable[tuple[str, int]], view: TopicsView
+) -> TopicPartitions:
     """Replace topic names by ids. Partitions that the cluster does not have are left out."""
     return frozenset(
         (view.topics[topic][0], index)
@@ -258,7 +272,9 @@ def to_ids(partitions: Iterable[tuple[str, int]], view: TopicsView) -> TopicPart
     )
 
 
-def named(partitions: TopicPartitions, view: TopicsView) -> list[tuple[str, list[int]]]:
+def partitions_by_topic_name(
+    partitions: TopicPartitions, view: TopicsView
+) -> list[tuple[str, list[int]]]:
     """Group partitions by topic name, sorted.
 
     Topics that the cluster does not have are left out.

@@ -9,22 +9,22 @@ from enum import Enum
 from broker.coordinators.groups.classic.subscriptions import CONSUMER_PROTOCOL
 from broker.coordinators.groups.consumer.records import (
     CONSUMER,
+    CurrentAssignment,
     RegexRecord,
-    StoredCurrent,
     StoredRegex,
     StoredSubscriber,
 )
-from broker.coordinators.groups.modern.group import put
+from broker.coordinators.groups.modern.group import put_or_delete
 from broker.coordinators.groups.modern.reconciliation import ReconcilingGroup
 from broker.coordinators.groups.modern.records import (
-    NOTHING,
-    CurrentRecord,
+    NO_PARTITIONS,
+    CurrentAssignmentRecord,
     MemberState,
     ModernRecord,
     TopicPartitions,
 )
 from broker.coordinators.groups.requests import CommitRequest
-from broker.coordinators.runtime.deadlines import earlier
+from broker.coordinators.runtime.deadlines import earlier_deadline
 from ottla.core.identifiers import Uuid
 from storage.process.slicing import paced
 
@@ -47,12 +47,12 @@ class ConsumerGroupState(Enum):
     Previous: ASSIGNING, RECONCILING."""
 
 
-class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredCurrent]):
+class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], CurrentAssignment]):
     __slots__ = (
         "assigned_since",
-        "extra_holders",
+        "extra_owner_counts",
         "held",
-        "may_be_classic",
+        "needs_downgrade_check",
         "pending",
         "regexes",
         "regexes_due_ms",
@@ -61,8 +61,8 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
 
     kind = CONSUMER
     protocol_type = CONSUMER_PROTOCOL
-    NEW_MEMBER = StoredCurrent(0, 0, MemberState.STABLE, NOTHING, NOTHING)
-    MEMBERS_NAME = "members of the consumer protocol"
+    NEW_MEMBER = CurrentAssignment(0, 0, MemberState.STABLE, NO_PARTITIONS, NO_PARTITIONS)
+    MEMBERS_DESCRIPTION = "members of the consumer protocol"
 
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
@@ -76,7 +76,7 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
         commit with an older epoch, and the client retries it."""
         self.held: set[tuple[Uuid, int]] = set()
         """All partitions that any member owns, or has yet to revoke."""
-        self.extra_holders: Counter[tuple[Uuid, int]] = Counter()
+        self.extra_owner_counts: Counter[tuple[Uuid, int]] = Counter()
         """How many members besides the first have a partition. Usually empty, but a compacted log
         may name the next owner before the former one gives the partition up."""
         self.view_version = -1
@@ -84,23 +84,23 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
         self.pending: dict[str, int] = {}
         """Ids that were sent to clients of the classic protocol (KIP-394), with their expiry time.
         Not in the log."""
-        self.may_be_classic = False
+        self.needs_downgrade_check = False
         """Whether to check if any member of the consumer protocol is left. Not in the log."""
 
     def replay(self, record: ModernRecord, *, is_live: bool = True) -> None:
         match record:
-            case CurrentRecord():
-                self._note_partitions(record.member_id, record.value or self.NEW_MEMBER)
+            case CurrentAssignmentRecord():
+                self._update_ownership(record.member_id, record.value or self.NEW_MEMBER)
             case RegexRecord():
-                put(self.regexes, record.regex, record.value)
+                put_or_delete(self.regexes, record.regex, record.value)
         super().replay(record)
 
-    def _note_partitions(self, member_id: str, next_state: StoredCurrent) -> None:
-        """Update `held`, `extra_holders` and `assigned_since` for a member's next state.
+    def _update_ownership(self, member_id: str, next_state: CurrentAssignment) -> None:
+        """Update `held`, `extra_owner_counts` and `assigned_since` for a member's next state.
 
         This uses operations on whole sets, since one member may have 100,000 partitions.
         """
-        before, after = _held_by(self.current(member_id)), _held_by(next_state)
+        before, after = _owned_partitions(self.current(member_id)), _owned_partitions(next_state)
         gained, lost = (after - before, before - after) if before and after else (after, before)
         earlier_epochs = self.assigned_since.get(member_id, {}).items()
         since = {
@@ -110,10 +110,10 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
             # A static member that is away has the member epoch -2.
             epoch = max(next_state.member_epoch, next_state.previous_epoch)
             since[epoch] = since[epoch] | gained if epoch in since else gained
-        put(self.assigned_since, member_id, since or None)
-        still_held = lost.intersection(self.extra_holders)
-        self.extra_holders -= Counter(still_held)
-        self.extra_holders.update(gained & self.held)
+        put_or_delete(self.assigned_since, member_id, since or None)
+        still_held = lost.intersection(self.extra_owner_counts)
+        self.extra_owner_counts -= Counter(still_held)
+        self.extra_owner_counts.update(gained & self.held)
         self.held -= lost
         self.held.update(gained, still_held)
 
@@ -123,7 +123,7 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
             return True
         current = self.current(member_id)
         is_own = partition in current.assigned or partition in current.pending_revocation
-        return is_own and partition not in self.extra_holders
+        return is_own and partition not in self.extra_owner_counts
 
     def partitions_of(
         self, member_id: str, name_of: Callable[[Uuid], str | None]
@@ -147,20 +147,20 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
             return ConsumerGroupState.ASSIGNING
         return ConsumerGroupState.STABLE if self.is_reconciled else ConsumerGroupState.RECONCILING
 
-    def _other_tombstones(self) -> list[ModernRecord]:
+    def _kind_specific_tombstones(self) -> list[ModernRecord]:
         regexes = [RegexRecord(self.group_id, regex, None) for regex in self.regexes]
         return [*regexes, self.target_epoch_record(None)]
 
     def next_deadline(self) -> int | None:
-        if self.may_be_classic:
+        if self.needs_downgrade_check:
             return 0
-        return earlier(super().next_deadline(), min(self.pending.values(), default=None))
+        return earlier_deadline(super().next_deadline(), min(self.pending.values(), default=None))
 
     # ---- offsets
 
-    def _has_had_since(self, request: CommitRequest) -> bool:
+    def _has_owned_since_epoch(self, request: CommitRequest) -> bool:
         since = self.assigned_since.get(request.member_id, {})
-        owned_partitions = NOTHING.union(
+        owned_partitions = NO_PARTITIONS.union(
             *(partitions for epoch, partitions in since.items() if epoch <= request.generation)
         )
         return all(
@@ -172,7 +172,7 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
         return self.members[member_id].classic is not None
 
 
-def _held_by(current: StoredCurrent) -> TopicPartitions:
+def _owned_partitions(current: CurrentAssignment) -> TopicPartitions:
     revoked = current.pending_revocation
     return current.assigned | revoked if revoked else current.assigned
 

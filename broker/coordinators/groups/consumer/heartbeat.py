@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from broker.coordinators.groups.consumer.group import ConsumerGroup
-from broker.coordinators.groups.consumer.records import StoredCurrent, StoredSubscriber
+from broker.coordinators.groups.consumer.records import CurrentAssignment, StoredSubscriber
 from broker.coordinators.groups.consumer.requests import ConsumerHeartbeat, ConsumerHeartbeatResult
-from broker.coordinators.groups.consumer.step import Step, check_regex, take_step
+from broker.coordinators.groups.consumer.step import MemberUpdate, apply_member_update, check_regex
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.modern.group import (
     JOIN_EPOCH,
@@ -55,9 +55,9 @@ def decide_heartbeat(
     member_id = request.member_id
     known_id = former_id or member_id
     current = group.current(known_id)
-    subscriber = _subscriber(group.members.get(known_id), request)
-    step = Step(member_id, former_id, subscriber, request.owned, request.may_describe)
-    next_state = take_step(group, step, view, turn, settings)
+    subscriber = _updated_subscriber(group.members.get(known_id), request)
+    step = MemberUpdate(member_id, former_id, subscriber, request.owned, request.may_describe)
+    next_state = apply_member_update(group, step, view, turn, settings)
     _set_deadlines(group, member_id, subscriber, next_state, turn, settings)
     if next_state.assigned != current.assigned:
         group.reassigned_timestamp_ms = turn.moment.timestamp_ms
@@ -78,7 +78,7 @@ def decide_heartbeat(
     return ConsumerHeartbeatResult(
         member_id,
         next_state.member_epoch,
-        _interval_ms(group, next_state, turn, settings),
+        _heartbeat_interval_ms(group, next_state, turn, settings),
         None if knows_assignment else next_state.assigned,
     )
 
@@ -112,7 +112,9 @@ def check_capacity(group: ConsumerGroup, member_id: str, settings: GroupSettings
         raise ProtocolError(ErrorCode.GROUP_MAX_SIZE_REACHED)
 
 
-def _subscriber(before: StoredSubscriber | None, request: ConsumerHeartbeat) -> StoredSubscriber:
+def _updated_subscriber(
+    before: StoredSubscriber | None, request: ConsumerHeartbeat
+) -> StoredSubscriber:
     requested = StoredSubscriber(
         instance_id=request.instance_id,
         rack_id=request.rack_id,
@@ -140,8 +142,8 @@ def _subscriber(before: StoredSubscriber | None, request: ConsumerHeartbeat) -> 
     )
 
 
-def _interval_ms(
-    group: ConsumerGroup, current: StoredCurrent, turn: Turn[Record], settings: GroupSettings
+def _heartbeat_interval_ms(
+    group: ConsumerGroup, current: CurrentAssignment, turn: Turn[Record], settings: GroupSettings
 ) -> int:
     """Return the heartbeat interval. It is shorter for a member that waits for partitions, and in
     a group that waits for its next assignment or may soon need one."""
@@ -157,7 +159,7 @@ def _set_deadlines(
     group: ConsumerGroup,
     member_id: str,
     subscriber: StoredSubscriber,
-    current: StoredCurrent,
+    current: CurrentAssignment,
     turn: Turn[Record],
     settings: GroupSettings,
 ) -> None:
@@ -191,7 +193,7 @@ def check_leaving(group: ConsumerGroup, request: ConsumerHeartbeat, turn: Turn[R
 
 def restore_deadlines(group: ConsumerGroup, now_ms: int, settings: GroupSettings) -> None:
     """After loading, give every member a whole session time-out."""
-    group.may_be_classic = bool(group.members)
+    group.needs_downgrade_check = bool(group.members)
     for member_id, member in group.members.items():
         session_ms = settings.consumer_session_timeout_ms
         if member.classic is not None:

@@ -30,7 +30,7 @@ from broker.coordinators.groups.kind import (
     RecordFormat,
 )
 from broker.coordinators.groups.modern.group import JOIN_EPOCH, pause_before_change
-from broker.coordinators.groups.modern.records import NOTHING
+from broker.coordinators.groups.modern.records import NO_PARTITIONS
 from broker.coordinators.groups.requests import (
     HeartbeatRequest,
     JoinRequest,
@@ -54,7 +54,7 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
         return ConsumerGroup(group_id)
 
     def restore(self, group: ConsumerGroup, now_ms: int) -> None:
-        settings = self._surroundings.settings_of(group.group_id)
+        settings = self._context.settings_of(group.group_id)
         heartbeat.restore_deadlines(group, now_ms, settings)
         group.expire_unknown_members(now_ms)
 
@@ -74,7 +74,7 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
         GROUP_ID_NOT_FOUND, on which Java's consumer stops.
         """
         group_id = request.group_id
-        group = self._surroundings.groups.get(group_id)
+        group = self._context.groups.get(group_id)
         if isinstance(group, ClassicGroup):
             if request.member_epoch != JOIN_EPOCH:
                 raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID, "the group is classic")
@@ -87,27 +87,27 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
             left = ConsumerHeartbeatResult(request.member_id, request.member_epoch, 0, None)
             turn.respond(ticket, left)
             return
-        settings = self._surroundings.settings_of(group_id)
-        view = self._surroundings.topics()
+        settings = self._context.settings_of(group_id)
+        view = self._context.topics()
         result = heartbeat.decide_heartbeat(group, request, view, turn, settings)
         turn.respond(ticket, result)
         if turn.records:
-            self._surroundings.groups[group_id] = group  # the group may be new
+            self._context.groups[group_id] = group  # the group may be new
 
     def _upgrade(
         self, classic: ClassicGroup, request: ConsumerHeartbeat, ticket: Ticket, turn: Turn[Record]
     ) -> None:
         migration.check_upgrade(classic, self._settings)
-        view = self._surroundings.topics()
+        view = self._context.topics()
         group, upgrade = migration.upgrade(classic, view, turn.moment.now_ms)
         first: Turn[Record] = Turn(turn.moment)
-        settings = self._surroundings.settings_of(group.group_id)
+        settings = self._context.settings_of(group.group_id)
         result = heartbeat.decide_heartbeat(group, request, view, first, settings)
         # Nothing has changed until here, since the first heartbeat may be refused.
         turn.records += upgrade + first.records
         turn.respond(ticket, result)
-        migration.dismiss(classic, turn)
-        self._surroundings.groups[group.group_id] = group
+        migration.fail_waiting_requests(classic, turn)
+        self._context.groups[group.group_id] = group
         turn.note(f"group {group.group_id} has changed to the consumer protocol")
 
     # ---- members of the classic protocol
@@ -117,9 +117,9 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
     ) -> None:
         """Respond to JoinGroup. An empty group becomes a classic one."""
         if not group.members:
-            replace_by_classic(group, request, ticket, turn, self._surroundings)
+            replace_by_classic(group, request, ticket, turn, self._context)
             return
-        view = self._surroundings.topics()
+        view = self._context.topics()
         try:
             classic_members.decide_join(group, request, view, ticket, turn, self._settings)
         except ProtocolError as error:
@@ -128,19 +128,19 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
             turn.respond(ticket, JoinResult("", error=error.code))  # no member id, as in Kafka
             return
         # A static member may have replaced the last member of the consumer protocol.
-        group.may_be_classic = request.instance_id is not None
+        group.needs_downgrade_check = request.instance_id is not None
 
     def sync(
         self, group: ConsumerGroup, request: SyncRequest, ticket: Ticket, turn: Turn[Record]
     ) -> None:
-        classic_members.decide_sync(group, request, self._surroundings.topics(), ticket, turn)
+        classic_members.decide_sync(group, request, self._context.topics(), ticket, turn)
 
     def heartbeat(
         self, group: ConsumerGroup, request: HeartbeatRequest, ticket: Ticket, turn: Turn[Record]
     ) -> None:
-        view = self._surroundings.topics()
+        view = self._context.topics()
         classic_members.decide_heartbeat(group, request, view, ticket, turn, self._settings)
-        self._surroundings.wake(group)  # a member may have to take its next step
+        self._context.wake(group)  # a member may have to take its next step
 
     def leave(
         self, group: ConsumerGroup, request: LeaveRequest, ticket: Ticket, turn: Turn[Record]
@@ -156,11 +156,11 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
     def expire(self, group: ConsumerGroup, turn: Turn[Record]) -> None:
         """Remove members whose session or rebalance time-out has expired."""
         now_ms = turn.moment.now_ms
-        group.start_interval(now_ms)
+        group.start_assignment_interval(now_ms)
         for member_id in [m for m, due_ms in group.pending.items() if due_ms <= now_ms]:
             del group.pending[member_id]
-        if group.may_be_classic:
-            group.may_be_classic = False
+        if group.needs_downgrade_check:
+            group.needs_downgrade_check = False
             if self._downgrade(group, [], turn):
                 return
         expired_ids = group.expired_members(now_ms)
@@ -179,10 +179,10 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
         turn.records += [*group.member_tombstones(member_ids), group.next_epoch_record()]
 
     def _downgrade(self, group: ConsumerGroup, member_ids: list[str], turn: Turn[Record]) -> bool:
-        view = self._surroundings.topics()
+        view = self._context.topics()
         classic = migration.downgrade(group, frozenset(member_ids), view, turn, self._settings)
         if classic is not None:
-            self._surroundings.groups[group.group_id] = classic
+            self._context.groups[group.group_id] = classic
         return classic is not None
 
     # ---- tools
@@ -196,7 +196,7 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
                 subscriber,
                 (current := group.current(member_id)).member_epoch,
                 current.assigned | current.pending_revocation,
-                group.targets.get(member_id, NOTHING),
+                group.targets.get(member_id, NO_PARTITIONS),
             )
             for member_id, subscriber in group.members.items()
         ]

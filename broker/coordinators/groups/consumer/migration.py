@@ -14,7 +14,7 @@ from typing import Final
 
 from broker.coordinators.groups.classic.group import ClassicGroup
 from broker.coordinators.groups.classic.member import Member
-from broker.coordinators.groups.classic.rebalance import rebalancing
+from broker.coordinators.groups.classic.rebalance import rebalance_in_progress_error
 from broker.coordinators.groups.classic.records import GroupRecord, StoredGroup
 from broker.coordinators.groups.classic.states import GroupState
 from broker.coordinators.groups.classic.subscriptions import (
@@ -24,12 +24,19 @@ from broker.coordinators.groups.classic.subscriptions import (
     read_subscription,
     write_assignment,
 )
-from broker.coordinators.groups.consumer.classic_members import named, to_ids
+from broker.coordinators.groups.consumer.classic_members import (
+    partitions_by_topic_id,
+    partitions_by_topic_name,
+)
 from broker.coordinators.groups.consumer.group import ConsumerGroup
-from broker.coordinators.groups.consumer.records import ClassicSide, StoredCurrent, StoredSubscriber
+from broker.coordinators.groups.consumer.records import (
+    ClassicMemberState,
+    CurrentAssignment,
+    StoredSubscriber,
+)
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.modern.records import (
-    NOTHING,
+    NO_PARTITIONS,
     MemberState,
     ModernRecord,
     StoredEpoch,
@@ -111,11 +118,11 @@ def upgrade(
         if member is None or subscription is None:
             continue
         if stored_member.assignment:
-            partitions = to_ids(read_assignment(stored_member.assignment), view)
+            partitions = partitions_by_topic_id(read_assignment(stored_member.assignment), view)
         else:
             # The leader has not assigned yet, and a cooperative member still uses its former
             # partitions.
-            partitions = to_ids(
+            partitions = partitions_by_topic_id(
                 ((t.topic, i) for t in subscription.owned_partitions for i in t.partitions), view
             )
         assigned = partitions - taken  # a faulty leader may assign a partition twice
@@ -128,9 +135,9 @@ def upgrade(
             topics=tuple(sorted(set(subscription.topics))),
             rebalance_timeout_ms=stored_member.rebalance_timeout_ms,
             assignor=None,
-            classic=ClassicSide(stored_member.session_timeout_ms, member.protocols),
+            classic=ClassicMemberState(stored_member.session_timeout_ms, member.protocols),
         )
-        current = StoredCurrent(epoch, epoch, MemberState.STABLE, assigned, NOTHING)
+        current = CurrentAssignment(epoch, epoch, MemberState.STABLE, assigned, NO_PARTITIONS)
         records.append(upgraded.member_record(stored_member.member_id, subscriber))
         records.append(upgraded.target_record(stored_member.member_id, assigned))
         records.append(upgraded.current_record(stored_member.member_id, current))
@@ -140,12 +147,12 @@ def upgrade(
     return upgraded, [*group.tombstones(), *records]
 
 
-def dismiss(group: ClassicGroup, turn: Turn[Record]) -> None:
+def fail_waiting_requests(group: ClassicGroup, turn: Turn[Record]) -> None:
     """Respond to the waiting requests of an upgraded group, so that their members join again."""
     for member in group.members.values():
         for waiting in (member.join_ticket, member.sync_ticket):
             if waiting is not None:
-                turn.respond(waiting, rebalancing())
+                turn.respond(waiting, rebalance_in_progress_error())
 
 
 def downgrade(
@@ -193,7 +200,7 @@ def downgrade(
             member.to_stored(
                 protocol,
                 write_assignment(
-                    named(group.current(member.member_id).assigned, view),
+                    partitions_by_topic_name(group.current(member.member_id).assigned, view),
                     member.metadata(protocol),
                 ),
             )

@@ -49,14 +49,14 @@ def assign_mixed(
 
     topic_ids = sorted(subscribers, key=urgency)
     for topic_id in topic_ids:
-        receivers = _least_loaded(_by_load(subscribers[topic_id], loads), loads)
+        receivers = _least_loaded(_sorted_by_load(subscribers[topic_id], loads), loads)
         for index in paced(range(partition_counts.get(topic_id, 0))):
             if (topic_id, index) not in owners:
                 owners[topic_id, index], _ = receiver, _ = next(receivers)
                 loads[receiver] += 1
     for _ in range(ROUNDS_MAX):
         moved = [
-            _even_out(topic_id, partition_counts.get(topic_id, 0), members, owners, loads)
+            _balance_topic(topic_id, partition_counts.get(topic_id, 0), members, owners, loads)
             for topic_id, members in ((t, subscribers[t]) for t in topic_ids)
         ]
         if not any(moved):
@@ -69,7 +69,7 @@ def assign_mixed(
     }
 
 
-def _even_out(
+def _balance_topic(
     topic_id: Uuid,
     partition_count: int,
     members: Sequence[str],
@@ -77,7 +77,7 @@ def _even_out(
     loads: dict[str, int],
 ) -> bool:
     """Move partitions of one topic between its subscribers. Returns whether any moved."""
-    ranked = _by_load(members, loads)
+    ranked = _sorted_by_load(members, loads)
     if loads[ranked[-1]] - loads[ranked[0]] <= 1:
         return False
     indexes_by_member: dict[str, list[int]] = {member_id: [] for member_id in members}
@@ -96,7 +96,7 @@ def _even_out(
     return was_moved
 
 
-def _by_load(members: Sequence[str], loads: Mapping[str, int]) -> list[str]:
+def _sorted_by_load(members: Sequence[str], loads: Mapping[str, int]) -> list[str]:
     pause(len(members))
     return sorted(members, key=loads.__getitem__)
 

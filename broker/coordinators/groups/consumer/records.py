@@ -10,18 +10,18 @@ from dataclasses import dataclass
 from typing import Final
 
 from broker.coordinators.groups.modern.records import (
-    CurrentRecord,
+    CurrentAssignmentRecord,
     EpochRecord,
+    MemberAssignment,
     MemberRecord,
     MemberState,
     ModernRecord,
-    Progress,
     Schema,
     Schemas,
     StoredEpoch,
+    TargetAssignmentRecord,
     TargetEpochRecord,
-    TargetRecord,
-    flatten,
+    flatten_partitions,
 )
 from broker.coordinators.runtime.partitions import by_topic
 from ottla.core.errors import DecodeError
@@ -67,7 +67,7 @@ CONSUMER: Final = "consumer"
 
 
 @dataclass(frozen=True, slots=True)
-class ClassicSide:
+class ClassicMemberState:
     """The additional state of a member that uses the classic protocol in a consumer group."""
 
     session_timeout_ms: int
@@ -92,7 +92,7 @@ class StoredSubscriber:
 
     Empty if there is none.
     """
-    classic: ClassicSide | None = None
+    classic: ClassicMemberState | None = None
 
     @property
     def assignment_inputs(self) -> tuple[tuple[str, ...], str, str | None]:
@@ -111,7 +111,7 @@ class StoredRegex:
     """The wall time at which the expression was resolved."""
 
 
-class StoredCurrent(Progress[tuple[Uuid, int]]):
+class CurrentAssignment(MemberAssignment[tuple[Uuid, int]]):
     """The partitions of a member, and its epoch."""
 
     __slots__ = ()
@@ -149,7 +149,7 @@ def _read_subscriber(value: ConsumerGroupMemberMetadataValue) -> StoredSubscribe
         protocols = tuple(
             (protocol.name, protocol.metadata) for protocol in classic_metadata.supported_protocols
         )
-        classic = ClassicSide(classic_metadata.session_timeout_ms, protocols)
+        classic = ClassicMemberState(classic_metadata.session_timeout_ms, protocols)
     return StoredSubscriber(
         instance_id=value.instance_id,
         rack_id=value.rack_id,
@@ -163,7 +163,7 @@ def _read_subscriber(value: ConsumerGroupMemberMetadataValue) -> StoredSubscribe
     )
 
 
-def _write_current(current: StoredCurrent) -> ConsumerGroupCurrentMemberAssignmentValue:
+def _write_current(current: CurrentAssignment) -> ConsumerGroupCurrentMemberAssignmentValue:
     return ConsumerGroupCurrentMemberAssignmentValue(
         current.member_epoch,
         current.previous_epoch,
@@ -173,17 +173,17 @@ def _write_current(current: StoredCurrent) -> ConsumerGroupCurrentMemberAssignme
     )
 
 
-def _read_current(value: ConsumerGroupCurrentMemberAssignmentValue) -> StoredCurrent:
+def _read_current(value: ConsumerGroupCurrentMemberAssignmentValue) -> CurrentAssignment:
     try:
         state = MemberState(value.state)
     except ValueError:
         raise DecodeError(f"unknown member state {value.state}") from None
-    return StoredCurrent(
+    return CurrentAssignment(
         value.member_epoch,
         value.previous_member_epoch,
         state,
-        flatten(value.assigned_partitions),
-        flatten(value.partitions_pending_revocation),
+        flatten_partitions(value.assigned_partitions),
+        flatten_partitions(value.partitions_pending_revocation),
     )
 
 
@@ -212,16 +212,16 @@ FORMAT: Final = Schemas(
             lambda value: value.assignment_epoch,
         ),
         7: Schema(
-            TargetRecord,
+            TargetAssignmentRecord,
             ConsumerGroupTargetAssignmentMemberKey,
             ConsumerGroupTargetAssignmentMemberValue,
             lambda target: ConsumerGroupTargetAssignmentMemberValue(
                 [TargetTopicPartitions(*topic) for topic in by_topic(target)]
             ),
-            lambda value: flatten(value.topic_partitions),
+            lambda value: flatten_partitions(value.topic_partitions),
         ),
         8: Schema(
-            CurrentRecord,
+            CurrentAssignmentRecord,
             ConsumerGroupCurrentMemberAssignmentKey,
             ConsumerGroupCurrentMemberAssignmentValue,
             _write_current,

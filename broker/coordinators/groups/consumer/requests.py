@@ -9,11 +9,11 @@ from broker.coordinators.groups.consumer.records import StoredSubscriber
 from broker.coordinators.groups.kind import KindRequest
 from broker.coordinators.groups.modern.group import STATIC_LEAVE_EPOCH
 from broker.coordinators.groups.modern.records import TopicPartitions
-from broker.coordinators.groups.stored import fit_a_record
+from broker.coordinators.groups.stored import all_fit_in_record
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
-def _sees_all(topic: str) -> bool:
+def _may_describe_any_topic(topic: str) -> bool:
     return True
 
 
@@ -44,7 +44,7 @@ class ConsumerHeartbeat(KindRequest[ConsumerHeartbeatResult]):
     owned: TopicPartitions | None
     regex: str | None = None
     """The member's regular expression. It is empty if the member has removed its expression."""
-    may_describe: Callable[[str], bool] = _sees_all
+    may_describe: Callable[[str], bool] = _may_describe_any_topic
     """Returns whether the client may describe a topic. Expressions match only such topics."""
 
     def check(self) -> None:
@@ -60,7 +60,7 @@ class ConsumerHeartbeat(KindRequest[ConsumerHeartbeatResult]):
                 ErrorCode.INVALID_REQUEST, "a member without instance id must leave with epoch -1"
             )
         texts = [self.member_id, self.instance_id or "", self.rack_id or "", self.client_id]
-        if not fit_a_record([*texts, *(self.topics or ())]):
+        if not all_fit_in_record([*texts, *(self.topics or ())]):
             raise ProtocolError(ErrorCode.INVALID_REQUEST, "a name is longer than 32767 bytes")
 
 

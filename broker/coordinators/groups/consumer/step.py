@@ -19,16 +19,16 @@ from zlib import crc32
 from broker.coordinators.groups.consumer.assignors import assign, choose_assignor
 from broker.coordinators.groups.consumer.group import ConsumerGroup, subscribed_names
 from broker.coordinators.groups.consumer.records import (
+    CurrentAssignment,
     RegexRecord,
-    StoredCurrent,
     StoredRegex,
     StoredSubscriber,
 )
 from broker.coordinators.groups.kind import TopicsView
-from broker.coordinators.groups.modern.group import grouped, pause_before_change
+from broker.coordinators.groups.modern.group import pause_before_change, pregroup_by_topic
 from broker.coordinators.groups.modern.reconciliation import reconcile
 from broker.coordinators.groups.modern.records import (
-    NOTHING,
+    NO_PARTITIONS,
     PARTITION_BYTES,
     TOPIC_BYTES,
     MemberState,
@@ -46,7 +46,7 @@ REGEX_LENGTH_MAX: Final = 4_096
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class MemberUpdate:
     """What a member has sent in one heartbeat or JoinGroup request."""
 
     member_id: str
@@ -62,9 +62,13 @@ class Step:
     """
 
 
-def take_step(
-    group: ConsumerGroup, step: Step, view: TopicsView, turn: Turn[Record], settings: GroupSettings
-) -> StoredCurrent:
+def apply_member_update(
+    group: ConsumerGroup,
+    step: MemberUpdate,
+    view: TopicsView,
+    turn: Turn[Record],
+    settings: GroupSettings,
+) -> CurrentAssignment:
     """Append the records for a member's request, and return the member's next state.
 
     Before anything is appended, this may raise INVALID_REQUEST if a record would be too large, or
@@ -81,14 +85,14 @@ def take_step(
     targets: Mapping[str, TopicPartitions] = group.targets
     records: list[Record] = []
     if is_replaced:
-        current = StoredCurrent(0, 0, MemberState.STABLE, current.assigned, NOTHING)
+        current = CurrentAssignment(0, 0, MemberState.STABLE, current.assigned, NO_PARTITIONS)
         moved = dict(targets)
         moved[member_id] = moved.pop(known_id, frozenset())
         targets = moved
         records += group.member_tombstones([known_id])
         records.append(group.target_record(member_id, moved[member_id]))
     if before != step.subscriber or is_replaced:
-        _check_size(step.subscriber, settings)
+        _check_subscription_size(step.subscriber, settings)
         records.append(group.member_record(member_id, step.subscriber))
     epoch, target_epoch = group.group_epoch, group.assignment_epoch
     now_ms = turn.moment.now_ms
@@ -110,8 +114,10 @@ def take_step(
             if refreshes_regexes
             else {member.regex for m, member in members.items() if m != member_id}
         )
-        regexes = _resolve(group, members, view, turn, settings, records, step.may_describe, kept)
-        metadata_hash = _hash(members, regexes, view)
+        regexes = _resolve_regexes(
+            group, members, view, turn, settings, records, step.may_describe, kept
+        )
+        metadata_hash = _metadata_hash(members, regexes, view)
         if is_changed or (metadata_hash != group.stored.metadata_hash and epoch == target_epoch):
             epoch += 1
         if (stored := StoredEpoch(epoch, metadata_hash)) != group.stored:
@@ -125,20 +131,20 @@ def take_step(
             targets = assign(assignor, members, regexes, former, view)
             for other_id, target in targets.items():
                 if target != former.get(other_id):
-                    _check_target(target, settings)
-                    records.append(group.target_record(other_id, grouped(target)))
+                    _check_target_size(target, settings)
+                    records.append(group.target_record(other_id, pregroup_by_topic(target)))
             records.append(group.target_epoch_record(epoch))
-            group.note_assignment(targets, settings.consumer_assignment_interval_ms)
-    target = targets.get(member_id, NOTHING)
+            group.delay_next_assignment(targets, settings.consumer_assignment_interval_ms)
+    target = targets.get(member_id, NO_PARTITIONS)
     is_free = partial(group.is_free, known_id)
     next_state = reconcile(current, target, target_epoch, step.owned, is_free)
-    if is_replaced or next_state != group.currents.get(member_id):
-        next_state = StoredCurrent(
+    if is_replaced or next_state != group.current_assignments.get(member_id):
+        next_state = CurrentAssignment(
             next_state.member_epoch,
             next_state.previous_epoch,
             next_state.state,
-            grouped(next_state.assigned),
-            grouped(next_state.pending_revocation),
+            pregroup_by_topic(next_state.assigned),
+            pregroup_by_topic(next_state.pending_revocation),
         )
         records.append(group.current_record(member_id, next_state))
     turn.records += records
@@ -146,15 +152,17 @@ def take_step(
     return next_state
 
 
-def look_at_topics(
+def refresh_topic_metadata(
     group: ConsumerGroup, view: TopicsView, turn: Turn[Record], settings: GroupSettings
 ) -> int:
     """Return the group's epoch. A change of the subscribed topics starts a new one."""
     if view.version == group.view_version:
         return group.group_epoch
     records: list[Record] = []
-    regexes = _resolve(group, group.members, view, turn, settings, records, None, group.regexes)
-    metadata_hash = _hash(group.members, regexes, view)
+    regexes = _resolve_regexes(
+        group, group.members, view, turn, settings, records, None, group.regexes
+    )
+    metadata_hash = _metadata_hash(group.members, regexes, view)
     epoch = group.group_epoch
     if metadata_hash != group.stored.metadata_hash:
         epoch += 1
@@ -165,7 +173,7 @@ def look_at_topics(
     return epoch
 
 
-def _resolve(
+def _resolve_regexes(
     group: ConsumerGroup,
     members: Mapping[str, StoredSubscriber],
     view: TopicsView,
@@ -204,7 +212,7 @@ def _resolve(
     return regexes
 
 
-def _hash(
+def _metadata_hash(
     members: Mapping[str, StoredSubscriber], regexes: Mapping[str, StoredRegex], view: TopicsView
 ) -> int:
     """Hash the ids and partition counts of all subscribed topics. The result is never 0."""
@@ -213,7 +221,7 @@ def _hash(
     return crc32(f"[{text}]".encode()) + 1
 
 
-def _check_size(subscriber: StoredSubscriber, settings: GroupSettings) -> None:
+def _check_subscription_size(subscriber: StoredSubscriber, settings: GroupSettings) -> None:
     size = sum(len(topic) + 2 for topic in subscriber.topics)
     if subscriber.classic is not None:
         size += sum(len(name) + len(data) for name, data in subscriber.classic.protocols)
@@ -223,7 +231,7 @@ def _check_size(subscriber: StoredSubscriber, settings: GroupSettings) -> None:
         )
 
 
-def _check_target(target: TopicPartitions, settings: GroupSettings) -> None:
+def _check_target_size(target: TopicPartitions, settings: GroupSettings) -> None:
     """Check that a member's record can hold the target twice: one record holds both the
     partitions that the member has and those that it gives up."""
     topics = {topic_id for topic_id, _ in paced(target)}

@@ -10,19 +10,19 @@ from typing import ClassVar, Final, Generic, TypeVar
 
 from broker.coordinators.groups.group import Group
 from broker.coordinators.groups.modern.records import (
-    CurrentRecord,
+    CurrentAssignmentRecord,
     EpochRecord,
     MemberRecord,
     ModernRecord,
     StoredEpoch,
+    TargetAssignmentRecord,
     TargetEpochRecord,
-    TargetRecord,
     TopicPartitions,
     UnitT,
 )
 from broker.coordinators.runtime.partitions import GroupedPartitions, by_topic
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.process.slicing import FREE_STEPS, paced, pause
+from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, paced, pause
 
 FIRST_GROUP_EPOCH: Final = 1
 """A new group has this epoch before any member joins, as in Kafka. Its first member gets 2."""
@@ -30,14 +30,14 @@ JOIN_EPOCH: Final = 0
 LEAVE_EPOCH: Final = -1
 STATIC_LEAVE_EPOCH: Final = -2
 """A static member leaves temporarily. Its partitions stay reserved for it."""
-SMALL_SIZE_MAX: Final = 500
-MEMBER_SIZE: Final = 10
+SMALL_GROUP_SIZE_MAX: Final = 500
+MEMBER_SIZE_IN_PARTITIONS: Final = 10
 """The size of a member, in partitions. A group up to SMALL_SIZE_MAX partitions is small, and never
 waits for its next assignment, because that takes only a few milliseconds.
 """
 SHOWN_LENGTH_MAX: Final = 255
 """The most characters of a client's text that a message repeats."""
-_UNGROUPED_MAX: Final = 2_000
+_UNGROUPED_PARTITIONS_MAX: Final = 2_000
 MemberT = TypeVar("MemberT")
 CurrentT = TypeVar("CurrentT")
 _ValueT = TypeVar("_ValueT")
@@ -57,7 +57,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         "_interval_ms",
         "_next_assignment_ms",
         "assignment_epoch",
-        "currents",
+        "current_assignments",
         "group_id",
         "members",
         "reassigned_timestamp_ms",
@@ -79,7 +79,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         self.assignment_epoch = 0
         self.members = {}
         self.targets: dict[str, frozenset[UnitT]] = {}
-        self.currents: dict[str, CurrentT] = {}
+        self.current_assignments: dict[str, CurrentT] = {}
         self.sessions: dict[str, int] = {}
         """The end of each member's session in monotonic ms. Not in the log."""
         self.revocation_deadlines: dict[str, int] = {}
@@ -93,14 +93,14 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         """When a consumer last received other partitions. Not in the log."""
         self._next_assignment_ms = 0
         self._interval_ms = 0
-        """The assignment interval, until `start_interval` has added it to the time."""
+        """The assignment interval, until `start_assignment_interval` has added it to the time."""
 
     @property
     def group_epoch(self) -> int:
         return self.stored.group_epoch or FIRST_GROUP_EPOCH
 
     def current(self, member_id: str) -> CurrentT:
-        return self.currents.get(member_id, self.NEW_MEMBER)
+        return self.current_assignments.get(member_id, self.NEW_MEMBER)
 
     def unknown_member(self, member_id: str) -> ProtocolError:
         """Return UNKNOWN_MEMBER_ID in Kafka's words."""
@@ -119,17 +119,17 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
             case TargetEpochRecord():
                 self.assignment_epoch = record.value or 0
             case MemberRecord():
-                put(self.members, record.member_id, record.value)
+                put_or_delete(self.members, record.member_id, record.value)
                 if record.value is None:
                     self.forget(record.member_id)
-            case TargetRecord():
-                put(self.targets, record.member_id, record.value)
-            case CurrentRecord():
-                put(self.currents, record.member_id, record.value)
+            case TargetAssignmentRecord():
+                put_or_delete(self.targets, record.member_id, record.value)
+            case CurrentAssignmentRecord():
+                put_or_delete(self.current_assignments, record.member_id, record.value)
 
     @property
     def is_gone(self) -> bool:
-        has_members = self.members or self.targets or self.currents
+        has_members = self.members or self.targets or self.current_assignments
         return not (self.stored.group_epoch or self.assignment_epoch or has_members)
 
     def epoch_record(self, stored: StoredEpoch | None) -> EpochRecord:
@@ -144,11 +144,13 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
     def member_record(self, member_id: str, member: MemberT | None) -> MemberRecord:
         return MemberRecord(self.group_id, member_id, member, self.kind)
 
-    def target_record(self, member_id: str, target: frozenset[UnitT] | None) -> TargetRecord:
-        return TargetRecord(self.group_id, member_id, target, self.kind)
+    def target_record(
+        self, member_id: str, target: frozenset[UnitT] | None
+    ) -> TargetAssignmentRecord:
+        return TargetAssignmentRecord(self.group_id, member_id, target, self.kind)
 
-    def current_record(self, member_id: str, current: CurrentT | None) -> CurrentRecord:
-        return CurrentRecord(self.group_id, member_id, current, self.kind)
+    def current_record(self, member_id: str, current: CurrentT | None) -> CurrentAssignmentRecord:
+        return CurrentAssignmentRecord(self.group_id, member_id, current, self.kind)
 
     def member_tombstones(self, member_ids: Iterable[str]) -> list[ModernRecord]:
         """Return tombstones for all records of these members."""
@@ -156,7 +158,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         return [record(member_id, None) for member_id in paced(member_ids) for record in records]
 
     @abstractmethod
-    def _other_tombstones(self) -> list[ModernRecord]:
+    def _kind_specific_tombstones(self) -> list[ModernRecord]:
         """Return tombstones for the target's epoch and for the records that only this kind has."""
 
     def tombstones(self) -> list[ModernRecord]:
@@ -164,8 +166,10 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
 
         The group's epoch comes last, so the group exists until all batches are written.
         """
-        members = self.member_tombstones({**self.members, **self.targets, **self.currents})
-        return [*members, *self._other_tombstones(), self.epoch_record(None)]
+        members = self.member_tombstones(
+            {**self.members, **self.targets, **self.current_assignments}
+        )
+        return [*members, *self._kind_specific_tombstones(), self.epoch_record(None)]
 
     # ---- one assignment for a burst of changes (KIP-1263)
 
@@ -175,12 +179,17 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
             return 0
         return max(self._interval_ms, self._next_assignment_ms - now_ms)
 
-    def note_assignment(self, targets: Mapping[str, frozenset[UnitT]], interval_ms: int) -> None:
+    def delay_next_assignment(
+        self, targets: Mapping[str, frozenset[UnitT]], interval_ms: int
+    ) -> None:
         """Delay the next assignment by `interval_ms`, unless the group is small."""
-        if sum(map(len, targets.values())) + MEMBER_SIZE * len(targets) > SMALL_SIZE_MAX:
+        if (
+            sum(map(len, targets.values())) + MEMBER_SIZE_IN_PARTITIONS * len(targets)
+            > SMALL_GROUP_SIZE_MAX
+        ):
             self._interval_ms = interval_ms
 
-    def start_interval(self, now_ms: int) -> None:
+    def start_assignment_interval(self, now_ms: int) -> None:
         """Start the assignment interval, at the first deadline after an assignment.
 
         If it were counted from the start of the assignment, it could end before the requests that
@@ -217,7 +226,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         If a damaged batch was given up, an assignment may lack its member, and would keep its
         partitions for ever.
         """
-        for member_id in chain(self.currents, self.targets):
+        for member_id in chain(self.current_assignments, self.targets):
             if member_id not in self.members:
                 self.sessions[member_id] = now_ms
 
@@ -225,7 +234,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         """Return the members whose session or rebalance time-out has expired."""
         return [
             member_id
-            for member_id in {**self.members, **self.currents, **self.targets}
+            for member_id in {**self.members, **self.current_assignments, **self.targets}
             if self.sessions.get(member_id, now_ms + 1) <= now_ms
             or self.revocation_deadlines.get(member_id, now_ms + 1) <= now_ms
         ]
@@ -236,20 +245,20 @@ def pause_before_change() -> None:
 
     A join or a leave costs as much as several heartbeats, so a burst of them could block the loop.
     """
-    pause(FREE_STEPS + 1)
+    pause(STEPS_BEFORE_FIRST_PAUSE + 1)
 
 
-def grouped(partitions: TopicPartitions) -> TopicPartitions:
+def pregroup_by_topic(partitions: TopicPartitions) -> TopicPartitions:
     """Return an equal set that is quick to encode. Grouping 100,000 partitions by topic takes up to
     90 ms, so the decision does it: `encode` must not pause."""
-    if len(partitions) <= _UNGROUPED_MAX:
+    if len(partitions) <= _UNGROUPED_PARTITIONS_MAX:
         return partitions
     prepared = GroupedPartitions(partitions)
     prepared.topics = by_topic(paced(partitions))
     return prepared
 
 
-def put(values: dict[str, _ValueT], key: str, value: _ValueT | None) -> None:
+def put_or_delete(values: dict[str, _ValueT], key: str, value: _ValueT | None) -> None:
     """Apply the value of a record, which is None for a tombstone."""
     if value is None:
         values.pop(key, None)

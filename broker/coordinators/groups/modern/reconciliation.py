@@ -12,13 +12,13 @@ from collections.abc import Callable
 from typing import Any, ClassVar, Final, Protocol, TypeVar
 
 from broker.coordinators.groups.modern.group import STATIC_LEAVE_EPOCH, ModernGroup
-from broker.coordinators.groups.modern.records import MemberState, Progress, UnitT
+from broker.coordinators.groups.modern.records import MemberAssignment, MemberState, UnitT
 from broker.coordinators.groups.requests import CommitRequest
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
 
 WAITING_INTERVAL_MS: Final = 500
-WAITING_MS_A_MEMBER: Final = 10
+WAITING_MS_PER_MEMBER: Final = 10
 """The waiting interval per member. It is longer in a large group, so that waiting members do not
 overload their coordinator.
 """
@@ -30,7 +30,7 @@ class _Member(Protocol):
 
 
 MemberT = TypeVar("MemberT", bound=_Member)
-ProgressT = TypeVar("ProgressT", bound=Progress[Any])
+ProgressT = TypeVar("ProgressT", bound=MemberAssignment[Any])
 
 
 class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
@@ -38,7 +38,7 @@ class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
 
     __slots__ = ()
 
-    MEMBERS_NAME: ClassVar[str]
+    MEMBERS_DESCRIPTION: ClassVar[str]
     """What error messages call the members."""
 
     @property
@@ -52,7 +52,7 @@ class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
     @property
     def waiting_interval_ms(self) -> int:
         """The heartbeat interval of a member that waits for work. It would otherwise be idle."""
-        return max(WAITING_INTERVAL_MS, len(self.members) * WAITING_MS_A_MEMBER)
+        return max(WAITING_INTERVAL_MS, len(self.members) * WAITING_MS_PER_MEMBER)
 
     def static_member(self, instance_id: str) -> str | None:
         """Return the id of the member with this instance id, or None."""
@@ -73,7 +73,7 @@ class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
 
     # ---- offsets
 
-    def check_committer(
+    def check_offset_commit(
         self, request: CommitRequest, now_ms: int, *, is_transactional: bool
     ) -> None:
         if request.generation < 0 and not self.members:
@@ -84,15 +84,15 @@ class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
         if request.is_old and not is_transactional and not self._is_classic(request.member_id):
             raise ProtocolError(
                 ErrorCode.UNSUPPORTED_VERSION,
-                f"{self.MEMBERS_NAME} must commit with OffsetCommit version 9 or later",
+                f"{self.MEMBERS_DESCRIPTION} must commit with OffsetCommit version 9 or later",
             )
         member_epoch = self.current(request.member_id).member_epoch
         if request.generation == member_epoch:
             return
-        if request.generation > member_epoch or not self._has_had_since(request):
-            raise self._wrong_epoch(request.member_id)
+        if request.generation > member_epoch or not self._has_owned_since_epoch(request):
+            raise self._wrong_epoch_error(request.member_id)
 
-    def check_reader(self, member_id: str | None, member_epoch: int) -> None:
+    def check_offset_fetch(self, member_id: str | None, member_epoch: int) -> None:
         """Check that a member that reads offsets uses its current epoch.
 
         Raises UNKNOWN_MEMBER_ID or STALE_MEMBER_EPOCH, or ILLEGAL_GENERATION for a classic member.
@@ -100,24 +100,24 @@ class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
         if member_id is not None or member_epoch >= 0:
             self.check_member(member_id or "")
             if member_epoch != self.current(member_id or "").member_epoch:
-                raise self._wrong_epoch(member_id or "")
+                raise self._wrong_epoch_error(member_id or "")
 
     @abstractmethod
-    def _has_had_since(self, request: CommitRequest) -> bool:
+    def _has_owned_since_epoch(self, request: CommitRequest) -> bool:
         """Whether the member has had all these partitions since the epoch in its request."""
 
     def _is_classic(self, member_id: str) -> bool:
         """Whether a member uses the classic protocol."""
         return False
 
-    def _wrong_epoch(self, member_id: str) -> ProtocolError:
+    def _wrong_epoch_error(self, member_id: str) -> ProtocolError:
         is_classic = self._is_classic(member_id)
         code = ErrorCode.ILLEGAL_GENERATION if is_classic else ErrorCode.STALE_MEMBER_EPOCH
         return ProtocolError(code, f"the member is in epoch {self.current(member_id).member_epoch}")
 
 
 def check_epoch(
-    current: Progress[UnitT], member_epoch: int, owned: frozenset[UnitT] | None
+    current: MemberAssignment[UnitT], member_epoch: int, owned: frozenset[UnitT] | None
 ) -> None:
     """Check the member epoch.
 

@@ -13,12 +13,12 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any, Final, Generic, NamedTuple, TypeAlias, TypeVar
 
-from broker.coordinators.groups.stored import GroupPart
+from broker.coordinators.groups.stored import GroupStateRecord
 from broker.coordinators.runtime.machine import VERSION, read_version
 from ottla.core.identifiers import Uuid
 
 TopicPartitions: TypeAlias = frozenset[tuple[Uuid, int]]
-NOTHING: Final[TopicPartitions] = frozenset()
+NO_PARTITIONS: Final[TopicPartitions] = frozenset()
 PARTITION_BYTES: Final = 4
 TOPIC_BYTES: Final = 24
 """The estimated sizes of a partition and of a topic in the record of a member's partitions."""
@@ -47,7 +47,7 @@ class StoredEpoch:
 
 
 @dataclass(frozen=True, slots=True)
-class Progress(Generic[UnitT]):
+class MemberAssignment(Generic[UnitT]):
     """A member's epoch and its units of work: partitions, or the tasks of a streams group."""
 
     member_epoch: int
@@ -58,7 +58,7 @@ class Progress(Generic[UnitT]):
     """Units that the member still owns, until it confirms that it has given them up."""
 
 
-class ModernRecord(GroupPart):
+class ModernRecord(GroupStateRecord):
     """A record of a consumer, share or streams group.
 
     Its fields are those of the key, then `value`, then the `kind` of its group.
@@ -89,26 +89,26 @@ class TargetEpochRecord(ModernRecord):
 
 
 @dataclass(frozen=True, slots=True)
-class _OfMember(ModernRecord):
+class _MemberKeyedRecord(ModernRecord):
     group_id: str
     member_id: str
     value: Any
     kind: str
 
 
-class MemberRecord(_OfMember):
+class MemberRecord(_MemberKeyedRecord):
     """The properties and the subscription that a member sent."""
 
     __slots__ = ()
 
 
-class TargetRecord(_OfMember):
+class TargetAssignmentRecord(_MemberKeyedRecord):
     """The partitions or tasks that the assignor chose for a member."""
 
     __slots__ = ()
 
 
-class CurrentRecord(_OfMember):
+class CurrentAssignmentRecord(_MemberKeyedRecord):
     """The epoch of a member, and the partitions or tasks that it has."""
 
     __slots__ = ()
@@ -137,7 +137,7 @@ class Schemas:
         """Return key and value. Raises ValueError if a text is longer than 32,767 bytes."""
         version = self._versions[type(record)]
         schema = self._schemas[version]
-        names = schema.key_type(*_fields(record)[:-2])
+        names = schema.key_type(*_field_values(record)[:-2])
         key = VERSION.pack(version) + names.encode(names.MAX_VERSION)
         if record.value is None:
             return key, None
@@ -150,16 +150,16 @@ class Schemas:
         stored = None
         if value is not None:
             stored = schema.from_message(schema.value_type.decode(value, read_version(value), 2))
-        record: ModernRecord = schema.record_type(*_fields(names), stored, self._kind)
+        record: ModernRecord = schema.record_type(*_field_values(names), stored, self._kind)
         return record
 
 
-def _fields(instance: Any) -> list[Any]:
+def _field_values(instance: Any) -> list[Any]:
     """Return the values of a dataclass, in order."""
     return [getattr(instance, name) for name in instance.__match_args__]
 
 
-def flatten(topics: Iterable[Any]) -> TopicPartitions:
+def flatten_partitions(topics: Iterable[Any]) -> TopicPartitions:
     """Return the partitions in messages with the fields `topic_id` and `partitions`.
 
     This is the inverse of `by_topic`.

@@ -58,7 +58,7 @@ def assign(
                 holders[task].append(member)
     for task, member in owners.items():
         holders[task].append(member)
-    loads = dict.fromkeys(_interleaved(threads), 0)
+    loads = dict.fromkeys(_interleave_by_process(threads), 0)
     active: dict[Task, str] = {}
     for tasks in (stateful, stateless):
         capacity = _Capacity(processes, threads, loads, len(tasks))
@@ -66,7 +66,7 @@ def assign(
         for task in sorted(tasks, key=lambda task: task[1]):
             if task in owners:
                 capacity.offer(task, owners[task])
-        _follow_state(capacity, tasks, holders, processes, offsets)
+        _place_near_state(capacity, tasks, holders, processes, offsets)
         capacity.fill(tasks)
         active |= capacity.placed
     targets: dict[str, list[TaskCopy]] = {member: [] for member in processes}
@@ -80,13 +80,13 @@ def assign(
     return {member: frozenset(copies) for member, copies in targets.items()}
 
 
-def _interleaved(threads: Mapping[str, list[str]]) -> list[str]:
+def _interleave_by_process(threads: Mapping[str, list[str]]) -> list[str]:
     """Order the members so that neighbours belong to different processes, as far as possible."""
     ranks = {m: i / len(members) for members in threads.values() for i, m in enumerate(members)}
     return sorted(ranks, key=ranks.__getitem__)
 
 
-def _follow_state(
+def _place_near_state(
     capacity: _Capacity,
     tasks: Sequence[Task],
     holders: Mapping[Task, list[str]],
@@ -125,41 +125,43 @@ class _Capacity:
         self._processes = processes
         self._loads = loads
         self._open = {process: deque(members) for process, members in threads.items()}
-        self._mean, self._extra = divmod(sum(loads.values()) + count, len(loads))
-        self._extra_of = {p: -(-self._extra * len(m) // len(loads)) for p, m in threads.items()}
+        self._mean_load, self._extra_slots = divmod(sum(loads.values()) + count, len(loads))
+        self._extra_slots_by_process = {
+            p: -(-self._extra_slots * len(m) // len(loads)) for p, m in threads.items()
+        }
         for member, load in loads.items():
-            if load > self._mean:
-                self._use_extra(member)
+            if load > self._mean_load:
+                self._use_extra_slot(member)
 
     def offer(self, task: Task, member: str) -> bool:
         """Place the task if it has no place and the member has capacity. Returns whether it did."""
         pause()
         load = self._loads[member]
-        if task in self.placed or load > self._mean:
+        if task in self.placed or load > self._mean_load:
             return False
-        if load == self._mean:
-            if not (self._extra and self._extra_of[self._processes[member]]):
+        if load == self._mean_load:
+            if not (self._extra_slots and self._extra_slots_by_process[self._processes[member]]):
                 return False
-            self._use_extra(member)
+            self._use_extra_slot(member)
         self._loads[member] = load + 1
         self.placed[task] = member
         return True
 
     def offer_to_process(self, task: Task, process: str) -> None:
-        self._offer_in_turn(task, self._open[process])
+        self._offer_round_robin(task, self._open[process])
 
     def fill(self, tasks: Sequence[Task]) -> None:
         """Place all remaining tasks."""
         members = deque(sorted(self._loads, key=self._loads.__getitem__))
         for task in tasks:
-            self._offer_in_turn(task, members)
+            self._offer_round_robin(task, members)
 
-    def _offer_in_turn(self, task: Task, members: deque[str]) -> None:
+    def _offer_round_robin(self, task: Task, members: deque[str]) -> None:
         while members and task not in self.placed:
             member = members.popleft()
             if self.offer(task, member):
                 members.append(member)  # a member without capacity never has capacity again
 
-    def _use_extra(self, member: str) -> None:
-        self._extra -= 1
-        self._extra_of[self._processes[member]] -= 1
+    def _use_extra_slot(self, member: str) -> None:
+        self._extra_slots -= 1
+        self._extra_slots_by_process[self._processes[member]] -= 1

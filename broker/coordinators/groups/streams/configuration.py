@@ -26,7 +26,7 @@ from broker.coordinators.groups.streams.topology import (
     Topology,
 )
 
-_NAMES_MAX: Final = 5
+_LISTED_NAMES_MAX: Final = 5
 
 
 class Status(IntEnum):
@@ -45,11 +45,11 @@ class Status(IntEnum):
     """Clients of version 0 do not know this status."""
 
 
-def some_of(names: Iterable[str]) -> str:
+def abbreviated_list(names: Iterable[str]) -> str:
     """List the first few names for the detail of a status."""
     ordered = sorted(names)
-    omitted_count = len(ordered) - _NAMES_MAX
-    return ", ".join(ordered[:_NAMES_MAX]) + (
+    omitted_count = len(ordered) - _LISTED_NAMES_MAX
+    return ", ".join(ordered[:_LISTED_NAMES_MAX]) + (
         f" and {omitted_count} more" if omitted_count > 0 else ""
     )
 
@@ -69,7 +69,7 @@ class Configuration:
     """The topics to create, with their numbers of partitions."""
 
 
-class _WrongPartitions(Exception):
+class _WrongPartitionCount(Exception):
     """A topic has a wrong partition count. The text is the detail of the status."""
 
 
@@ -80,11 +80,11 @@ def configure(topology: Topology, view: TopicsView) -> Configuration:
     existing = {name: count for name, (_, count) in found.items()}
     parts = topology.subtopologies
     if absent := [name for part in parts for name in part.sources if name not in existing]:
-        detail = f"Source topics {some_of(absent)} are missing."
+        detail = f"Source topics {abbreviated_list(absent)} are missing."
         return Configuration(metadata_hash, (Status.MISSING_SOURCE_TOPICS, detail))
     try:
-        counts, task_counts = _counts(topology, existing)
-    except _WrongPartitions as error:
+        counts, task_counts = _partition_and_task_counts(topology, existing)
+    except _WrongPartitionCount as error:
         return Configuration(metadata_hash, (Status.INCORRECTLY_PARTITIONED_TOPICS, str(error)))
     missing = {
         topic.name: replace(topic, partition_count=counts[topic.name])
@@ -93,12 +93,15 @@ def configure(topology: Topology, view: TopicsView) -> Configuration:
         if topic.name not in existing
     }
     if missing:
-        problem = Status.MISSING_INTERNAL_TOPICS, f"Internal topics are missing: {some_of(missing)}"
+        problem = (
+            Status.MISSING_INTERNAL_TOPICS,
+            f"Internal topics are missing: {abbreviated_list(missing)}",
+        )
         return Configuration(metadata_hash, problem, counts, missing=tuple(missing.values()))
     return Configuration(metadata_hash, None, counts, task_counts)
 
 
-def _counts(
+def _partition_and_task_counts(
     topology: Topology, existing: Mapping[str, int]
 ) -> tuple[dict[str, int], dict[str, int]]:
     """Return the number of partitions of each topic, and of tasks of each subtopology."""
@@ -111,10 +114,12 @@ def _counts(
         for topic in part.changelogs:
             counts.setdefault(topic.name, tasks)  # the source of a table may be its changelog
     if (total := sum(task_counts.values())) > TASKS_MAX:
-        raise _WrongPartitions(f"the partitions make {total} tasks, and the limit is {TASKS_MAX}")
+        raise _WrongPartitionCount(
+            f"the partitions make {total} tasks, and the limit is {TASKS_MAX}"
+        )
     for name, count in counts.items():
         if existing.get(name, count) != count:
-            raise _WrongPartitions(
+            raise _WrongPartitionCount(
                 f"Existing topic {name} has different number of partitions: expected {count}, "
                 f"found {existing[name]}"
             )
@@ -152,7 +157,7 @@ def _copartition(part: Subtopology, counts: dict[str, int], existing: Mapping[st
         counts.update((name, count) for name in names if name in adaptable)
     for names in part.copartitioned:
         if len({counts[name] for name in names}) > 1:
-            listed = some_of(f"{name} has {counts[name]}" for name in names)
-            raise _WrongPartitions(
+            listed = abbreviated_list(f"{name} has {counts[name]}" for name in names)
+            raise _WrongPartitionCount(
                 f"Following topics do not have the same number of partitions: [{listed}]"
             )

@@ -23,7 +23,7 @@ from storage.process.slicing import paced
 
 DESCRIPTION_BYTES_MAX: Final = 512 * 1024
 DESCRIPTION_NAMES_MAX: Final = 20_000
-ASK_INTERVAL_MS: Final = 30_000
+DESCRIPTION_REQUEST_INTERVAL_MS: Final = 30_000
 
 
 def pack(description: TopologyDescription) -> bytes | None:
@@ -43,7 +43,7 @@ def unpack(data: bytes) -> TopologyDescription:
     return StreamsGroupTopologyDescriptionUpdateRequest.decode(data, 0).topology_description
 
 
-def ask_for_description(group: StreamsGroup, request: StreamsHeartbeat, now_ms: int) -> bool:
+def should_request_description(group: StreamsGroup, request: StreamsHeartbeat, now_ms: int) -> bool:
     """Whether to ask this member for the description of its topology.
 
     The group asks at most one member in each interval.
@@ -54,12 +54,12 @@ def ask_for_description(group: StreamsGroup, request: StreamsHeartbeat, now_ms: 
     handled_epochs = (stored.described_topology_epoch, stored.undescribed_topology_epoch)
     if (
         not request.can_describe
-        or now_ms < group.unstored.next_description_ms
+        or now_ms < group.transient.next_description_ms
         or group.members[request.member_id].topology_epoch != topology_epoch
         or (topology_epoch in handled_epochs and request.member_epoch != JOIN_EPOCH)
     ):
         return False
-    group.unstored.next_description_ms = now_ms + ASK_INTERVAL_MS
+    group.transient.next_description_ms = now_ms + DESCRIPTION_REQUEST_INTERVAL_MS
     return True
 
 

@@ -41,13 +41,13 @@ class EndpointRow(NamedTuple):
 class Endpoints:
     """The table of one group. A row is computed again only if its member or the topics change."""
 
-    __slots__ = ("_configuration", "_known", "endpoint_epoch", "rows")
+    __slots__ = ("_cached_rows", "_configuration", "endpoint_epoch", "rows")
 
     def __init__(self) -> None:
         self.rows: tuple[EndpointRow, ...] = ()
         self.endpoint_epoch = 0
         """A hash of the table. It is 0 if no member has an endpoint, as a new client assumes."""
-        self._known: dict[tuple[Endpoint, Tasks, int], tuple[EndpointRow, int]] = {}
+        self._cached_rows: dict[tuple[Endpoint, Tasks, int], tuple[EndpointRow, int]] = {}
         # The rows are current for this configuration.
         self._configuration: Configuration | None = None
 
@@ -69,17 +69,17 @@ class Endpoints:
             for m, member in members.items()
             if member.endpoint is not None
         ]
-        self._known = {
-            key: self._known.get(key) or _row(key[0], key[1], topology, configuration)
+        self._cached_rows = {
+            key: self._cached_rows.get(key) or _build_row(key[0], key[1], topology, configuration)
             for key in paced(keys)
         }
-        self.rows = tuple(row for row, _ in self._known.values())
-        total = sum(row_hash for _, row_hash in self._known.values())
+        self.rows = tuple(row for row, _ in self._cached_rows.values())
+        total = sum(row_hash for _, row_hash in self._cached_rows.values())
         self.endpoint_epoch = total % INT_MAX + 1 if keys else 0
         self._configuration = configuration
 
 
-def _row(
+def _build_row(
     endpoint: Endpoint, tasks: Tasks, topology: Topology, configuration: Configuration
 ) -> tuple[EndpointRow, int]:
     """Return a row and its hash."""

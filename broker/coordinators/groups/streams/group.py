@@ -45,7 +45,7 @@ class StreamsGroupState(Enum):
 
 
 @dataclass(slots=True)
-class Unstored:
+class TransientState:
     """The state that is not in the log. Decisions change it directly. Times are monotonic."""
 
     task_offsets: dict[str, TaskOffsets] = field(default_factory=dict)
@@ -55,7 +55,7 @@ class Unstored:
     next_assignment_ms: int = 0
     next_description_ms: int = 0
     """The earliest time at which a member is asked again for the topology's description."""
-    shutdown_by: str | None = None
+    shutdown_requester: str | None = None
     """The member that asked all instances to stop."""
     cached_configuration: tuple[Topology, int, Configuration] | None = None
     """The last configuration, with the topology and the version of the topics that it is for."""
@@ -63,26 +63,26 @@ class Unstored:
 
 
 class StreamsGroup(ReconcilingGroup[StoredMember, TaskCopy, CurrentTasks]):
-    __slots__ = ("description", "topology", "unstored")
+    __slots__ = ("description", "topology", "transient")
 
     kind = STREAMS
     protocol_type = STREAMS
     NO_EPOCH = StoredGroup()
     NEW_MEMBER = NEW_MEMBER
-    MEMBERS_NAME = "members of a streams group"
+    MEMBERS_DESCRIPTION = "members of a streams group"
     stored: StoredGroup
 
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
         self.topology = NO_TOPOLOGY
         self.description: bytes | None = None
-        self.unstored = Unstored()
+        self.transient = TransientState()
 
     # ---- the log
 
     def replay(self, record: ModernRecord, *, is_live: bool = True) -> None:
         super().replay(record)
-        self.unstored.endpoints.invalidate()
+        self.transient.endpoints.invalidate()
         match record:
             case TopologyRecord():
                 self.topology = record.value or NO_TOPOLOGY
@@ -94,7 +94,7 @@ class StreamsGroup(ReconcilingGroup[StoredMember, TaskCopy, CurrentTasks]):
         group = copy(self)
         group.members = dict(self.members)
         group.targets = dict(self.targets)
-        group.currents = dict(self.currents)
+        group.current_assignments = dict(self.current_assignments)
         for record in records:
             group.replay(record)
         return group
@@ -103,7 +103,7 @@ class StreamsGroup(ReconcilingGroup[StoredMember, TaskCopy, CurrentTasks]):
     def is_gone(self) -> bool:
         return super().is_gone and not self.description and self.topology is NO_TOPOLOGY
 
-    def _other_tombstones(self) -> list[ModernRecord]:
+    def _kind_specific_tombstones(self) -> list[ModernRecord]:
         records = [self.target_epoch_record(None), TopologyRecord(self.group_id, None)]
         if self.description is None:
             return records
@@ -122,16 +122,16 @@ class StreamsGroup(ReconcilingGroup[StoredMember, TaskCopy, CurrentTasks]):
         return StreamsGroupState.STABLE if self.is_reconciled else StreamsGroupState.RECONCILING
 
     def configuration(self, view: TopicsView) -> Configuration:
-        known = self.unstored.cached_configuration
+        known = self.transient.cached_configuration
         if known is None or known[0] is not self.topology or known[1] != view.version:
             known = self.topology, view.version, configure(self.topology, view)
-            self.unstored.cached_configuration = known
+            self.transient.cached_configuration = known
         return known[2]
 
     def forget(self, member_id: str) -> None:
         super().forget(member_id)
-        self.unstored.task_offsets.pop(member_id, None)
-        self.unstored.task_end_offsets.pop(member_id, None)
+        self.transient.task_offsets.pop(member_id, None)
+        self.transient.task_end_offsets.pop(member_id, None)
 
     # ---- offsets
 
@@ -149,7 +149,7 @@ class StreamsGroup(ReconcilingGroup[StoredMember, TaskCopy, CurrentTasks]):
     def topics_in_use(self) -> frozenset[str]:
         return frozenset(self.topology.readers if self.members else ())
 
-    def _has_had_since(self, request: CommitRequest) -> bool:
+    def _has_owned_since_epoch(self, request: CommitRequest) -> bool:
         active_since = self.current(request.member_id).active_since
         for offset in request.offsets:
             reader = self.topology.readers.get(offset.topic)

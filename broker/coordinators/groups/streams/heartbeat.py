@@ -24,10 +24,10 @@ from broker.coordinators.groups.modern.records import MemberState, ModernRecord
 from broker.coordinators.groups.stored import Record
 from broker.coordinators.groups.streams import membership
 from broker.coordinators.groups.streams.assignor import assign
-from broker.coordinators.groups.streams.configuration import Configuration, Status, some_of
-from broker.coordinators.groups.streams.description import ask_for_description
-from broker.coordinators.groups.streams.group import NO_TOPOLOGY, StreamsGroup, Unstored
-from broker.coordinators.groups.streams.reconciliation import as_granted, next_tasks
+from broker.coordinators.groups.streams.configuration import Configuration, Status, abbreviated_list
+from broker.coordinators.groups.streams.description import should_request_description
+from broker.coordinators.groups.streams.group import NO_TOPOLOGY, StreamsGroup, TransientState
+from broker.coordinators.groups.streams.reconciliation import apply_missed_promotions, next_tasks
 from broker.coordinators.groups.streams.records import (
     DescriptionRecord,
     StoredGroup,
@@ -49,20 +49,20 @@ def decide_heartbeat(
 ) -> StreamsHeartbeatResult:
     """Respond to the heartbeat of a member that joins or stays.
 
-    Raises the errors of `check_joining` and `check_staying`.
+    Raises the errors of `check_joining_member` and `check_existing_member`.
     """
     now_ms = turn.moment.now_ms
     member_id = known_id = request.member_id
     is_joining = request.member_epoch == JOIN_EPOCH
     if is_joining:
-        known_id = membership.check_joining(group, request, rules.max_size)
+        known_id = membership.check_joining_member(group, request, rules.max_size)
         pause_before_change()
     else:
-        membership.check_staying(group, request)
+        membership.check_existing_member(group, request)
     if request.topology is not None and not group.members:
         due_ms = now_ms + rules.initial_rebalance_delay_ms
-        group.unstored = Unstored(first_assignment_ms=due_ms, next_assignment_ms=due_ms)
-        group = _append(group, topology_records(group, request.topology), turn)
+        group.transient = TransientState(first_assignment_ms=due_ms, next_assignment_ms=due_ms)
+        group = _append_and_replay(group, topology_records(group, request.topology), turn)
 
     configuration = group.configuration(view)
     before = group.members.get(known_id)
@@ -70,66 +70,72 @@ def decide_heartbeat(
     is_new = before is None or (before.process_id, before.tags) != (member.process_id, member.tags)
     records = epoch_records(group, configuration, rules, is_member_new=is_new)
     records += membership.member_records(group, known_id, member_id, member)
-    group = _append(group, records, turn)
-    _note_offsets(group, request)
-    note_shutdown(group, request, turn)
-    group = _append(group, _assign_if_due(group, configuration, rules, now_ms), turn)
+    group = _append_and_replay(group, records, turn)
+    _store_task_offsets(group, request)
+    record_shutdown_request(group, request, turn)
+    group = _append_and_replay(group, _assign_if_due(group, configuration, rules, now_ms), turn)
 
     current = group.NEW_MEMBER if is_joining else group.current(member_id)
-    next_state = next_tasks(group, member_id, current, as_granted(request.owned, current))
+    next_state = next_tasks(
+        group, member_id, current, apply_missed_promotions(request.owned, current)
+    )
     if next_state is not current:
-        group = _append(group, [group.current_record(member_id, next_state)], turn)
+        group = _append_and_replay(group, [group.current_record(member_id, next_state)], turn)
         group.revocation_deadlines.pop(member_id, None)
     set_deadlines(group, member_id, rules, now_ms)
 
     # A client that has lost a response reports its tasks again.
     is_unchanged = next_state is current or next_state.assigned == current.assigned
     is_known = not is_joining and is_unchanged and request.owned in (None, next_state.assigned)
-    table = group.unstored.endpoints
-    table.refresh(group.members, group.currents, group.topology, configuration)
+    table = group.transient.endpoints
+    table.refresh(group.members, group.current_assignments, group.topology, configuration)
     return StreamsHeartbeatResult(
         member_epoch=next_state.member_epoch,
-        heartbeat_interval_ms=_interval_ms(group, member_id, rules, now_ms),
+        heartbeat_interval_ms=_heartbeat_interval_ms(group, member_id, rules, now_ms),
         statuses=_statuses(group, member_id, configuration, rules, now_ms),
         assignment=None if is_known else next_state.assigned,
         endpoint_epoch=table.endpoint_epoch,
         endpoints=None if request.endpoint_epoch == table.endpoint_epoch else table.rows,
-        needs_description=ask_for_description(group, request, now_ms),
+        needs_description=should_request_description(group, request, now_ms),
         missing_topics=configuration.missing,
     )
 
 
-def _append(group: StreamsGroup, records: list[ModernRecord], turn: Turn[Record]) -> StreamsGroup:
+def _append_and_replay(
+    group: StreamsGroup, records: list[ModernRecord], turn: Turn[Record]
+) -> StreamsGroup:
     turn.records += records
     return group.with_records_replayed(records) if records else group
 
 
-def _note_offsets(group: StreamsGroup, request: StreamsHeartbeat) -> None:
+def _store_task_offsets(group: StreamsGroup, request: StreamsHeartbeat) -> None:
     known = group.topology.by_id
     for sums, kept in (
-        (request.task_offsets, group.unstored.task_offsets),
-        (request.task_end_offsets, group.unstored.task_end_offsets),
+        (request.task_offsets, group.transient.task_offsets),
+        (request.task_end_offsets, group.transient.task_end_offsets),
     ):
         if sums is not None:
             kept[request.member_id] = {task: sums[task] for task in sums if task[0] in known}
 
 
-def note_shutdown(group: StreamsGroup, request: StreamsHeartbeat, turn: Turn[Record]) -> None:
+def record_shutdown_request(
+    group: StreamsGroup, request: StreamsHeartbeat, turn: Turn[Record]
+) -> None:
     """Remember a request to stop the application. It applies until the group is empty."""
-    if request.wants_shutdown and group.unstored.shutdown_by is None:
-        group.unstored.shutdown_by = request.member_id
+    if request.wants_shutdown and group.transient.shutdown_requester is None:
+        group.transient.shutdown_requester = request.member_id
         turn.note(f"group {group.group_id}: {request.member_id} asks all instances to stop")
 
 
 def _assign_if_due(
     group: StreamsGroup, configuration: Configuration, rules: StreamsRules, now_ms: int
 ) -> list[ModernRecord]:
-    if group.group_epoch <= group.assignment_epoch or now_ms < group.unstored.first_assignment_ms:
+    if group.group_epoch <= group.assignment_epoch or now_ms < group.transient.first_assignment_ms:
         return []
     if configuration.problem is None:  # otherwise all tasks are revoked at once
-        if now_ms < group.unstored.next_assignment_ms:
+        if now_ms < group.transient.next_assignment_ms:
             return []
-        group.unstored.next_assignment_ms = now_ms + rules.assignment_interval_ms
+        group.transient.next_assignment_ms = now_ms + rules.assignment_interval_ms
     return target_records(group, configuration, rules)
 
 
@@ -140,14 +146,16 @@ def set_deadlines(group: StreamsGroup, member_id: str, rules: StreamsRules, now_
         group.revocation_deadlines.setdefault(member_id, due_ms)
 
 
-def _interval_ms(group: StreamsGroup, member_id: str, rules: StreamsRules, now_ms: int) -> int:
+def _heartbeat_interval_ms(
+    group: StreamsGroup, member_id: str, rules: StreamsRules, now_ms: int
+) -> int:
     """Return the heartbeat interval. It is shorter for a member that waits for tasks."""
     interval_ms = rules.heartbeat_interval_ms
     soon_ms = group.waiting_interval_ms
     if group.current(member_id).state is MemberState.UNRELEASED_PARTITIONS:
         return min(interval_ms, soon_ms)
     if group.group_epoch > group.assignment_epoch:
-        return min(interval_ms, max(soon_ms, group.unstored.next_assignment_ms - now_ms))
+        return min(interval_ms, max(soon_ms, group.transient.next_assignment_ms - now_ms))
     return interval_ms
 
 
@@ -167,18 +175,18 @@ def _statuses(
             f"epoch {group.topology.topology_epoch}."
         )
     if group.group_epoch > group.assignment_epoch:
-        is_first = now_ms < group.unstored.first_assignment_ms
+        is_first = now_ms < group.transient.first_assignment_ms
         cause = "initial rebalance delay" if is_first else "assignment interval"
         statuses[Status.ASSIGNMENT_DELAYED] = f"Assignment delayed due to the configured {cause}."
     if configuration.problem:
         statuses.update([configuration.problem])
-    if (requester := group.unstored.shutdown_by) is not None:
+    if (requester := group.transient.shutdown_requester) is not None:
         statuses[Status.SHUTDOWN_APPLICATION] = (
             f"Streams group member {requester[:SHOWN_LENGTH_MAX]} encountered a fatal error and "
             "requested a shutdown for the entire application."
         )
     if absent := set(rules.zone_tags) - dict(member.tags).keys():
-        names = some_of(shown(f"client.tag.{tag}") for tag in absent)
+        names = abbreviated_list(shown(f"client.tag.{tag}") for tag in absent)
         statuses[Status.MISSING_CLIENT_TAGS] = f"the placement of standby tasks needs {names}"
     return statuses
 
@@ -229,7 +237,7 @@ def target_records(
         tasks += [(subtopology_id, index) for index in range(count)]
     processes = {member_id: member.process_id for member_id, member in group.members.items()}
     # All threads of a process report its whole state folder, and have the same tags.
-    offsets = {processes[m]: sums for m, sums in group.unstored.task_offsets.items() if sums}
+    offsets = {processes[m]: sums for m, sums in group.transient.task_offsets.items() if sums}
     zones = {
         member.process_id: repr([tag for tag in member.tags if tag[0] in rules.zone_tags])
         for member in group.members.values()

@@ -62,7 +62,7 @@ class StreamsKind(GroupKind[StreamsGroup]):
         if group.members:
             super().join(group, request, ticket, turn)
         else:
-            replace_by_classic(group, request, ticket, turn, self._surroundings)
+            replace_by_classic(group, request, ticket, turn, self._context)
 
     def _heartbeat(self, request: StreamsHeartbeat, ticket: Ticket, turn: Turn[Record]) -> None:
         """Respond to a heartbeat.
@@ -70,19 +70,19 @@ class StreamsKind(GroupKind[StreamsGroup]):
         A member of a group that does not exist gets UNKNOWN_MEMBER_ID, and joins again.
         """
         group_id = request.group_id
-        former = self._surroundings.groups.get(group_id)
+        former = self._context.groups.get(group_id)
         is_free = former is None or (isinstance(former, ClassicGroup) and not former.members)
         group = StreamsGroup(group_id) if is_free else self.existing_group(group_id)
         if request.member_epoch < JOIN_EPOCH:
             turn.records += membership.leave(group, request)
-            heartbeat.note_shutdown(group, request, turn)
+            heartbeat.record_shutdown_request(group, request, turn)
             turn.respond(ticket, StreamsHeartbeatResult(request.member_epoch, 0, {}))
             return
-        view, rules = self._surroundings.topics(), self._rules(group_id)
+        view, rules = self._context.topics(), self._rules(group_id)
         turn.respond(ticket, heartbeat.decide_heartbeat(group, request, view, turn, rules))
         if is_free and former is not None:
             turn.records[:0] = former.tombstones()
-        self._surroundings.groups[group_id] = group
+        self._context.groups[group_id] = group
 
     def _store_description(
         self, request: StoreDescription, ticket: Ticket, turn: Turn[Record]
@@ -94,8 +94,8 @@ class StreamsKind(GroupKind[StreamsGroup]):
         group = self.existing_group(request.group_id)
         turn.respond(
             ticket,
-            (group.with_records_replayed(()), group.configuration(self._surroundings.topics())),
+            (group.with_records_replayed(()), group.configuration(self._context.topics())),
         )
 
     def _rules(self, group_id: str) -> StreamsRules:
-        return self._settings.streams_rules(self._surroundings.configs(group_id))
+        return self._settings.streams_rules(self._context.configs(group_id))

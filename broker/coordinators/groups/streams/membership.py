@@ -18,14 +18,14 @@ from broker.coordinators.groups.modern.records import (
     ModernRecord,
 )
 from broker.coordinators.groups.streams.group import StreamsGroup
-from broker.coordinators.groups.streams.reconciliation import as_granted
+from broker.coordinators.groups.streams.reconciliation import apply_missed_promotions
 from broker.coordinators.groups.streams.records import CurrentTasks, StoredMember
 from broker.coordinators.groups.streams.requests import StreamsHeartbeat
 from broker.coordinators.groups.streams.topology import ACTIVE, NO_TASKS
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
-def check_joining(group: StreamsGroup, request: StreamsHeartbeat, max_size: int) -> str:
+def check_joining_member(group: StreamsGroup, request: StreamsHeartbeat, max_size: int) -> str:
     """Check a joining member. Return its id, or the former id of a static member that returns.
 
     Raises UNRELEASED_INSTANCE_ID, GROUP_MAX_SIZE_REACHED or INVALID_REQUEST.
@@ -51,14 +51,14 @@ def check_joining(group: StreamsGroup, request: StreamsHeartbeat, max_size: int)
     return known_id
 
 
-def check_staying(group: StreamsGroup, request: StreamsHeartbeat) -> None:
+def check_existing_member(group: StreamsGroup, request: StreamsHeartbeat) -> None:
     """Check the heartbeat of a member that is in the group.
 
     Raises UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID, FENCED_MEMBER_EPOCH or INVALID_REQUEST.
     """
     group.check_member(request.member_id, request.instance_id)
     current = group.current(request.member_id)
-    check_epoch(current, request.member_epoch, as_granted(request.owned, current))
+    check_epoch(current, request.member_epoch, apply_missed_promotions(request.owned, current))
     if request.process_id not in (None, group.members[request.member_id].process_id):
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "only a joining member may set its process")
     for (subtopology_id, index), _ in request.owned or ():

@@ -19,12 +19,12 @@ from broker.coordinators.groups.streams.topology import ACTIVE, NO_TASKS, STANDB
 def next_tasks(
     group: StreamsGroup, member_id: str, current: CurrentTasks, owned: Tasks | None
 ) -> CurrentTasks:
-    """Return the member's next state. `owned` is the result of `as_granted`."""
+    """Return the member's next state. `owned` is the result of `apply_missed_promotions`."""
     if (current.state, current.member_epoch) == (MemberState.STABLE, group.assignment_epoch):
         return current
     target = group.targets.get(member_id, NO_TASKS)
     promoted = _as_standby(target) & current.assigned
-    blocked = _taken(group, member_id, target - current.assigned)
+    blocked = _tasks_held_by_others(group, member_id, target - current.assigned)
     next_state = reconcile(
         current, target | promoted, group.assignment_epoch, owned, lambda copy: copy not in blocked
     )
@@ -45,7 +45,7 @@ def next_tasks(
     )
 
 
-def as_granted(owned: Tasks | None, current: CurrentTasks) -> Tasks | None:
+def apply_missed_promotions(owned: Tasks | None, current: CurrentTasks) -> Tasks | None:
     """Count a reported standby copy as active if the member has missed its promotion."""
     if owned is None:
         return None
@@ -59,7 +59,7 @@ def _as_standby(tasks: Tasks) -> Tasks:
     return frozenset((task, STANDBY) for task, role in tasks if role == ACTIVE)
 
 
-def _taken(group: StreamsGroup, member_id: str, wanted: Tasks) -> set[TaskCopy]:
+def _tasks_held_by_others(group: StreamsGroup, member_id: str, wanted: Tasks) -> set[TaskCopy]:
     """Return the tasks in `wanted` that another member must revoke first."""
     blocked: set[TaskCopy] = set()
     if not wanted:

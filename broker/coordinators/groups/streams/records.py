@@ -11,17 +11,17 @@ from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
 from broker.coordinators.groups.modern.records import (
-    CurrentRecord,
+    CurrentAssignmentRecord,
     EpochRecord,
+    MemberAssignment,
     MemberRecord,
     MemberState,
     ModernRecord,
-    Progress,
     Schema,
     Schemas,
     StoredEpoch,
+    TargetAssignmentRecord,
     TargetEpochRecord,
-    TargetRecord,
 )
 from broker.coordinators.groups.streams.topology import (
     ACTIVE,
@@ -84,7 +84,7 @@ class StoredMember:
 
 
 @dataclass(frozen=True, slots=True)
-class CurrentTasks(Progress[TaskCopy]):
+class CurrentTasks(MemberAssignment[TaskCopy]):
     """The tasks of a member, and its epoch."""
 
     active_since: Mapping[Task, int] = field(default_factory=dict)
@@ -265,14 +265,14 @@ FORMAT: Final = Schemas(
             lambda value: value.assignment_epoch,
         ),
         21: Schema(
-            TargetRecord,
+            TargetAssignmentRecord,
             StreamsGroupMemberMetadataKey,
             target_value.StreamsGroupTargetAssignmentMemberValue,
             _write_target,
             _read_target,
         ),
         22: Schema(
-            CurrentRecord,
+            CurrentAssignmentRecord,
             StreamsGroupMemberMetadataKey,
             current_value.StreamsGroupCurrentMemberAssignmentValue,
             _write_current,

@@ -8,7 +8,7 @@ from typing import Final
 
 from broker.coordinators.groups.kind import KindRequest
 from broker.coordinators.groups.modern.group import JOIN_EPOCH, STATIC_LEAVE_EPOCH
-from broker.coordinators.groups.stored import TEXT_BYTES_MAX, fit_a_record
+from broker.coordinators.groups.stored import TEXT_BYTES_MAX, all_fit_in_record
 from broker.coordinators.groups.streams.configuration import Configuration, Status
 from broker.coordinators.groups.streams.endpoints import EndpointRow
 from broker.coordinators.groups.streams.group import StreamsGroup
@@ -78,7 +78,7 @@ class StreamsHeartbeat(KindRequest[StreamsHeartbeatResult]):
         if not all(name.strip() for name in names):
             return "group id, member id, instance id and rack id must not be empty"
         tags = "".join(key + value for key, value in self.tags or ())
-        if not fit_a_record([*names, self.client_id, self.process_id or "", tags]):
+        if not all_fit_in_record([*names, self.client_id, self.process_id or "", tags]):
             return f"a name, or all client tags together, have more than {TEXT_BYTES_MAX} bytes"
         if self.endpoint is not None and len(self.endpoint[0]) > HOST_LENGTH_MAX:
             return f"the host of the endpoint has more than {HOST_LENGTH_MAX} characters"

@@ -15,10 +15,10 @@ from typing import Final
 from broker.coordinators.groups.streams.topology import Task
 from storage.process.slicing import paced
 
-_SPREAD_MAX: Final = 8
+_SPREAD_DOMAINS_MAX: Final = 8
 """New copies of one member's tasks take turns among this many domains. If the member fails, the
 copies can then take over without upsetting the balance."""
-_PASSES_MAX: Final = 8
+_BALANCE_PASSES_MAX: Final = 8
 """The most passes of balancing in one assignment. The next assignment continues the work."""
 
 
@@ -48,14 +48,14 @@ def place_standbys(
                 copies.append((task, member))
                 counts[member] += 1
     loads = _Loads(counts, domains)
-    spread = min(_SPREAD_MAX, len(set(domains.values())))
+    spread = min(_SPREAD_DOMAINS_MAX, len(set(domains.values())))
     for _, owner_tasks in groupby(used, key=lambda task: placed[task][0]):
         recent: set[str] = set()
         for task in paced(owner_tasks):
             while len(taken := used[task]) <= replicas:
                 if len(taken | recent) >= spread:
                     recent.clear()
-                member = loads.lightest(taken | recent)
+                member = loads.least_loaded(taken | recent)
                 taken.add(domains[member])
                 recent.add(domains[member])
                 copies.append((task, member))
@@ -63,7 +63,7 @@ def place_standbys(
     copies.reverse()  # new copies move first, since they have no state to lose
     mean = -(-sum(counts.values()) // len(counts))
     _balance(copies, used, loads, domains, mean)
-    for _ in range(_PASSES_MAX):
+    for _ in range(_BALANCE_PASSES_MAX):
         if not _balance(copies, used, loads, domains, 0):
             break
     return copies
@@ -84,7 +84,7 @@ def _balance(
         if counts[member] <= above:
             continue
         others = used[task] - {domains[member]}
-        lightest = loads.lightest(others)
+        lightest = loads.least_loaded(others)
         if counts[lightest] + 1 < counts[member]:
             used[task].remove(domains[member])
             used[task].add(domains[lightest])
@@ -104,17 +104,21 @@ class _Loads:
         self._members: dict[str, list[tuple[int, str]]] = {}
         for member, count in counts.items():
             insort(self._members.setdefault(domains[member], []), (count, member))
-        self._firsts = sorted(members[0] for members in self._members.values())
+        self._least_loaded_by_domain = sorted(members[0] for members in self._members.values())
         """The member with the fewest tasks in each domain."""
 
-    def lightest(self, excluded: Container[str]) -> str:
+    def least_loaded(self, excluded: Container[str]) -> str:
         """Return the member with the fewest tasks outside the `excluded` domains."""
-        return next(member for _, member in self._firsts if self._domains[member] not in excluded)
+        return next(
+            member
+            for _, member in self._least_loaded_by_domain
+            if self._domains[member] not in excluded
+        )
 
     def add(self, member: str, change: int) -> None:
         members = self._members[self._domains[member]]
-        del self._firsts[bisect_left(self._firsts, members[0])]
+        del self._least_loaded_by_domain[bisect_left(self._least_loaded_by_domain, members[0])]
         del members[bisect_left(members, (self.counts[member], member))]
         self.counts[member] += change
         insort(members, (self.counts[member], member))
-        insort(self._firsts, members[0])
+        insort(self._least_loaded_by_domain, members[0])

@@ -40,9 +40,13 @@ def checked_topology(message: sent.Topology) -> Topology:
             ErrorCode.STREAMS_INVALID_TOPOLOGY_EPOCH, "the topology epoch must not be negative"
         )
     if len(message.subtopologies) > SUBTOPOLOGIES_MAX:
-        raise _invalid(f"the topology has more than {SUBTOPOLOGIES_MAX} subtopologies")
-    if sum(map(_entries, message.subtopologies)) > ENTRIES_MAX:
-        raise _invalid(f"the topology has more than {ENTRIES_MAX} topics and topic settings")
+        raise _invalid_topology_error(
+            f"the topology has more than {SUBTOPOLOGIES_MAX} subtopologies"
+        )
+    if sum(map(_entry_count, message.subtopologies)) > ENTRIES_MAX:
+        raise _invalid_topology_error(
+            f"the topology has more than {ENTRIES_MAX} topics and topic settings"
+        )
     if any(part.source_topic_regex for part in message.subtopologies):
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,
@@ -52,17 +56,19 @@ def checked_topology(message: sent.Topology) -> Topology:
     try:
         topology = read_topology(message)
     except KeyError as error:
-        raise _invalid(f"a copartition group has the index {error}, which no topic has") from None
+        raise _invalid_topology_error(
+            f"a copartition group has the index {error}, which no topic has"
+        ) from None
     _check_names(topology)
     for part in topology.subtopologies:
         _check_subtopology(part)
     _check_repartitioning(topology)
     if len(write_topology(topology).encode(0)) > TOPOLOGY_BYTES_MAX:
-        raise _invalid(f"the topology has more than {TOPOLOGY_BYTES_MAX} bytes")
+        raise _invalid_topology_error(f"the topology has more than {TOPOLOGY_BYTES_MAX} bytes")
     return topology
 
 
-def _entries(part: sent.Subtopology) -> int:
+def _entry_count(part: sent.Subtopology) -> int:
     managed = (*part.state_changelog_topics, *part.repartition_source_topics)
     count = len(part.source_topics) + len(part.repartition_sink_topics)
     count += sum(1 + len(topic.topic_configs) for topic in managed)
@@ -75,9 +81,11 @@ def _entries(part: sent.Subtopology) -> int:
 def _check_names(topology: Topology) -> None:
     for name in topology.topics:
         if name in INTERNAL_TOPICS or name == "__cluster_metadata":
-            raise _invalid(f"a topology must not use the cluster's internal topic {name}")
+            raise _invalid_topology_error(
+                f"a topology must not use the cluster's internal topic {name}"
+            )
         if topic_name_fault(name) is not None:
-            raise _invalid(f"{shown(name)} is not a valid topic name")
+            raise _invalid_topology_error(f"{shown(name)} is not a valid topic name")
     parts = topology.subtopologies
     _check_unique("subtopology", (part.subtopology_id for part in parts))
     _check_unique("input topic", (name for part in parts for name in part.inputs))
@@ -87,20 +95,28 @@ def _check_names(topology: Topology) -> None:
 def _check_unique(what: str, names: Iterable[str]) -> None:
     for name, count in Counter(names).items():
         if count > 1:
-            raise _invalid(f"the topology has the {what} {shown(name)} more than once")
+            raise _invalid_topology_error(
+                f"the topology has the {what} {shown(name)} more than once"
+            )
 
 
 def _check_subtopology(part: Subtopology) -> None:
     if len(part.subtopology_id.encode()) > SUBTOPOLOGY_ID_BYTES_MAX:
-        raise _invalid(f"a subtopology id has more than {SUBTOPOLOGY_ID_BYTES_MAX} bytes")
+        raise _invalid_topology_error(
+            f"a subtopology id has more than {SUBTOPOLOGY_ID_BYTES_MAX} bytes"
+        )
     if not part.inputs:
-        raise _invalid(f"subtopology {part.subtopology_id} reads no topic")
+        raise _invalid_topology_error(f"subtopology {part.subtopology_id} reads no topic")
     for topic in part.changelogs:
         if topic.partition_count:
-            raise _invalid(f"changelog topic {topic.name} must not set its number of partitions")
+            raise _invalid_topology_error(
+                f"changelog topic {topic.name} must not set its number of partitions"
+            )
     for topic in part.repartition_sources:
         if not 0 <= topic.partition_count <= TASKS_MAX:
-            raise _invalid(f"repartition topic {topic.name} must have 1 to {TASKS_MAX} partitions")
+            raise _invalid_topology_error(
+                f"repartition topic {topic.name} must have 1 to {TASKS_MAX} partitions"
+            )
 
 
 def _check_repartitioning(topology: Topology) -> None:
@@ -108,11 +124,11 @@ def _check_repartitioning(topology: Topology) -> None:
     counts = repartition_counts(topology, sources)
     for name in topology.readers:
         if name not in counts:
-            raise _invalid(
+            raise _invalid_topology_error(
                 f"no source topic leads to repartition topic {name}, so its number of partitions "
                 "is unknown"
             )
 
 
-def _invalid(message: str) -> ProtocolError:
+def _invalid_topology_error(message: str) -> ProtocolError:
     return ProtocolError(ErrorCode.STREAMS_INVALID_TOPOLOGY, message)

@@ -11,24 +11,24 @@ from typing import Final
 from broker.server.settings import NodeSettings
 from broker.server.settings.check import all_faults
 from broker.server.settings.folders import name_fault
-from broker.server.settings.kafka.draft import Draft
+from broker.server.settings.kafka.draft import ConversionDraft
 from broker.server.settings.kafka.listeners import convert_listeners
 from broker.server.settings.kafka.quorum import convert_quorum
 from broker.server.settings.kafka.security import convert_security
-from broker.server.settings.kafka.variables import AFFECTS_SAFETY, WHOLE_FILE
-from broker.settings.declared import declared
-from broker.settings.kafka import OTHER_NAMES, explanation
+from broker.server.settings.kafka.variables import AFFECTS_SAFETY, WHOLE_FILE_VARIABLE
+from broker.settings.declared import declared_settings
+from broker.settings.kafka import KAFKA_ALIASES, explain_kafka_setting
 from broker.settings.listener_names import spec_of
-from broker.settings.loading import load, read_with_unit, unwrapped
+from broker.settings.loading import load, read_with_unit, strip_quotes
 from broker.settings.toml_text import assignment
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import NIL_UUID, uuid_text
 from ottla.core.text.redaction import without_secrets
 from storage.process.setting_fields import SettingSpec, environment_name
 
-ANY_CLUSTER_ID: Final = uuid_text(NIL_UUID)
+PLACEHOLDER_CLUSTER_ID: Final = uuid_text(NIL_UUID)
 """Replaces a missing cluster.id, so that the other settings can be checked."""
-_STOCK_BUFFER_BYTES: Final = 102_400
+_KAFKA_DEFAULT_BUFFER_BYTES: Final = 102_400
 """Kafka's example files set this size, so it is rarely an operator's choice."""
 _PLACEHOLDER: Final = re.compile(r"\$\{.*\}|\{\{.*\}\}")
 _PRINTABLE_NAME: Final = re.compile(r"port|[a-z]+(\.[\w-]+)+")
@@ -54,7 +54,7 @@ class Conversion:
     def environment(self) -> dict[str, str]:
         """Return the settings as a node's environment variables."""
         return {
-            environment_name(name): value if unwrapped(value) == value else f'"{value}"'
+            environment_name(name): value if strip_quotes(value) == value else f'"{value}"'
             for name, value in self.settings.items()
         }
 
@@ -73,7 +73,7 @@ def convert(
     source leaves open, and `overrides` replace the source's. With `guesses_lone_broker`, a broker
     of ZooKeeper that shows no sign of other brokers becomes a cluster of one node.
     """
-    draft = Draft({name: value.strip() for name, value in properties.items()})
+    draft = ConversionDraft({name: value.strip() for name, value in properties.items()})
     _convert_names_and_units(draft)
     _convert_special_values(draft)
     draft.values = {**(defaults or {}), **draft.values, **(overrides or {})}
@@ -83,18 +83,22 @@ def convert(
     convert_security(draft, listeners.clients)
     _convert_folders(draft)
     for name in list(draft.values):
-        if (spec := spec_of(name, declared(NodeSettings))) is not None:
+        if (spec := spec_of(name, declared_settings(NodeSettings))) is not None:
             _check_value(draft, name, spec)
         else:
             _drop_unknown(draft, name)
-    _check_whole(draft)
-    unused = (f"{_names(names)}: {reason}" for reason, names in draft.unused.items())
+    _validate_result(draft)
+    unused = (f"{_printable_names(names)}: {reason}" for reason, names in draft.unused.items())
     return Conversion(
-        draft.values, draft.users, _lines(draft.problems), _lines(draft.notes), _lines(unused)
+        draft.values,
+        draft.users,
+        _sanitized_lines(draft.problems),
+        _sanitized_lines(draft.notes),
+        _sanitized_lines(unused),
     )
 
 
-def _convert_names_and_units(draft: Draft) -> None:
+def _convert_names_and_units(draft: ConversionDraft) -> None:
     values = draft.values
     for name in ("node.id", "broker.id", "log.dirs", "cluster.id"):
         if values.get(name) in ("", "-1"):  # Kafka treats these values as unset
@@ -102,7 +106,7 @@ def _convert_names_and_units(draft: Draft) -> None:
     if len({values[name] for name in ("node.id", "broker.id") if name in values}) > 1:
         draft.refuse("node.id and broker.id differ; remove one")
     written_as: dict[str, str] = {}
-    for name, (ottla_name, factor) in OTHER_NAMES.items():
+    for name, (ottla_name, factor) in KAFKA_ALIASES.items():
         if ottla_name in values:
             draft.drop(
                 name, f"{written_as.get(ottla_name, ottla_name)} takes precedence, as in Kafka"
@@ -121,7 +125,7 @@ def _convert_names_and_units(draft: Draft) -> None:
         values.setdefault("log.message.timestamp.after.max.ms", difference)
 
 
-def _convert_special_values(draft: Draft) -> None:
+def _convert_special_values(draft: ConversionDraft) -> None:
     """Convert the values and defaults that mean something else in Ottla."""
     values = draft.values
     for name in ("log.retention.ms", "log.retention.bytes"):
@@ -133,7 +137,7 @@ def _convert_special_values(draft: Draft) -> None:
     if draft.number("queued.max.request.bytes", 1) <= 0:
         draft.drop("queued.max.request.bytes", "Ottla always limits the waiting requests")
     for name in ("socket.send.buffer.bytes", "socket.receive.buffer.bytes"):
-        if draft.number(name, 0) == _STOCK_BUFFER_BYTES:
+        if draft.number(name, 0) == _KAFKA_DEFAULT_BUFFER_BYTES:
             draft.drop(name, "Kafka's default would slow distant clients; buffers grow as needed")
     if "broker.heartbeat.interval.ms" in values:  # Ottla's default needs faster heartbeats
         values.setdefault("broker.session.timeout.ms", "9000")
@@ -142,7 +146,7 @@ def _convert_special_values(draft: Draft) -> None:
         draft.notes.append("set ottla.archive.url before you create a topic with tiered storage")
 
 
-def _convert_cluster_id(draft: Draft) -> None:
+def _convert_cluster_id(draft: ConversionDraft) -> None:
     """Derive a valid cluster id from any other text, which Kafka would accept.
 
     Every node derives the same id from the same text.
@@ -154,7 +158,7 @@ def _convert_cluster_id(draft: Draft) -> None:
         draft.notes.append(f"cluster.id must be 22 characters of base64, so it becomes {derived}")
 
 
-def _convert_folders(draft: Draft) -> None:
+def _convert_folders(draft: ConversionDraft) -> None:
     """Check the folders' names, and give the metadata a folder of its own, as Ottla requires.
 
     By default, Kafka keeps its metadata in the first log directory.
@@ -170,7 +174,7 @@ def _convert_folders(draft: Draft) -> None:
         draft.values["metadata.log.dir"] = f"{(metadata or folders[0]).rstrip('/')}-metadata"
 
 
-def _check_value(draft: Draft, name: str, spec: SettingSpec) -> None:
+def _check_value(draft: ConversionDraft, name: str, spec: SettingSpec) -> None:
     """Keep the value only if the setting allows it."""
     value = draft.values.pop(name)
     if not value and spec.default in (None, (), "") and name == spec.name:
@@ -191,10 +195,15 @@ def _check_value(draft: Draft, name: str, spec: SettingSpec) -> None:
         draft.values[name] = value
 
 
-def _drop_unknown(draft: Draft, name: str) -> None:
+def _drop_unknown(draft: ConversionDraft, name: str) -> None:
     base, _, ending = name.rpartition(".")
-    is_setting = base in (*declared(NodeSettings), *OTHER_NAMES, "client.users", "client.passwords")
-    if name == WHOLE_FILE:
+    is_setting = base in (
+        *declared_settings(NodeSettings),
+        *KAFKA_ALIASES,
+        "client.users",
+        "client.passwords",
+    )
+    if name == WHOLE_FILE_VARIABLE:
         report = draft.refuse if AFFECTS_SAFETY.search(draft.values[name]) else draft.notes.append
         report(
             f"{name}: Ottla reads one setting from each variable; replace each line with a "
@@ -208,23 +217,23 @@ def _drop_unknown(draft: Draft, name: str) -> None:
     elif ending in ("command", "file") and is_setting and draft.values[name]:
         draft.refuse(f"{name}: Ottla does not read values from a {ending}; set {base} itself")
     else:
-        draft.drop(name, explanation(name) or "Ottla has no such setting")
+        draft.drop(name, explain_kafka_setting(name) or "Ottla has no such setting")
     draft.values.pop(name, None)
 
 
-def _check_whole(draft: Draft) -> None:
-    required = {"node.id": "1", "cluster.id": ANY_CLUSTER_ID}
+def _validate_result(draft: ConversionDraft) -> None:
+    required = {"node.id": "1", "cluster.id": PLACEHOLDER_CLUSTER_ID}
     for name in required:
         if name not in draft.values and name not in draft.missing:
             draft.refuse(f"{name} is missing; set it")
     text = "\n".join(assignment(*item, draft.values) for item in (required | draft.values).items())
-    with draft.collecting():
+    with draft.collect_problems():
         for fault in all_faults(load(NodeSettings, text=text).settings):
             if draft.missing.isdisjoint(re.findall(r"[\w.]+", fault)):
                 draft.refuse(fault)
 
 
-def _names(names: list[str]) -> str:
+def _printable_names(names: list[str]) -> str:
     printable = [name for name in names if _PRINTABLE_NAME.fullmatch(name)]
     hidden = len(names) - len(printable)
     if hidden:
@@ -232,12 +241,14 @@ def _names(names: list[str]) -> str:
     return ", ".join(printable)
 
 
-def _lines(sentences: Iterable[str]) -> tuple[str, ...]:
+def _sanitized_lines(sentences: Iterable[str]) -> tuple[str, ...]:
     """Return each sentence once, on one line and without secrets."""
-    return tuple(_escaped(without_secrets(sentence)) for sentence in dict.fromkeys(sentences))
+    return tuple(
+        _escape_unprintable(without_secrets(sentence)) for sentence in dict.fromkeys(sentences)
+    )
 
 
-def _escaped(text: str) -> str:
+def _escape_unprintable(text: str) -> str:
     return "".join(
         character if character.isprintable() else ascii(character)[1:-1] for character in text
     )

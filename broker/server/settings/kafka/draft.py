@@ -10,7 +10,7 @@ from ottla.core.errors import ConfigError
 
 
 @dataclass(slots=True)
-class Draft:
+class ConversionDraft:
     """A conversion in progress. Its steps rewrite `values` from Kafka's into Ottla's settings."""
 
     values: dict[str, str]
@@ -43,7 +43,7 @@ class Draft:
         self.missing.update(missing)
 
     @contextlib.contextmanager
-    def collecting(self, *missing: str) -> Iterator[None]:
+    def collect_problems(self, *missing: str) -> Iterator[None]:
         """Record a ConfigError as a problem, and continue after the block."""
         try:
             yield

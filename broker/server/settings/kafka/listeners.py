@@ -12,10 +12,10 @@ from broker.ports.addresses import (
     is_wildcard,
     parse_listener,
 )
-from broker.server.settings.kafka.draft import Draft
+from broker.server.settings.kafka.draft import ConversionDraft
 from storage.process.setting_fields import LISTENER_PREFIX
 
-_MAP: Final = "listener.security.protocol.map"
+_PROTOCOL_MAP: Final = "listener.security.protocol.map"
 _ADVERTISED: Final = "advertised.listeners"
 
 
@@ -32,13 +32,13 @@ class Listeners:
     """Whether Kafka uses TLS or SASL between nodes, and the user has not waived that."""
 
 
-def convert_listeners(draft: Draft, hostname: str | None) -> Listeners:
+def convert_listeners(draft: ConversionDraft, hostname: str | None) -> Listeners:
     """Keep the address and protocol of each client listener. `hostname` fills an empty host."""
     values = draft.values
     accepts_plaintext = values.get("allow.plaintext", "").lower() == "true"
-    _from_host_and_port(draft)
-    controller_names = [_name(item) for item in draft.items("controller.listener.names")]
-    inter_broker_name = _name(
+    _convert_host_and_port(draft)
+    controller_names = [_normalize_name(item) for item in draft.items("controller.listener.names")]
+    inter_broker_name = _normalize_name(
         values.get("inter.broker.listener.name")
         or values.get("security.inter.broker.protocol")
         or "PLAINTEXT"
@@ -47,12 +47,12 @@ def convert_listeners(draft: Draft, hostname: str | None) -> Listeners:
         inter_broker_name != "CONTROLLER"
     ):  # never serves clients, even if the source does not list it
         controller_names.append("CONTROLLER")
-    protocols = _protocols(draft, controller_names)
+    protocols = _protocols_by_listener(draft, controller_names)
     bound = _parse(draft, "listeners", protocols)
     advertised = _parse(draft, _ADVERTISED, protocols)
     named = {listener.name for listener in advertised}
     advertised += [
-        _on_host(listener, "") if is_wildcard(listener.address.host) else listener
+        _with_host(listener, "") if is_wildcard(listener.address.host) else listener
         for listener in bound
         if listener.name not in named
     ]
@@ -68,24 +68,24 @@ def convert_listeners(draft: Draft, hostname: str | None) -> Listeners:
             f"{_ADVERTISED}: a listener names no host, so clients receive {hostname}"
         )
     advertised = [
-        _on_host(listener, listener.address.host or hostname or "") for listener in advertised
+        _with_host(listener, listener.address.host or hostname or "") for listener in advertised
     ]
 
-    for name in ("listeners", _ADVERTISED, _MAP):
+    for name in ("listeners", _ADVERTISED, _PROTOCOL_MAP):
         values.pop(name, None)
     if is_broker:
-        values["listeners"] = _text(clients)
-        values[_ADVERTISED] = _text(
+        values["listeners"] = _format_listeners(clients)
+        values[_ADVERTISED] = _format_listeners(
             [listener for listener in advertised if listener.name not in controller_names]
         )
-        values[_MAP] = ",".join(
+        values[_PROTOCOL_MAP] = ",".join(
             f"{listener.name}:{listener.security_protocol}" for listener in clients
         )
     if any(
         not listener.uses_tls and not is_loopback(listener.address.host) for listener in clients
     ):
         values.setdefault("allow.plaintext", "true")
-    _rename_own_settings(draft, clients)
+    _rename_listener_settings(draft, clients)
 
     inter_broker = next(
         (listener for listener in clients if listener.name == inter_broker_name),
@@ -111,7 +111,7 @@ def convert_listeners(draft: Draft, hostname: str | None) -> Listeners:
     )
 
 
-def _name(text: str) -> str:
+def _normalize_name(text: str) -> str:
     """Return a listener's name in capitals, with underscores for hyphens.
 
     Ottla's names have no hyphen, so that they fit into variables. Clients never see them.
@@ -119,15 +119,15 @@ def _name(text: str) -> str:
     return text.strip().upper().replace("-", "_")
 
 
-def _on_host(listener: ListenerAddress, host: str) -> ListenerAddress:
+def _with_host(listener: ListenerAddress, host: str) -> ListenerAddress:
     return replace(listener, address=Address(host, listener.address.port))
 
 
-def _text(listeners: list[ListenerAddress]) -> str:
+def _format_listeners(listeners: list[ListenerAddress]) -> str:
     return ",".join(f"{listener.name}://{listener.address}" for listener in listeners)
 
 
-def _from_host_and_port(draft: Draft) -> None:
+def _convert_host_and_port(draft: ConversionDraft) -> None:
     """Apply Kafka's default listener, and the four settings that Kafka 3.0 removed."""
     values = draft.values
     host = values.get("host.name", "")
@@ -141,35 +141,37 @@ def _from_host_and_port(draft: Draft) -> None:
         draft.drop(name, f"listeners and {_ADVERTISED} contain the addresses")
 
 
-def _protocols(draft: Draft, controller_names: list[str]) -> dict[str, str]:
+def _protocols_by_listener(draft: ConversionDraft, controller_names: list[str]) -> dict[str, str]:
     protocols: dict[str, str] = {}
-    for entry in draft.items(_MAP):
-        name, _, protocol = map(_name, entry.partition(":"))
+    for entry in draft.items(_PROTOCOL_MAP):
+        name, _, protocol = map(_normalize_name, entry.partition(":"))
         if protocols.setdefault(name, protocol) != protocol:
-            draft.refuse(f"{_MAP} has two protocols for {name}; remove one")
+            draft.refuse(f"{_PROTOCOL_MAP} has two protocols for {name}; remove one")
     plain = {name: "PLAINTEXT" for name in controller_names if not name.startswith(("SSL", "SASL"))}
     return plain | protocols
 
 
-def _parse(draft: Draft, setting: str, protocols: dict[str, str]) -> list[ListenerAddress]:
+def _parse(
+    draft: ConversionDraft, setting: str, protocols: dict[str, str]
+) -> list[ListenerAddress]:
     listeners = []
     entries = [f"{name}:{protocol}" for name, protocol in protocols.items()]
     for text in draft.items(setting):
         name, separator, address = text.partition("://")
-        with draft.collecting("listeners", _ADVERTISED):
-            renamed = f"{_name(name)}://{address}" if separator else text
+        with draft.collect_problems("listeners", _ADVERTISED):
+            renamed = f"{_normalize_name(name)}://{address}" if separator else text
             listeners.append(parse_listener(renamed, setting, entries))
     return listeners
 
 
-def _rename_own_settings(draft: Draft, clients: list[ListenerAddress]) -> None:
+def _rename_listener_settings(draft: ConversionDraft, clients: list[ListenerAddress]) -> None:
     names = {client.name for client in clients}
     for name in [key for key in draft.values if key.startswith(LISTENER_PREFIX)]:
         listener, _, setting = name.removeprefix(LISTENER_PREFIX).partition(".")
-        if _name(listener) not in names:
+        if _normalize_name(listener) not in names:
             draft.drop(name, "no listener of clients has this name")
         elif listener != listener.lower():
             draft.drop(name, "Kafka ignores it too, since the listener's name is not in lower case")
         else:
-            new_name = f"{LISTENER_PREFIX}{_name(listener).lower()}.{setting}"
+            new_name = f"{LISTENER_PREFIX}{_normalize_name(listener).lower()}.{setting}"
             draft.values[new_name] = draft.values.pop(name)

@@ -14,29 +14,31 @@ import re
 from typing import Final
 
 from broker.ports.addresses import Address, is_loopback, is_wildcard, parse_address
-from broker.server.settings.kafka.draft import Draft
+from broker.server.settings.kafka.draft import ConversionDraft
 from broker.server.settings.kafka.listeners import Listeners
-from broker.server.settings.kafka.variables import ONE_BROKER
+from broker.server.settings.kafka.variables import SINGLE_BROKER_DEFAULTS
 from broker.settings.addresses import AddressSettings
 from ottla.core.errors import ConfigError
 
 _USUAL_CONTROLLER_PORT: Final = 9093
 _PORT_MAX: Final = 65535
-_PORT_DISTANCE: Final = 500
+_PORT_SHIFT: Final = 500
 _LOOPBACK: Final = "127.0.0.1"
 _VOTERS: Final = "controller.quorum.voters"
 _BOOTSTRAP: Final = "controller.quorum.bootstrap.servers"
 _CERTIFICATE: Final = "internal.ssl.certificate.location"
 _OFFSETS_FACTOR: Final = "offsets.topic.replication.factor"
-_FIRST_IDS: Final = (0, 1, 1001)
-_LATER_BROKER: Final = re.compile(r"(?i)(kafka|broker)[-_]?0*[2-9]")
+_USUAL_FIRST_BROKER_IDS: Final = (0, 1, 1001)
+_NUMBERED_BROKER_HOST: Final = re.compile(r"(?i)(kafka|broker)[-_]?0*[2-9]")
 """Matches a host such as kafka2.
 
 Brokers that use ZooKeeper need no id, so the host name may be the only sign of other brokers.
 """
 
 
-def convert_quorum(draft: Draft, listeners: Listeners, *, guesses_lone_broker: bool) -> None:
+def convert_quorum(
+    draft: ConversionDraft, listeners: Listeners, *, guesses_lone_broker: bool
+) -> None:
     """Convert the node's roles, its controllers and the listeners between nodes.
 
     A source that sets internal.listener already uses Ottla's terms, and keeps its addresses.
@@ -47,8 +49,8 @@ def convert_quorum(draft: Draft, listeners: Listeners, *, guesses_lone_broker: b
             controller_quorum_bootstrap_servers=tuple(draft.items(_BOOTSTRAP)),
         )
         draft.values |= {_VOTERS: "", _BOOTSTRAP: ""}
-        with draft.collecting(_VOTERS, _BOOTSTRAP, "internal.listener", "raft.listener"):
-            _place_node(draft, listeners, given, guesses_lone_broker)
+        with draft.collect_problems(_VOTERS, _BOOTSTRAP, "internal.listener", "raft.listener"):
+            _set_node_addresses(draft, listeners, given, guesses_lone_broker)
     _check_node_security(draft, listeners)
     if draft.items("process.roles") == ["broker"]:
         _check_settings_of_controllers(draft)
@@ -56,12 +58,12 @@ def convert_quorum(draft: Draft, listeners: Listeners, *, guesses_lone_broker: b
         draft.values.setdefault("controller.quorum.auto.join.enable", "true")
 
 
-def _check_node_security(draft: Draft, listeners: Listeners) -> None:
+def _check_node_security(draft: ConversionDraft, listeners: Listeners) -> None:
     """Allow plaintext between machines only if Kafka used it there, or if the user accepts it."""
     hosts = []
     for name in ("internal.listener", "raft.listener"):
         if name in draft.values:
-            with draft.collecting(name):
+            with draft.collect_problems(name):
                 hosts.append(parse_address(draft.values[name], name).host)
     if draft.values.get(_CERTIFICATE):
         return
@@ -78,8 +80,8 @@ def _check_node_security(draft: Draft, listeners: Listeners) -> None:
         draft.values.setdefault("allow.plaintext", "true")
 
 
-def _place_node(
-    draft: Draft, listeners: Listeners, given: AddressSettings, guesses_lone_broker: bool
+def _set_node_addresses(
+    draft: ConversionDraft, listeners: Listeners, given: AddressSettings, guesses_lone_broker: bool
 ) -> None:
     node_id, voters = draft.number("node.id", 1), given.voters()
     roles = draft.items("process.roles")
@@ -87,31 +89,37 @@ def _place_node(
         roles = ["broker"] if voters and node_id not in voters else ["broker", "controller"]
         draft.values["process.roles"] = ",".join(roles)
     if "controller" not in roles:
-        _place_broker(draft, listeners, list(voters.values()) or given.controllers())
+        _set_broker_addresses(draft, listeners, list(voters.values()) or given.controllers())
         return
     if not voters:
-        voters = {node_id: _lone_voter(draft, listeners, given.controllers(), guesses_lone_broker)}
+        voters = {
+            node_id: _sole_voter_address(draft, listeners, given.controllers(), guesses_lone_broker)
+        }
     if node_id not in voters:
         raise ConfigError(f"{_VOTERS} lacks this controller; add it, or correct node.id")
-    _place_controller(draft, listeners, node_id, voters)
+    _set_controller_addresses(draft, listeners, node_id, voters)
 
 
-def _place_broker(draft: Draft, listeners: Listeners, controllers: list[Address]) -> None:
+def _set_broker_addresses(
+    draft: ConversionDraft, listeners: Listeners, controllers: list[Address]
+) -> None:
     if not controllers:
         raise ConfigError(f"{_VOTERS} is missing; name every controller as id@host:port")
-    controllers = [_dialed(address) for address in controllers]
+    controllers = [_dialable_address(address) for address in controllers]
     draft.values[_BOOTSTRAP] = ",".join(map(str, controllers))
     if (inter_broker := listeners.inter_broker) is not None:
-        host, port = _beside(inter_broker.address)
+        host, port = _with_shifted_port(inter_broker.address)
         is_local = all(is_loopback(address.host) for address in controllers)
         public_host = _LOOPBACK if is_local else listeners.advertised_hosts[inter_broker.name]
-        _listen(draft, Address(host, port), _dialed(Address(public_host, port)))
+        _set_internal_listener(
+            draft, Address(host, port), _dialable_address(Address(public_host, port))
+        )
 
 
-def _place_controller(
-    draft: Draft, listeners: Listeners, node_id: int, voters: dict[int, Address]
+def _set_controller_addresses(
+    draft: ConversionDraft, listeners: Listeners, node_id: int, voters: dict[int, Address]
 ) -> None:
-    voters = {voter_id: _dialed(address) for voter_id, address in voters.items()}
+    voters = {voter_id: _dialable_address(address) for voter_id, address in voters.items()}
     own_address, inter_broker = voters[node_id], listeners.inter_broker
     if listeners.controller is not None:
         bound = listeners.controller.address
@@ -136,19 +144,19 @@ def _place_controller(
             )
             if draft.number(_OFFSETS_FACTOR, 3) == 1:  # Testcontainers lowers only this factor
                 default_to_one_replica(draft)
-    bound = _listen(draft, bound, own_address)
-    draft.values.setdefault("raft.listener", str(_beside(bound)))
+    bound = _set_internal_listener(draft, bound, own_address)
+    draft.values.setdefault("raft.listener", str(_with_shifted_port(bound)))
     draft.values[_VOTERS] = ",".join(
-        f"{voter_id}@{_beside(address)}" for voter_id, address in voters.items()
+        f"{voter_id}@{_with_shifted_port(address)}" for voter_id, address in voters.items()
     )
     draft.values[_BOOTSTRAP] = ",".join(map(str, voters.values()))
     if len(voters) > 1:
         draft.notes.append(
-            f"the other controllers must also reach {_beside(own_address)} (raft.listener)"
+            f"the other controllers must also reach {_with_shifted_port(own_address)} (raft.listener)"
         )
 
 
-def _listen(draft: Draft, bound: Address, public: Address) -> Address:
+def _set_internal_listener(draft: ConversionDraft, bound: Address, public: Address) -> Address:
     """Set the internal listener, and return its address."""
     if is_loopback(public.host):
         bound = Address(public.host, bound.port)
@@ -160,8 +168,11 @@ def _listen(draft: Draft, bound: Address, public: Address) -> Address:
     return bound
 
 
-def _lone_voter(
-    draft: Draft, listeners: Listeners, bootstrap: list[Address], guesses_lone_broker: bool
+def _sole_voter_address(
+    draft: ConversionDraft,
+    listeners: Listeners,
+    bootstrap: list[Address],
+    guesses_lone_broker: bool,
 ) -> Address:
     """Return this node's address as the only voter, for a source that names no voters.
 
@@ -170,7 +181,7 @@ def _lone_voter(
     controller, node_id = listeners.controller, draft.number("node.id", 1)
     used = {listener.address.port for listener in listeners.clients}
     ports = range(_USUAL_CONTROLLER_PORT, _PORT_MAX + 1)
-    free = (port for port in ports if used.isdisjoint({port, port + _PORT_DISTANCE}))
+    free = (port for port in ports if used.isdisjoint({port, port + _PORT_SHIFT}))
     port = controller.address.port if controller else next(free)
     own_address = Address(_LOOPBACK, port)
     factors = [
@@ -178,7 +189,7 @@ def _lone_voter(
     ]
     is_alone = max(factors, default=1) <= 1
     if bootstrap:
-        own_address = _dialed(bootstrap[0])
+        own_address = _dialable_address(bootstrap[0])
         node_listeners = filter(None, (controller, listeners.inter_broker))
         hosts = {
             _LOOPBACK,
@@ -186,9 +197,13 @@ def _lone_voter(
         }
         is_alone = len(bootstrap) == 1 and own_address.port == port and own_address.host in hosts
     elif zookeepers := draft.items("zookeeper.connect"):
-        is_alone &= guesses_lone_broker and len(zookeepers) == 1 and node_id in _FIRST_IDS
+        is_alone &= (
+            guesses_lone_broker and len(zookeepers) == 1 and node_id in _USUAL_FIRST_BROKER_IDS
+        )
         if _OFFSETS_FACTOR not in draft.values:
-            is_alone &= not any(map(_LATER_BROKER.search, listeners.advertised_hosts.values()))
+            is_alone &= not any(
+                map(_NUMBERED_BROKER_HOST.search, listeners.advertised_hosts.values())
+            )
     if not is_alone:
         raise ConfigError(
             f"{_VOTERS} is missing, and this node may be one of several. Name the same controllers "
@@ -203,7 +218,9 @@ def _lone_voter(
     return own_address
 
 
-def default_to_one_replica(draft: Draft, reason: str = "for a cluster of one node") -> None:
+def default_to_one_replica(
+    draft: ConversionDraft, reason: str = "for a cluster of one node"
+) -> None:
     """Default the internal topics to one replica, unless a setting asks for more.
 
     With the default of three replicas, a single broker serves no group and no transaction.
@@ -211,12 +228,14 @@ def default_to_one_replica(draft: Draft, reason: str = "for a cluster of one nod
     counts = ("replication.factor", "min.isr", "min.insync.replicas")
     if any(draft.number(name, 1) > 1 for name in draft.values if name.endswith(counts)):
         return
-    if added := {name: value for name, value in ONE_BROKER.items() if name not in draft.values}:
+    if added := {
+        name: value for name, value in SINGLE_BROKER_DEFAULTS.items() if name not in draft.values
+    }:
         draft.values |= added
         draft.notes.append(f"{reason}, these settings are 1: {', '.join(added)}")
 
 
-def _check_settings_of_controllers(draft: Draft) -> None:
+def _check_settings_of_controllers(draft: ConversionDraft) -> None:
     """Report settings that Kafka's brokers apply, but that only controllers apply in Ottla."""
     advice = "in Ottla the controllers apply it; set it on every controller, and remove it here"
     for name in ("min.insync.replicas", "default.replication.factor"):
@@ -228,11 +247,11 @@ def _check_settings_of_controllers(draft: Draft) -> None:
         draft.notes.append(f"num.partitions: {advice}")
 
 
-def _dialed(address: Address) -> Address:
+def _dialable_address(address: Address) -> Address:
     is_local = address.host == "localhost" or is_wildcard(address.host)
     return Address(_LOOPBACK, address.port) if is_local else address
 
 
-def _beside(address: Address) -> Address:
-    above = address.port + _PORT_DISTANCE
-    return Address(address.host, above if above <= _PORT_MAX else address.port - _PORT_DISTANCE)
+def _with_shifted_port(address: Address) -> Address:
+    above = address.port + _PORT_SHIFT
+    return Address(address.host, above if above <= _PORT_MAX else address.port - _PORT_SHIFT)

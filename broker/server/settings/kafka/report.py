@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from broker.server.settings import NodeSettings
-from broker.server.settings.kafka.conversion import ANY_CLUSTER_ID, convert
-from broker.settings.declared import declared
-from broker.settings.kafka import UNSOLVED
+from broker.server.settings.kafka.conversion import PLACEHOLDER_CLUSTER_ID, convert
+from broker.settings.declared import declared_settings
+from broker.settings.kafka import UNSOLVED_MARKER
 from broker.settings.listener_names import spec_of
 from broker.settings.toml_text import assignment
 from ottla.core.configs.config_spec import ConfigType
@@ -24,15 +24,15 @@ def report(text: str, path: str, hostname: str) -> str:
     result = convert(
         parse_properties(text),
         hostname=hostname,
-        defaults={"cluster.id": ANY_CLUSTER_ID},
+        defaults={"cluster.id": PLACEHOLDER_CLUSTER_ID},
         guesses_lone_broker=False,
     )
     lines, secrets = [], []
     for name, value in sorted(result.settings.items()):
-        spec = spec_of(name, declared(NodeSettings))
+        spec = spec_of(name, declared_settings(NodeSettings))
         if spec is None or spec.secret or without_secrets(value) != value:
             secrets.append(name)
-        elif (name, value) == ("cluster.id", ANY_CLUSTER_ID):
+        elif (name, value) == ("cluster.id", PLACEHOLDER_CLUSTER_ID):
             lines.append(
                 'cluster.id = ""  # from ottla-server --new-cluster-id; the same on every node'
             )
@@ -55,7 +55,7 @@ def report(text: str, path: str, hostname: str) -> str:
     lines += _section("Secrets, which you must copy into this file", secrets)
     lines += _section("Problems, which you must solve in a copy of Kafka's file", result.problems)
     if count := len(secrets) + len(result.problems):
-        lines.append(f"{UNSOLVED} = {count}  # no node starts while this line is here")
+        lines.append(f"{UNSOLVED_MARKER} = {count}  # no node starts while this line is here")
     advice = "save these lines as node.toml, complete what is missing, and use that file"
     if result.problems:
         advice = "solve the problems above, and run this command again"

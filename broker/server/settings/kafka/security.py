@@ -9,8 +9,8 @@ from typing import Final
 from broker.api.security.sasl.settings import MECHANISMS
 from broker.api.security.settings import STANDARD_AUTHORIZER
 from broker.ports.addresses import ListenerAddress
-from broker.server.settings.kafka.draft import Draft
-from broker.server.settings.kafka.variables import CHECKS_REVOCATION
+from broker.server.settings.kafka.draft import ConversionDraft
+from broker.server.settings.kafka.variables import CHECK_REVOCATION_OPTION
 from ottla.core.text.properties import jaas_options
 from storage.process.setting_fields import LISTENER_PREFIX
 
@@ -21,18 +21,18 @@ _ACL_AUTHORIZERS: Final = (
     "kafka.security.authorizer.AclAuthorizer",
     "kafka.security.auth.SimpleAclAuthorizer",
 )
-_PLUGINS: Final = re.compile(
+_PLUGIN_SETTINGS: Final = re.compile(
     r"(listener\.name\..*)?(principal\.builder\.class|sasl\.server\.callback\.handler\.class"
     r"|sasl\.oauthbearer\.jwt\.validator\.class|ssl\.engine\.factory\.class)"
     r"|.*\.policy\.class\.name|client\.quota\.callback\.class|security\.providers"
 )
 """Matches the settings that name Java classes which decide who may do what."""
-_BUILT_IN: Final = re.compile(
+_BUILT_IN_CLASSES: Final = re.compile(
     r"org\.apache\.kafka\.[\w.]+\.(Default\w+|BrokerJwtValidator"
     r"|(OAuthBearerValidator|PlainServer|ScramServer)CallbackHandler)|"
 )
 """Matches the Java classes whose behaviour Ottla has built in."""
-_LIMITS: Final = re.compile(
+_UNSUPPORTED_LIMITS: Final = re.compile(
     r"(listener\.name\.\w+\.)?max\.connection\.creation\.rate|listener\.name\.\w+\.max\.connections"
     r"|quota\.(producer|consumer)\.default|max\.decompressed\.message\.bytes"
 )
@@ -42,7 +42,7 @@ _JAAS_ENTRY: Final = re.compile(r"""(?:"(?:\\.|[^"\\])*"|'[^']*'|[^;])++""")
 _UNLIMITED: Final = ("", "2147483639", str(2**31 - 1), str(2**63 - 1))
 
 
-def convert_security(draft: Draft, clients: list[ListenerAddress]) -> None:
+def convert_security(draft: ConversionDraft, clients: list[ListenerAddress]) -> None:
     """Convert the security settings. `clients` are the listeners that remain in Ottla."""
     with_tls = [listener for listener in clients if listener.uses_tls]
     with_sasl = [listener for listener in clients if listener.uses_sasl]
@@ -66,19 +66,23 @@ def convert_security(draft: Draft, clients: list[ListenerAddress]) -> None:
             draft.drop(name, "no listener of clients uses TLS")
         elif name.endswith(_STORE_PASSWORDS) and name not in passwords:
             draft.drop(name, "no listener of clients reads that store")
-        elif _PLUGINS.fullmatch(name) and _BUILT_IN.fullmatch(value):
+        elif _PLUGIN_SETTINGS.fullmatch(name) and _BUILT_IN_CLASSES.fullmatch(value):
             draft.drop(name, "Ottla has this behaviour built in")
-        elif _PLUGINS.fullmatch(name):
-            _refuse_loss(draft, name, "Ottla loads no classes of Java")
-        elif name == CHECKS_REVOCATION and not draft.values.get("ssl.crl.location"):
-            _refuse_loss(draft, name, "Ottla needs the revoked certificates in ssl.crl.location")
+        elif _PLUGIN_SETTINGS.fullmatch(name):
+            _report_unsupported(draft, name, "Ottla loads no classes of Java")
+        elif name == CHECK_REVOCATION_OPTION and not draft.values.get("ssl.crl.location"):
+            _report_unsupported(
+                draft, name, "Ottla needs the revoked certificates in ssl.crl.location"
+            )
         elif name == "cordoned.log.dirs" and value:
-            _refuse_loss(draft, name, "Ottla has it only at run time, with 'ottla config set'")
-        elif _LIMITS.fullmatch(name) and value not in _UNLIMITED:
-            _refuse_loss(draft, name, "Ottla does not have this limit")
+            _report_unsupported(
+                draft, name, "Ottla has it only at run time, with 'ottla config set'"
+            )
+        elif _UNSUPPORTED_LIMITS.fullmatch(name) and value not in _UNLIMITED:
+            _report_unsupported(draft, name, "Ottla does not have this limit")
 
 
-def _refuse_loss(draft: Draft, name: str, reason: str) -> None:
+def _report_unsupported(draft: ConversionDraft, name: str, reason: str) -> None:
     del draft.values[name]
     draft.refuse(f"{name}: {reason}; remove the setting if you accept a cluster without it")
 
@@ -87,22 +91,24 @@ def _prefix(listener: ListenerAddress) -> str:
     return f"{LISTENER_PREFIX}{listener.name.lower()}."
 
 
-def _applying(draft: Draft, listener: ListenerAddress, name: str) -> str:
+def _effective_name(draft: ConversionDraft, listener: ListenerAddress, name: str) -> str:
     """Return the name of the listener's own setting if it exists, or else `name`."""
     own_name = _prefix(listener) + name
     return own_name if own_name in draft.values else name
 
 
-def _convert_stores(draft: Draft, listener: ListenerAddress) -> None:
+def _convert_stores(draft: ConversionDraft, listener: ListenerAddress) -> None:
     _convert_store(draft, listener, "ssl.keystore", "ssl.certificate.location", "ssl.key.location")
-    client_auth = _applying(draft, listener, "ssl.client.auth")
+    client_auth = _effective_name(draft, listener, "ssl.client.auth")
     if listener.uses_sasl:  # ignores the general value, as in Kafka
         client_auth = _prefix(listener) + "ssl.client.auth"
     if draft.values.get(client_auth, "none").lower() != "none":
         _convert_store(draft, listener, "ssl.truststore", "ssl.ca.location")
 
 
-def _convert_store(draft: Draft, listener: ListenerAddress, store: str, *files: str) -> None:
+def _convert_store(
+    draft: ConversionDraft, listener: ListenerAddress, store: str, *files: str
+) -> None:
     """Point the settings in `files` at Kafka's key store or trust store.
 
     A listener with its own store needs its own files, because the general files may trust more.
@@ -115,7 +121,7 @@ def _convert_store(draft: Draft, listener: ListenerAddress, store: str, *files: 
     if all(values.get(prefix + name) or values.get(scope + name) for name in files):
         return
     location = values.get(f"{scope}{store}.location")
-    kind = values.get(_applying(draft, listener, f"{store}.type")) or "JKS"
+    kind = values.get(_effective_name(draft, listener, f"{store}.type")) or "JKS"
     if location and kind.upper() in _STORE_TYPES:
         for name in files:
             values[scope + name] = values.get(scope + name) or location
@@ -127,34 +133,35 @@ def _convert_store(draft: Draft, listener: ListenerAddress, store: str, *files: 
         )
 
 
-def _store_passwords(draft: Draft, listener: ListenerAddress) -> Iterator[str]:
+def _store_passwords(draft: ConversionDraft, listener: ListenerAddress) -> Iterator[str]:
     """Yield the names of the password settings for the stores that the listener reads."""
     for store, ottla_name in (("ssl.keystore", "ssl.certificate"), ("ssl.truststore", "ssl.ca")):
-        file = draft.values.get(_applying(draft, listener, f"{ottla_name}.location"))
-        location = draft.values.get(_applying(draft, listener, f"{store}.location"), file)
+        file = draft.values.get(_effective_name(draft, listener, f"{ottla_name}.location"))
+        location = draft.values.get(_effective_name(draft, listener, f"{store}.location"), file)
         if file and file == location:
-            yield _applying(draft, listener, f"{store}.password")
+            yield _effective_name(draft, listener, f"{store}.password")
 
 
-def _mechanisms(draft: Draft, listener: ListenerAddress) -> list[str]:
+def _mechanisms(draft: ConversionDraft, listener: ListenerAddress) -> list[str]:
     """Return the listener's SASL mechanisms. Kafka's default is Kerberos."""
     return [
-        mechanism.upper() for mechanism in draft.items(_applying(draft, listener, _MECHANISMS))
+        mechanism.upper()
+        for mechanism in draft.items(_effective_name(draft, listener, _MECHANISMS))
     ] or ["GSSAPI"]
 
 
-def _check_mechanisms(draft: Draft, listener: ListenerAddress) -> None:
+def _check_mechanisms(draft: ConversionDraft, listener: ListenerAddress) -> None:
     mechanisms = _mechanisms(draft, listener)
     lacking = [mechanism for mechanism in mechanisms if mechanism not in MECHANISMS]
     sentence = f"listener {listener.name} offers {', '.join(lacking)}, which Ottla does not have"
     if lacking == mechanisms:
-        name = _applying(draft, listener, _MECHANISMS)
+        name = _effective_name(draft, listener, _MECHANISMS)
         draft.refuse(f"{sentence}; set {name} to some of {', '.join(MECHANISMS)}", _MECHANISMS)
     elif lacking:
         draft.notes.append(f"{sentence}; its clients need one of the other mechanisms")
 
 
-def _convert_reauthentication(draft: Draft, listener: ListenerAddress) -> None:
+def _convert_reauthentication(draft: ConversionDraft, listener: ListenerAddress) -> None:
     """Replace the reauthentication times of a listener's mechanisms by the shortest of them.
 
     Ottla has one time for all mechanisms of a listener. A time of 0 means never.
@@ -162,7 +169,9 @@ def _convert_reauthentication(draft: Draft, listener: ListenerAddress) -> None:
     names = [f"{_prefix(listener)}{mechanism.lower()}.{_REAUTH}" for mechanism in MECHANISMS]
     names = [name for name in names if draft.number(name, 0) > 0]
     if names:
-        times_ms = [draft.number(name, 0) for name in (*names, _applying(draft, listener, _REAUTH))]
+        times_ms = [
+            draft.number(name, 0) for name in (*names, _effective_name(draft, listener, _REAUTH))
+        ]
         draft.values[_prefix(listener) + _REAUTH] = str(
             min(time_ms for time_ms in times_ms if time_ms > 0)
         )
@@ -170,7 +179,7 @@ def _convert_reauthentication(draft: Draft, listener: ListenerAddress) -> None:
         del draft.values[name]
 
 
-def _convert_users(draft: Draft, with_sasl: list[ListenerAddress]) -> None:
+def _convert_users(draft: ConversionDraft, with_sasl: list[ListenerAddress]) -> None:
     """Collect the users of PLAIN's JAAS texts, and those of Bitnami's two lists."""
     names = re.findall(r"[^,;\s]+", draft.values.pop("client.users", ""))
     passwords = re.findall(r"[^,;\s]+", draft.values.pop("client.passwords", ""))
@@ -199,7 +208,7 @@ def _convert_users(draft: Draft, with_sasl: list[ListenerAddress]) -> None:
         )
 
 
-def _jaas_users(draft: Draft, listener: ListenerAddress) -> dict[str, str]:
+def _jaas_users(draft: ConversionDraft, listener: ListenerAddress) -> dict[str, str]:
     """Return the passwords of the listener's PLAIN users, by user.
 
     The general sasl.jaas.config is the section KafkaServer of a JAAS file, with all modules.
@@ -210,7 +219,7 @@ def _jaas_users(draft: Draft, listener: ListenerAddress) -> dict[str, str]:
         return {}
     users: dict[str, str] = {}
     for entry in filter(str.strip, _JAAS_ENTRY.findall(draft.values.get(name, ""))):
-        with draft.collecting():
+        with draft.collect_problems():
             module, options = jaas_options(entry)
             if module.endswith("PlainLoginModule"):
                 for key, password in options.items():
@@ -221,7 +230,7 @@ def _jaas_users(draft: Draft, listener: ListenerAddress) -> dict[str, str]:
     return users
 
 
-def _convert_authorizer(draft: Draft) -> None:
+def _convert_authorizer(draft: ConversionDraft) -> None:
     name = "authorizer.class.name"
     if not draft.values.get(name):
         return

@@ -12,25 +12,25 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from broker.settings.loading import unwrapped
+from broker.settings.loading import strip_quotes
 from ottla.core.text.properties import property_value
 from storage.process.setting_fields import LISTENER_PREFIX
 
-ONE_BROKER: Final = {
+SINGLE_BROKER_DEFAULTS: Final = {
     "offsets.topic.replication.factor": "1",
     "transaction.state.log.replication.factor": "1",
     "transaction.state.log.min.isr": "1",
 }
 """The values in the example file of Kafka's distribution, which images use as their default."""
-CHECKS_REVOCATION: Final = "com.sun.net.ssl.checkRevocation"
+CHECK_REVOCATION_OPTION: Final = "com.sun.net.ssl.checkRevocation"
 """An option of the JVM, which is passed on as a property."""
-WHOLE_FILE: Final = "KAFKA_CFG"
+WHOLE_FILE_VARIABLE: Final = "KAFKA_CFG"
 """A variable whose lines are properties.
 
 An image that copies the variable into its properties file applies all lines but the first.
 """
 
-_NO_PROPERTY: Final = re.compile(
+_NON_PROPERTY_VARIABLES: Final = re.compile(
     r"KAFKA_((\w+_)?OPTS|(JMX|LOG4J|TOOLS_LOG4J)_\w+|VERSION|HOME|DEBUG|LOG|LOG_LEVEL|ENABLE_KRAFT"
     r"|CREATE_TOPICS(_SEPARATOR)?|(\w+_)?(SERVICE_HOST|SERVICE_PORT\w*|PORT_\d+_(TCP|UDP)\w*))"
 )
@@ -46,7 +46,12 @@ AFFECTS_SAFETY: Final = re.compile(
     r"|ssl\.client\.auth|replication\.factor|min\.isr"
 )
 _BITNAMI_ALIASES: Final = frozenset(
-    {"log.retention.hours", "log.retention.bytes", "default.replication.factor", *ONE_BROKER}
+    {
+        "log.retention.hours",
+        "log.retention.bytes",
+        "default.replication.factor",
+        *SINGLE_BROKER_DEFAULTS,
+    }
 )
 """The settings of AFFECTS_SAFETY that Bitnami's image reads with both prefixes."""
 _BITNAMI_NAMES: Final = {
@@ -55,7 +60,7 @@ _BITNAMI_NAMES: Final = {
     "tls.client.auth": "ssl.client.auth",
 }
 BITNAMI_CERTIFICATES: Final = "/opt/bitnami/kafka/config/certs"
-SECRETS: Final = "/etc/kafka/secrets"
+SECRETS_FOLDER: Final = "/etc/kafka/secrets"
 """The folder of the key and trust stores in all images but Bitnami's."""
 
 
@@ -68,11 +73,11 @@ def properties_of(
     safety. `convert` reports it as a problem.
     """
     is_bitnami = any(map(_SIGNS_OF_BITNAMI.fullmatch, environment))
-    properties = {**(file or {}), **_read(environment, is_bitnami)}
-    if cluster_id := unwrapped(environment.get("CLUSTER_ID", "")):
+    properties = {**(file or {}), **_read_variables(environment, is_bitnami)}
+    if cluster_id := strip_quotes(environment.get("CLUSTER_ID", "")):
         properties["cluster.id"] = cluster_id
-    if f"{CHECKS_REVOCATION}=true" in environment.get("KAFKA_OPTS", ""):
-        properties[CHECKS_REVOCATION] = "true"
+    if f"{CHECK_REVOCATION_OPTION}=true" in environment.get("KAFKA_OPTS", ""):
+        properties[CHECK_REVOCATION_OPTION] = "true"
     for name, ottla_name in _BITNAMI_NAMES.items():
         if value := properties.pop(name, None):
             properties.setdefault(ottla_name, value)
@@ -86,17 +91,17 @@ def properties_of(
         )
     for store in ("ssl.keystore", "ssl.truststore"):
         if name := properties.pop(f"{store}.filename", ""):
-            properties[f"{store}.location"] = f"{SECRETS}/{name}"
+            properties[f"{store}.location"] = f"{SECRETS_FOLDER}/{name}"
     listeners = re.findall(r"([\w-]+)://", properties.get("listeners", "").lower())
-    return {_with_listener(name, listeners): value for name, value in properties.items()}
+    return {_restore_listener_name(name, listeners): value for name, value in properties.items()}
 
 
-def _read(environment: Mapping[str, str], is_bitnami: bool) -> dict[str, str]:
+def _read_variables(environment: Mapping[str, str], is_bitnami: bool) -> dict[str, str]:
     given = {
-        variable: _value(variable, unwrapped(value))
+        variable: _unescape_value(variable, strip_quotes(value))
         for variable, value in sorted(environment.items())
         if variable.startswith("KAFKA_")
-        and not _NO_PROPERTY.fullmatch(variable)
+        and not _NON_PROPERTY_VARIABLES.fullmatch(variable)
         and not value.startswith("tcp://")  # KAFKA_PORT of Kubernetes
     }
     is_mixed = len({variable.startswith("KAFKA_CFG_") for variable in given}) > 1
@@ -105,7 +110,7 @@ def _read(environment: Mapping[str, str], is_bitnami: bool) -> dict[str, str]:
         name = variable.removeprefix("KAFKA_").removeprefix("CFG_").lower()
         name = name.replace("_", ".").replace("...", "-").replace("..", "_")
         is_foreign = is_mixed and variable.startswith("KAFKA_CFG_") != is_bitnami
-        if variable == WHOLE_FILE:
+        if variable == WHOLE_FILE_VARIABLE:
             is_ambiguous = True
         elif name in properties:
             is_ambiguous = properties[name] != given[variable]
@@ -116,13 +121,13 @@ def _read(environment: Mapping[str, str], is_bitnami: bool) -> dict[str, str]:
     return properties
 
 
-def _value(variable: str, text: str) -> str:
+def _unescape_value(variable: str, text: str) -> str:
     is_property = variable not in ("KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS")
     return property_value(text) if is_property else text
 
 
 def _apply_bitnami(properties: dict[str, str], *, has_file: bool) -> None:
-    defaults = {} if has_file else dict(ONE_BROKER)
+    defaults = {} if has_file else dict(SINGLE_BROKER_DEFAULTS)
     protocols = (
         properties.get("listeners", "") + properties.get("listener.security.protocol.map", "")
     ).upper()
@@ -159,7 +164,7 @@ def _bitnami_stores(properties: dict[str, str], *, is_pem: bool) -> dict[str, st
     return defaults
 
 
-def _with_listener(name: str, listeners: list[str]) -> str:
+def _restore_listener_name(name: str, listeners: list[str]) -> str:
     """Restore a listener's name in a property: its underscores have become dots."""
     for listener in sorted(listeners, key=len, reverse=True):
         dotted = f"{LISTENER_PREFIX}{re.sub('[_-]', '.', listener)}."

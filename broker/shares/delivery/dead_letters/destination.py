@@ -38,14 +38,16 @@ def topic_name(state: ClusterState, group_id: str) -> str:
 
 
 def copies_records(state: ClusterState, group_id: str) -> bool:
-    return _is_true(state, GROUP, group_id, DEAD_LETTER_COPY_RECORD_ENABLE)
+    return _is_setting_enabled(state, GROUP, group_id, DEAD_LETTER_COPY_RECORD_ENABLE)
 
 
 def accepts_dead_letters(state: ClusterState, topic: str) -> bool:
-    return not topic.startswith("__") and _is_true(state, TOPIC, topic, ENABLE)
+    return not topic.startswith("__") and _is_setting_enabled(state, TOPIC, topic, ENABLE)
 
 
-def find(state: ClusterState, settings: DeadLetterSettings, name: str) -> TopicMetadata | None:
+def find_topic(
+    state: ClusterState, settings: DeadLetterSettings, name: str
+) -> TopicMetadata | None:
     """Return the topic, or None if it has to be created. Raises Undeliverable."""
     if not name:
         raise Undeliverable(f"{DEAD_LETTER_TOPIC_NAME} was removed from the group")
@@ -69,7 +71,7 @@ def find(state: ClusterState, settings: DeadLetterSettings, name: str) -> TopicM
     return topic
 
 
-async def create(controller: TopicCreator, name: str) -> None:
+async def create_topic(controller: TopicCreator, name: str) -> None:
     """Create the topic with the cluster's defaults.
 
     Raises Undeliverable if its name is invalid, and ProtocolError if a retry may succeed.
@@ -84,7 +86,7 @@ async def create(controller: TopicCreator, name: str) -> None:
         raise ProtocolError(result.code, f"'{name}' could not be created: {result.message}")
 
 
-def _is_true(state: ClusterState, kind: str, resource: str, name: str) -> bool:
+def _is_setting_enabled(state: ClusterState, kind: str, resource: str, name: str) -> bool:
     return state.configs.get((kind, resource), {}).get(name, "") == "true"
 
 
@@ -93,7 +95,7 @@ if TYPE_CHECKING:
     from broker.replication.manager import ReplicaManager
 
 
-async def receive(
+async def append_dead_letters(
     replicas: ReplicaManager, metadata: MetadataSource, request: bytes, timestamp_ms: int
 ) -> None:
     """Append a `DeadLetterBatch`, and return once it is committed. Raises the errors of Produce."""

@@ -8,18 +8,18 @@ from collections import deque
 from typing import TYPE_CHECKING, Final
 
 from broker.generated.shares_pb2 import DeadLetterBatch
-from broker.rpc.links import Transport, call_with_records
+from broker.rpc.links import Transport, call_with_idle_timeout
 from broker.shares.delivery.dead_letters import destination
 from broker.shares.delivery.dead_letters.destination import (
     COMMIT_SECONDS_MAX,
     Undeliverable,
-    receive,
+    append_dead_letters,
 )
 from broker.shares.delivery.dead_letters.letters import Letter, build_letters
 from ottla.core.backoff import Backoff
 from ottla.core.clock import client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.lookups import when_cached
+from storage.lookups import run_lookup
 
 if TYPE_CHECKING:
     from broker.coordinators.runtime.internal_topic import TopicCreator
@@ -41,7 +41,7 @@ WARNING_INTERVAL_MS: Final = 60_000
 """The interval in which each group logs at most one warning."""
 WARNED_GROUPS_MAX: Final = 100
 
-_REFUSALS: Final = frozenset(
+_BATCH_REFUSAL_CODES: Final = frozenset(
     {
         ErrorCode.INVALID_RECORD,
         ErrorCode.INVALID_TIMESTAMP,
@@ -51,7 +51,7 @@ _REFUSALS: Final = frozenset(
 )
 
 
-class _Range:
+class _PendingRange:
     """The offsets of one call that have no dead letter yet."""
 
     __slots__ = ("cause", "delivery_count", "finished", "offsets")
@@ -101,7 +101,7 @@ class DeadLetterWriter:
         self._controller = controller
         self._transport = transport
         self._clock = clock
-        self._queues: dict[ShareKey, deque[_Range]] = {}
+        self._queues: dict[ShareKey, deque[_PendingRange]] = {}
         self._tasks: dict[ShareKey, asyncio.Task[None]] = {}
         self._slots = asyncio.Semaphore(BATCHES_MAX)
         self._copying = asyncio.Lock()  # one decompressed batch at a time
@@ -124,13 +124,15 @@ class DeadLetterWriter:
         if key not in self._queues:
             self._queues[key] = deque()
             self._tasks[key] = asyncio.create_task(self._drain(key, self._queues[key]))
-        waiting = _Range(range(first_offset, last_offset + 1), delivery_count, cause)
+        waiting = _PendingRange(range(first_offset, last_offset + 1), delivery_count, cause)
         self._queues[key].append(waiting)
         await waiting.finished
 
     async def serve(self, request: bytes) -> bytes:
         """Append the dead letters of another broker."""
-        await receive(self._replicas, self._metadata, request, self._clock.timestamp_ms())
+        await append_dead_letters(
+            self._replicas, self._metadata, request, self._clock.timestamp_ms()
+        )
         return b""
 
     def close(self) -> None:
@@ -140,7 +142,7 @@ class DeadLetterWriter:
             for waiting in self._queues[key]:
                 waiting.finished.cancel()
 
-    async def _drain(self, key: ShareKey, queue: deque[_Range]) -> None:
+    async def _drain(self, key: ShareKey, queue: deque[_PendingRange]) -> None:
         backoff = Backoff(first_ms=20, max_ms=1_000)
         count_max = LETTERS_MAX
         try:
@@ -153,7 +155,7 @@ class DeadLetterWriter:
                     if backoff.is_at_max:
                         self._warn(key, f"dead letters have to wait: {str(error) or repr(error)}")
                 else:
-                    _advance(queue, count)
+                    _remove_letters(queue, count)
                     count_max = min(2 * count_max, LETTERS_MAX) if count else len(letters) // 2
                     backoff.reset()
                     await asyncio.sleep(0)
@@ -171,7 +173,7 @@ class DeadLetterWriter:
             except Undeliverable as error:
                 return self._skip(key, letters, error)
             except ProtocolError as error:
-                if error.code not in _REFUSALS:
+                if error.code not in _BATCH_REFUSAL_CODES:
                     raise
                 if len(letters) > 1:
                     return 0
@@ -182,10 +184,10 @@ class DeadLetterWriter:
 
     async def _send(self, key: ShareKey, letters: list[Letter], *, copies: bool) -> int:
         name = destination.topic_name(self._metadata.state, key.group_id)
-        topic = destination.find(self._metadata.state, self.settings, name)
+        topic = destination.find_topic(self._metadata.state, self.settings, name)
         if topic is None:
-            await destination.create(self._controller, name)
-            topic = destination.find(self._metadata.state, self.settings, name)
+            await destination.create_topic(self._controller, name)
+            topic = destination.find_topic(self._metadata.state, self.settings, name)
         if topic is None or not topic.partitions:
             raise ProtocolError(ErrorCode.LEADER_NOT_AVAILABLE, f"'{name}' is being created")
         target = topic.partitions[key.index % len(topic.partitions)]
@@ -200,7 +202,7 @@ class DeadLetterWriter:
         if target.leader_id == self._node_id:
             await self.serve(request)
         else:
-            await call_with_records(
+            await call_with_idle_timeout(
                 self._transport, target.leader_id, request, COMMIT_SECONDS_MAX + 1
             )
         self.written += count
@@ -224,7 +226,7 @@ class DeadLetterWriter:
             )
 
         async with self._copying:
-            found = await when_cached(find)
+            found = await run_lookup(find)
             data = b"" if found is None else await asyncio.to_thread(found.read)
             return await asyncio.to_thread(
                 build_letters, key, source.topic, letters, data, timestamp_ms
@@ -245,7 +247,7 @@ class DeadLetterWriter:
             logger.warning("share group %.200r: %s", key.group_id, text)
 
 
-def _first_letters(queue: deque[_Range], count_max: int) -> list[Letter]:
+def _first_letters(queue: deque[_PendingRange], count_max: int) -> list[Letter]:
     """Return the letters at the head of the queue, as far as their offsets increase."""
     while queue and queue[0].finished.cancelled():
         queue.popleft()
@@ -260,7 +262,7 @@ def _first_letters(queue: deque[_Range], count_max: int) -> list[Letter]:
     return letters
 
 
-def _advance(queue: deque[_Range], count: int) -> None:
+def _remove_letters(queue: deque[_PendingRange], count: int) -> None:
     """Remove `count` letters from the head of the queue, and finish the calls that have no more."""
     while queue and count >= len(queue[0].offsets):
         waiting = queue.popleft()

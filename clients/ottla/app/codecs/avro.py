@@ -19,8 +19,8 @@ from fastavro import _read_py, parse_schema
 from ottla.app.codecs.avro_schema import derive_schema
 from ottla.app.codecs.models import model_of, to_builtins
 
-_WRITERS_MAX: Final = 1_000
-_NATIVE: Final = (bytes, bytearray, datetime, date, time)
+_WRITER_SCHEMAS_MAX: Final = 1_000
+_AVRO_NATIVE_TYPES: Final = (bytes, bytearray, datetime, date, time)
 
 
 class AvroSerde:
@@ -30,7 +30,7 @@ class AvroSerde:
         self._registry = registry
         self._convert = model_of(kind).from_builtins
         self._deserializer = AvroDeserializer(registry, schema)
-        self._recursive_schema = lru_cache(_WRITERS_MAX)(self._inspect_writer)
+        self._recursive_schema = lru_cache(_WRITER_SCHEMAS_MAX)(self._writer_schema_if_recursive)
 
     def read(self, data: bytes, schema_id: int) -> Any:
         if (schema := self._recursive_schema(schema_id)) is not None:
@@ -40,13 +40,13 @@ class AvroSerde:
         return self._convert(self._deserializer(data))
 
     def serializer(self, settings: dict[str, Any]) -> Any:
-        kept = (*_NATIVE, Decimal) if self._schema else _NATIVE
+        kept = (*_AVRO_NATIVE_TYPES, Decimal) if self._schema else _AVRO_NATIVE_TYPES
         schema = self._schema or json.dumps(derive_schema(self._kind))
         return AvroSerializer(
             self._registry, schema, lambda value, _: to_builtins(value, kept), settings
         )
 
-    def _inspect_writer(self, schema_id: int) -> Any:
+    def _writer_schema_if_recursive(self, schema_id: int) -> Any:
         """Return the writer's schema if it is recursive, and None otherwise.
 
         Raises ValueError if the schema cannot be used.
@@ -56,7 +56,7 @@ class AvroSerde:
             raise ValueError(f"its schema has the format {schema.schema_type}")
         named: dict[str, Any] = {}
         parsed = self._parse(schema, named)
-        shape = _Shape(named)
+        shape = _SchemaChecker(named)
         shape.has_bytes(parsed)
         return parsed if shape.is_recursive else None
 
@@ -68,7 +68,7 @@ class AvroSerde:
         return parse_schema(json.loads(schema.schema_str), named)
 
 
-class _Shape:
+class _SchemaChecker:
     """Finds the parts of a schema with which a small value can exhaust the stack or the memory."""
 
     def __init__(self, named: dict[str, Any]) -> None:

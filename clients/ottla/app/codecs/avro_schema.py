@@ -47,56 +47,56 @@ def derive_schema(kind: Any) -> Any:
 
     Raises TypeError if a part of the type has no Avro form.
     """
-    return _schema(nodes.type_info(kind), {}, "the value")
+    return _node_schema(nodes.type_info(kind), {}, "the value")
 
 
-def _schema(node: nodes.Type, named: dict[str, Any], place: str) -> Any:
+def _node_schema(node: nodes.Type, named: dict[str, Any], place: str) -> Any:
     if type(node) in _SCALARS:
         return _SCALARS[type(node)]
     match node:
         case nodes.Metadata():
-            return _schema(node.type, named, place)
+            return _node_schema(node.type, named, place)
         case nodes.UnionType():
-            return [_schema(member, named, place) for member in node.types]
+            return [_node_schema(member, named, place) for member in node.types]
         case nodes.CollectionType():
-            return {"type": "array", "items": _schema(node.item_type, named, place)}
+            return {"type": "array", "items": _node_schema(node.item_type, named, place)}
         case nodes.DictType():
-            return {"type": "map", "values": _schema(node.value_type, named, place)}
+            return {"type": "map", "values": _node_schema(node.value_type, named, place)}
         case nodes.LiteralType():
-            return _schema(nodes.type_info(type(node.values[0])), named, place)
+            return _node_schema(nodes.type_info(type(node.values[0])), named, place)
         case nodes.EnumType():
             symbols = [member.value for member in node.cls]
             if not all(isinstance(symbol, str) and _NAME.fullmatch(symbol) for symbol in symbols):
-                return _schema(nodes.type_info(type(symbols[0])), named, place)
-            enum = {"type": "enum", "name": _name(node.cls), "symbols": symbols}
-            return enum if _is_new(node.cls, named) else enum["name"]
+                return _node_schema(nodes.type_info(type(symbols[0])), named, place)
+            enum = {"type": "enum", "name": _avro_name(node.cls), "symbols": symbols}
+            return enum if _register_name(node.cls, named) else enum["name"]
         case nodes.StructType(array_like=False, tag_field=str(tag)):
             field = nodes.Field(tag, tag, nodes.type_info(type(node.tag)))
-            return _record(node.cls, (field, *node.fields), named)
+            return _record_schema(node.cls, (field, *node.fields), named)
         case nodes.DataclassType() | nodes.TypedDictType() | nodes.StructType(array_like=False):
-            return _record(node.cls, node.fields, named)
+            return _record_schema(node.cls, node.fields, named)
         case nodes.CustomType() if is_pydantic(node.cls):
-            return _record(node.cls, _pydantic_fields(node.cls), named)
+            return _record_schema(node.cls, _pydantic_fields(node.cls), named)
     raise TypeError(f"the type of {place} implies no Avro schema; {_ADVICE}")
 
 
-def _record(cls: Any, fields: tuple[nodes.Field, ...], named: dict[str, Any]) -> Any:
-    name = _name(cls)
-    if not _is_new(cls, named):
+def _record_schema(cls: Any, fields: tuple[nodes.Field, ...], named: dict[str, Any]) -> Any:
+    name = _avro_name(cls)
+    if not _register_name(cls, named):
         return name
     return {
         "type": "record",
         "name": name,
-        "fields": [_field(field, named, name) for field in fields],
+        "fields": [_field_schema(field, named, name) for field in fields],
     }
 
 
-def _field(field: nodes.Field, named: dict[str, Any], owner: str) -> dict[str, Any]:
+def _field_schema(field: nodes.Field, named: dict[str, Any], owner: str) -> dict[str, Any]:
     """Return the schema of a field, with its default if Avro can express the default.
 
     A default makes a new field compatible with earlier versions of the schema.
     """
-    schema = _schema(field.type, named, f"{owner}.{field.name}")
+    schema = _node_schema(field.type, named, f"{owner}.{field.name}")
     result = {"name": field.encode_name, "type": schema}
     default = field.default.value if isinstance(field.default, Enum) else field.default
     if field.default_factory in (list, set, dict) or default == ():
@@ -128,16 +128,16 @@ def _pydantic_fields(cls: Any) -> tuple[nodes.Field, ...]:
     )
 
 
-def _name(cls: Any) -> str:
+def _avro_name(cls: Any) -> str:
     return re.sub(r"[^A-Za-z0-9]", "_", cls.__name__)
 
 
-def _is_new(cls: Any, named: dict[str, Any]) -> bool:
+def _register_name(cls: Any, named: dict[str, Any]) -> bool:
     """Register the name of a class, and return whether the name is new.
 
     An Avro schema defines a name once, and refers to it afterwards.
     """
-    name = _name(cls)
+    name = _avro_name(cls)
     is_new = name not in named
     if named.setdefault(name, cls) != cls:
         raise TypeError(f"two types have the name {name}; rename one, or {_ADVICE}")

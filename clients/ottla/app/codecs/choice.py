@@ -40,7 +40,7 @@ def codec_for(annotation: Any, registry: SchemaRegistry | None = None) -> Codec:
     Raises ConfigError if the annotation is not supported.
     """
     registry = registry or SchemaRegistry()
-    codec = _codec(annotation, registry)
+    codec = _build_codec(annotation, registry)
     if codec.format is not None:
         registry.open()
     return codec
@@ -48,11 +48,11 @@ def codec_for(annotation: Any, registry: SchemaRegistry | None = None) -> Codec:
 
 def check_annotation(annotation: Any, *, is_written: bool = False) -> None:
     """Raise ConfigError if the annotation is not supported. This needs no registry settings."""
-    _codec(annotation, SchemaRegistry(), is_written)
+    _build_codec(annotation, SchemaRegistry(), is_written)
 
 
-def _codec(annotation: Any, registry: SchemaRegistry, is_written: bool = False) -> Codec:
-    kind, is_optional, format = _split(annotation)
+def _build_codec(annotation: Any, registry: SchemaRegistry, is_written: bool = False) -> Codec:
+    kind, is_optional, format = _split_annotation(annotation)
     try:
         if format is None:
             decode, parse = plain.decoders(kind, is_optional)
@@ -83,22 +83,22 @@ def encode(
     if format is None or value is None:
         return plain.encode(value, topic)
     kind: Any = type(value)
-    return _codec_of_values(kind, format, registry).encode(value, topic)
+    return _cached_codec(kind, format, registry).encode(value, topic)
 
 
 @lru_cache(maxsize=1024)
-def _codec_of_values(kind: Any, format: Format, registry: SchemaRegistry | None) -> Codec:
+def _cached_codec(kind: Any, format: Format, registry: SchemaRegistry | None) -> Codec:
     codec = codec_for(Annotated[kind, format], registry)
     if codec.format is None:
         raise ConfigError(f"a format is Avro(), Protobuf() or JsonSchema(), not {format!r}")
     return codec
 
 
-def _split(annotation: Any) -> tuple[Any, bool, Format | None]:
+def _split_annotation(annotation: Any) -> tuple[Any, bool, Format | None]:
     """Split an annotation into its type, whether it allows None, and its format."""
     origin, arguments = get_origin(annotation), get_args(annotation)
     if origin is Annotated:
-        kind, is_optional, format = _split(arguments[0])
+        kind, is_optional, format = _split_annotation(arguments[0])
         for mark in arguments[1:]:
             if isinstance(mark, type) and issubclass(mark, Format):
                 mark = mark()
@@ -109,14 +109,15 @@ def _split(annotation: Any) -> tuple[Any, bool, Format | None]:
         return kind, is_optional, format
     if origin in (Union, UnionType):
         kinds, optional, formats = zip(
-            *(_split(member) for member in arguments if member is not NoneType), strict=True
+            *(_split_annotation(member) for member in arguments if member is not NoneType),
+            strict=True,
         )
         if len(set(formats)) > 1:
             raise ConfigError(f"the members of {annotation} have different formats; choose one")
         return Union[kinds], NoneType in arguments or any(optional), formats[0]  # noqa: UP007
     for link in ("__supertype__", "__value__"):  # NewType, and aliases from `type`
         if origin is None and hasattr(annotation, link):
-            return _split(getattr(annotation, link))
+            return _split_annotation(getattr(annotation, link))
     if annotation in (Any, object, None, NoneType):
         return Any, True, None
     return annotation, False, None

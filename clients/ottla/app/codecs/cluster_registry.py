@@ -13,7 +13,7 @@ from ottla.client.administration.registry_address import RegistryAddress, find_r
 from ottla.client.security import TOKEN_MECHANISM, Security, client_context
 from ottla.core.errors import ConfigError
 
-_SECONDS_MAX: Final = 5.0
+_ADMIN_TIMEOUT_SECONDS: Final = 5.0
 
 
 def connect(connection: Mapping[str, Any], settings: Mapping[str, Any]) -> tuple[str, Any]:
@@ -67,7 +67,7 @@ def admin_of(connection: Mapping[str, Any], security: Security) -> Admin:
         address.strip().rpartition("://")[2]
         for address in connection["bootstrap.servers"].split(",")
     )
-    return Admin(bootstrap, timeout_seconds=_SECONDS_MAX, security=security)
+    return Admin(bootstrap, timeout_seconds=_ADMIN_TIMEOUT_SECONDS, security=security)
 
 
 def security_of(connection: Mapping[str, Any]) -> Security:
@@ -84,7 +84,7 @@ def security_of(connection: Mapping[str, Any]) -> Security:
         argument = connection.get("sasl.oauthbearer.config")
         return Security(token=lambda: fetch(argument)[0], tls=tls)
     if mechanism not in ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"):
-        raise _only_for_librdkafka(f"{mechanism} without a password or oauth_cb")
+        raise _unsupported_login_error(f"{mechanism} without a password or oauth_cb")
     user, password = connection.get("sasl.username"), connection.get("sasl.password")
     return Security(user=user, password=password, mechanism=mechanism, tls=tls)
 
@@ -92,7 +92,7 @@ def security_of(connection: Mapping[str, Any]) -> Security:
 def _tls_context(connection: Mapping[str, Any]) -> ssl.SSLContext:
     for name in ("ssl.keystore.location", "ssl.certificate.pem", "ssl.key.pem"):
         if connection.get(name):
-            raise _only_for_librdkafka(name)
+            raise _unsupported_login_error(name)
     location = str(connection.get("ssl.ca.location") or "probe")
     if text := connection.get("ssl.ca.pem"):
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -112,7 +112,7 @@ def _tls_context(connection: Mapping[str, Any]) -> ssl.SSLContext:
     return context
 
 
-def _only_for_librdkafka(what: str) -> ConfigError:
+def _unsupported_login_error(what: str) -> ConfigError:
     return ConfigError(
         f"the app cannot log in to the registry with {what}; pass the registry's url and a login "
         "as schema_registry={...} to App"

@@ -22,7 +22,7 @@ The imports of a schema come before the schema.
 _METHODS: Final = {"register": "register_schema_full_response", "look_up": "lookup_schema"}
 
 
-class _Recorder(SchemaRegistry):
+class _RecordingRegistry(SchemaRegistry):
     def __init__(self) -> None:
         super().__init__()
         self.requests: Requests = []
@@ -30,14 +30,14 @@ class _Recorder(SchemaRegistry):
     def open(self) -> None:
         pass
 
-    def _note(self, action: str, subject: str, schema: Any, **_: object) -> Any:
+    def _record_request(self, action: str, subject: str, schema: Any, **_: object) -> Any:
         request = {"action": action, "subject": subject, "schema": schema.to_dict()}
         if request not in self.requests:
             self.requests.append(request)
         return SimpleNamespace(schema_id=0, guid=None, version=0)
 
-    lookup_schema = partialmethod(_note, "look_up")
-    register_schema = register_schema_full_response = partialmethod(_note, "register")
+    lookup_schema = partialmethod(_record_request, "look_up")
+    register_schema = register_schema_full_response = partialmethod(_record_request, "register")
 
 
 def encode_deferred(value: object, topic: str, format: Format) -> tuple[bytes | None, Requests]:
@@ -80,5 +80,5 @@ def _encoder(
     The two are cached together, since a serializer makes its requests only for the first value of a
     topic.
     """
-    recorder = _Recorder()
+    recorder = _RecordingRegistry()
     return codec_for(Annotated[kind, format], recorder).encode, recorder.requests

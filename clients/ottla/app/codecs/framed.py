@@ -45,7 +45,7 @@ class Framed:
         self._kind = kind
         self._is_optional = is_optional
         self._format = format
-        self._serde = _serde(kind, format, registry)
+        self._serde = _create_serde(kind, format, registry)
         # A serializer remembers only one schema id, so each topic needs its own.
         self._writer = lru_cache(_TOPICS_MAX)(self._new_writer)
 
@@ -98,7 +98,7 @@ class Framed:
         return lambda value: serializer(value, context)
 
 
-def _serde(kind: Any, format: Format, registry: SchemaRegistry) -> Serde:
+def _create_serde(kind: Any, format: Format, registry: SchemaRegistry) -> Serde:
     extra = "protobuf"
     try:
         if isinstance(format, Avro):

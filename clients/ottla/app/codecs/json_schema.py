@@ -37,7 +37,7 @@ class JsonSerde:
     def __init__(self, kind: Any, schema: str | None, registry: Any) -> None:
         self._model = model_of(kind)
         self._registry = registry
-        self._schema = schema or json.dumps(_with_root(self._model.json_schema()))
+        self._schema = schema or json.dumps(_inline_root_reference(self._model.json_schema()))
         parsed = json.loads(self._schema, object_hook=_refuse_remote_reference)
         document = _DEFAULT_DRAFT | parsed if isinstance(parsed, dict) else parsed
         self._validator = Validator(*link(document, {}, _PythonPatterns()))
@@ -63,7 +63,7 @@ class JsonSerde:
         self._validator.validate(value_of(payload), len(payload), seconds=math.inf)
 
 
-def _with_root(schema: dict[str, Any]) -> dict[str, Any]:
+def _inline_root_reference(schema: dict[str, Any]) -> dict[str, Any]:
     """Replace a top-level reference with its target: draft 7 ignores the siblings of `$ref`."""
     if "$ref" not in schema:
         return schema

@@ -40,7 +40,7 @@ def model_of(kind: Any) -> Model:
         adapter = TypeAdapter(kind)
         adapter.rebuild()  # reports names that cannot be resolved
         return Model(adapter.validator.validate_json, adapter.validate_python, adapter.json_schema)
-    for part in _parts(nodes.type_info(kind), set()):
+    for part in _walk_type_nodes(nodes.type_info(kind), set()):
         if isinstance(part, nodes.CustomType) and not (part.cls is object or is_pydantic(part.cls)):
             raise TypeError(f"{type_name(part.cls)} has no JSON form")
     return Model(
@@ -77,14 +77,14 @@ def _has_pydantic_part(kind: Any) -> bool:
     return is_pydantic(kind) or any(map(_has_pydantic_part, get_args(kind)))
 
 
-def _parts(node: object, seen: set[int]) -> Iterator[object]:
+def _walk_type_nodes(node: object, seen: set[int]) -> Iterator[object]:
     if isinstance(node, tuple):
         for item in node:
-            yield from _parts(item, seen)
+            yield from _walk_type_nodes(item, seen)
     elif isinstance(node, nodes.Type | nodes.Field) and id(node) not in seen:
         seen.add(id(node))
         yield node
-        yield from _parts(msgspec.structs.astuple(node), seen)
+        yield from _walk_type_nodes(msgspec.structs.astuple(node), seen)
 
 
 def _to_pydantic(kind: Any, value: object) -> Any:

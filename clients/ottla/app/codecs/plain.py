@@ -27,7 +27,7 @@ def decoders(
         parse = bytes.decode
     elif is_protobuf(base):
         parse = base.FromString
-    elif base in (str, bytes) or _is_choice_of_texts(base):
+    elif base in (str, bytes) or _is_string_literal(base):
         check = model_of(kind).from_builtins
         parse = check if base is bytes else lambda data: check(data.decode())
     else:
@@ -54,7 +54,7 @@ def decoders(
     return decode, parse
 
 
-def _is_choice_of_texts(kind: Any) -> bool:
+def _is_string_literal(kind: Any) -> bool:
     return get_origin(kind) is Literal and all(type(choice) is str for choice in get_args(kind))
 
 

@@ -26,20 +26,20 @@ from ottla.core.errors import ConfigError, OttlaError
 logger = logging.getLogger("ottla.app")
 
 URL_VARIABLE: Final = "OTTLA_SCHEMA_REGISTRY"
-_MISSING: Final = (
+_MISSING_URL_MESSAGE: Final = (
     "the URL of a schema registry is missing; pass schema_registry='http://HOST:8081' "
     f"to App, or set {URL_VARIABLE}"
 )
 _CLIENT_DEFAULTS: Final = {"timeout": 5, "max.retries": 0}
-_CLUSTER_SECONDS: Final = 15
+_CLUSTER_REGISTRY_TIMEOUT_SECONDS: Final = 15
 """The time-out for the cluster's own registry.
 
 The first request makes a broker load its registry, which is slow on a busy machine.
 """
 _WAIT_SECONDS: Final = 0.5
-_PATIENCE_SECONDS: Final = 3.0
+_OPTIONAL_WAIT_SECONDS: Final = 3.0
 _RETRY_MS: Final = 500
-_REFUSAL_MS: Final = 5_000
+_REFUSAL_CACHE_MS: Final = 5_000
 """How long a refusal is remembered, and the longest pause after a denial."""
 _WARNING_SECONDS: Final = 30.0
 _REQUESTS_MAX: Final = 8
@@ -50,7 +50,7 @@ _NOT_FOUND: Final = (40401, 40402, 40403)
 A bare 404 comes from a proxy or from a wrong URL.
 """
 _INCOMPATIBLE_OR_INVALID: Final = (409, 422)
-_NO_LOGIN_OR_RIGHT: Final = (401, 403)
+_AUTH_ERROR_STATUSES: Final = (401, 403)
 _THREAD_NAME: Final = "ottla-schema-registry"
 
 
@@ -135,13 +135,13 @@ class SchemaRegistry:
         self._is_open = False
         self._client: Any = None
         self._url = ""
-        self._finding = threading.Lock()
+        self._discovery_lock = threading.Lock()
         self._lock = threading.Lock()
         self._requests: dict[Hashable, concurrent.futures.Future[None]] = {}
         self._responses: dict[Hashable, _Response] = {}
-        self._fault: str | None = None
+        self._last_error: str | None = None
         self._next_warning = 0.0
-        self._silent_since = math.inf
+        self._unanswered_since = math.inf
 
     def open(self) -> None:
         """Create the client without connecting.
@@ -157,7 +157,7 @@ class SchemaRegistry:
         if self.is_of_cluster:
             url = "http://localhost"  # only to check the other settings
         if not url.startswith(("http://", "https://")):
-            raise ConfigError(_MISSING)
+            raise ConfigError(_MISSING_URL_MESSAGE)
         try:
             client = SchemaRegistryClient({**_CLIENT_DEFAULTS, **self._settings, "url": url})
         except (ValueError, TypeError, OSError) as error:
@@ -182,7 +182,7 @@ class SchemaRegistry:
         try:
             address_of(connection, security)
         except NoRegistryError as error:
-            raise ConfigError(f"{_MISSING} ({error.problem})") from None
+            raise ConfigError(f"{_MISSING_URL_MESSAGE} ({error.problem})") from None
         except OttlaError:
             pass  # an outage: the records that need the registry wait
 
@@ -196,7 +196,7 @@ class SchemaRegistry:
 
         During an outage, all such callers share one waiting period.
         """
-        return time.monotonic() - min(began_at, self._silent_since) < _PATIENCE_SECONDS
+        return time.monotonic() - min(began_at, self._unanswered_since) < _OPTIONAL_WAIT_SECONDS
 
     def renewed(self) -> SchemaRegistry:
         """Return a registry with the same settings, but without connections or cached responses."""
@@ -221,7 +221,7 @@ class SchemaRegistry:
                     raise SchemaPending(response.denial, concurrent.futures.Future())
                 return response.value
             if key not in self._requests and len(self._requests) < _REQUESTS_MAX:
-                self._silent_since = min(self._silent_since, time.monotonic())
+                self._unanswered_since = min(self._unanswered_since, time.monotonic())
                 threading.Thread(
                     target=self._request,
                     args=(key, lambda client: getattr(client, method)(*arguments, **options)),
@@ -230,7 +230,7 @@ class SchemaRegistry:
                 ).start()
                 self._requests[key] = concurrent.futures.Future()
             done = self._requests.get(key) or next(iter(self._requests.values()))
-        raise SchemaPending((response and response.denial) or self._state(), done)
+        raise SchemaPending((response and response.denial) or self._describe_outage(), done)
 
     get_schema = partialmethod(_call, "get_schema")
     get_version = partialmethod(_call, "get_version")
@@ -239,59 +239,65 @@ class SchemaRegistry:
     register_schema_full_response = partialmethod(_call, "register_schema_full_response")
 
     def _request(self, key: Hashable, send: Callable[[Any], Any]) -> None:
-        response = self._response(send)
+        response = self._try_request(send)
         if response is None or response.refusal is not None:
             # A refusal counts only when repeated: a replica of the registry may lack a new schema.
             time.sleep(_RETRY_MS / 1000)
-            response = response and self._response(send)
+            response = response and self._try_request(send)
         with self._lock:
             if response is not None:
                 if response.denial is not None:
                     backoff = self._responses.get(key, response).backoff
-                    backoff = backoff or Backoff(_RETRY_MS, _REFUSAL_MS)
+                    backoff = backoff or Backoff(_RETRY_MS, _REFUSAL_CACHE_MS)
                     expiry = time.monotonic() + backoff.next_seconds()
                     response = replace(response, expiry=expiry, backoff=backoff)
                 else:
-                    self._silent_since = math.inf
+                    self._unanswered_since = math.inf
                 if len(self._responses) >= _RESPONSES_MAX:
                     del self._responses[next(iter(self._responses))]
                 self._responses[key] = response
             done = self._requests.pop(key)
         done.set_result(None)
 
-    def _response(self, send: Callable[[Any], Any]) -> _Response | None:
+    def _try_request(self, send: Callable[[Any], Any]) -> _Response | None:
         """Send a request and return the response, or None if the registry is unavailable."""
         client = None
         try:
-            client = self._client or self._found_client()
-            response = _Response(_complete(send(client)))
+            client = self._client or self._discover_client()
+            response = _Response(_require_schema(send(client)))
         except Exception as error:
             if not _is_refusal(error):
                 denial = None
-                if getattr(error, "http_status_code", None) in _NO_LOGIN_OR_RIGHT:
+                if getattr(error, "http_status_code", None) in _AUTH_ERROR_STATUSES:
                     denial = f"{self._name()} refuses the app: {reason(error)}"
-                self._fault = None if denial else reason(error)
+                self._last_error = None if denial else reason(error)
                 if client is not None:
                     client.clear_caches()  # they may contain an incomplete response
                 if self.is_of_cluster and self._client is client:
                     self._client = None  # the next request may choose another broker
                 if time.monotonic() >= self._next_warning:
                     self._next_warning = time.monotonic() + _WARNING_SECONDS
-                    logger.warning("%s; the records that need it wait", denial or self._state())
+                    logger.warning(
+                        "%s; the records that need it wait", denial or self._describe_outage()
+                    )
                 return None if denial is None else _Response(denial=denial)
-            response = _Response(None, reason(error), time.monotonic() + _REFUSAL_MS / 1000)
-        self._fault = None
+            response = _Response(None, reason(error), time.monotonic() + _REFUSAL_CACHE_MS / 1000)
+        self._last_error = None
         return response
 
-    def _found_client(self) -> Any:
+    def _discover_client(self) -> Any:
         from ottla.app.codecs.cluster_registry import connect
 
         assert self._connection is not None
-        with self._finding:
+        with self._discovery_lock:
             client = self._client
             if client is None:
                 self._url = ""
-                settings = {**_CLIENT_DEFAULTS, "timeout": _CLUSTER_SECONDS, **self._settings}
+                settings = {
+                    **_CLIENT_DEFAULTS,
+                    "timeout": _CLUSTER_REGISTRY_TIMEOUT_SECONDS,
+                    **self._settings,
+                }
                 self._url, client = connect(self._connection(), settings)
                 self._client = client
             return client
@@ -300,8 +306,8 @@ class SchemaRegistry:
         url = re.sub(r"//[^/]*@", "//", self._url)  # without the password
         return f"the schema registry at {url}" if url else "the schema registry of the cluster"
 
-    def _state(self) -> str:
-        return f"{self._name()} is unavailable: {self._fault or 'no response yet'}"
+    def _describe_outage(self) -> str:
+        return f"{self._name()} is unavailable: {self._last_error or 'no response yet'}"
 
 
 def _is_worth_logging(record: logging.LogRecord) -> bool:
@@ -323,7 +329,7 @@ def _is_refusal(error: Exception) -> bool:
     )
 
 
-def _complete(value: Any) -> Any:
+def _require_schema(value: Any) -> Any:
     """Return the response, or raise ValueError if it has no schema.
 
     The client accepts any JSON object as a response, even one from another service.

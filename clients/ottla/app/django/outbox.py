@@ -28,7 +28,7 @@ class Outbox:
         self._using = using
         self._name = name or app.name
         title = "outbox" if self._name == app.name else f"outbox {name}"
-        app._add_runner(f"{title} of {using}", self._relay)
+        app._add_runner(f"{title} of {using}", self._create_relay)
 
     def send(
         self,
@@ -50,7 +50,7 @@ class Outbox:
         event = NewEvent(self._app, topic, value, key, headers, timestamp_ms, format, self._name)
         self._execute(INSERT, event.row_sync())
 
-    def _relay(self, services: Services) -> Relay:
+    def _create_relay(self, services: Services) -> Relay:
         return Relay(
             self._name,
             services,

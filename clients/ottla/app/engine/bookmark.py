@@ -7,7 +7,7 @@ names the others, so that the next owner of the partition does not repeat finish
 
 OFFSET repeats the committed offset: if a tool moves the offset, the metadata is void. All records
 below END (exclusive) are finished, except the one at OFFSET and those that STEPS reaches from it.
-A step is a number in base 32, whose last digit is from `_LAST` and whose others are from `_MORE`.
+A step is a number in base 32, whose last digit is from `_FINAL_DIGITS` and whose others are from `_CONTINUATION_DIGITS`.
 
 The metadata begins with ``held:NAME:`` while a previous owner still runs a call (handover.py).
 """
@@ -26,11 +26,15 @@ STEP_CHARACTERS_MAX: Final = 4_000
 Together with the rest of the metadata, this stays below Kafka's default `offset.metadata.max.bytes`
 of 4096.
 """
-_LAST: Final = "0123456789abcdefghijklmnopqrstuv"
-_MORE: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZwxyz-_"
-_STEP: Final = re.compile(f"([{re.escape(_MORE)}]{{0,12}})([{_LAST}])")
-_HELD: Final = re.compile("held:([0-9a-f]{16}):(.*)")
-_TEXT: Final = re.compile(f"ottla1:([0-9]{{1,19}}):([0-9]{{1,19}}):((?:{_STEP.pattern})*)")
+_FINAL_DIGITS: Final = "0123456789abcdefghijklmnopqrstuv"
+_CONTINUATION_DIGITS: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZwxyz-_"
+_STEP_PATTERN: Final = re.compile(
+    f"([{re.escape(_CONTINUATION_DIGITS)}]{{0,12}})([{_FINAL_DIGITS}])"
+)
+_HOLDER_PATTERN: Final = re.compile("held:([0-9a-f]{16}):(.*)")
+_METADATA_PATTERN: Final = re.compile(
+    f"ottla1:([0-9]{{1,19}}):([0-9]{{1,19}}):((?:{_STEP_PATTERN.pattern})*)"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,23 +59,23 @@ class Bookmark:
         held = f"held:{self.holder}:" if self.holder else ""
         if not self.unfinished:
             return held
-        steps = "".join(_digits(after - before) for before, after in pairwise(self.unfinished))
+        steps = "".join(_encode_step(after - before) for before, after in pairwise(self.unfinished))
         return f"{held}ottla1:{self.offset}:{self.end_offset}:{steps}"
 
     @staticmethod
     def parse(offset: int, metadata: str | None) -> Bookmark:
         """Return the bookmark of a commit. Metadata of other programs is ignored."""
-        if held := _HELD.fullmatch(metadata or ""):
+        if held := _HOLDER_PATTERN.fullmatch(metadata or ""):
             return replace(Bookmark.parse(offset, held[2]), holder=held[1])
-        match = _TEXT.fullmatch(metadata or "")
+        match = _METADATA_PATTERN.fullmatch(metadata or "")
         if match is None or int(match[1]) != offset:
             return Bookmark(offset)
         unfinished = [offset]
-        for more, last in _STEP.findall(match[3]):
+        for more, last in _STEP_PATTERN.findall(match[3]):
             step = 0
             for digit in more:
-                step = 32 * step + _MORE.index(digit)
-            unfinished.append(unfinished[-1] + 32 * step + _LAST.index(last))
+                step = 32 * step + _CONTINUATION_DIGITS.index(digit)
+            unfinished.append(unfinished[-1] + 32 * step + _FINAL_DIGITS.index(last))
         if unfinished[-1] >= int(match[2]):
             return Bookmark(offset)
         return Bookmark(int(match[2]), tuple(unfinished))
@@ -86,8 +90,8 @@ def fits(records: int, span: int) -> bool:
     return records * (1 + math.log(max(span / records, 1), 32)) <= STEP_CHARACTERS_MAX
 
 
-def _digits(step: int) -> str:
-    text = _LAST[step % 32]
+def _encode_step(step: int) -> str:
+    text = _FINAL_DIGITS[step % 32]
     while step := step // 32:
-        text = _MORE[step % 32] + text
+        text = _CONTINUATION_DIGITS[step % 32] + text
     return text

@@ -46,7 +46,7 @@ AHEAD_SECONDS_MAX: Final = 1.0
 
 A crash repeats their work.
 """
-_NOTICE_SECONDS: Final = 0.5
+_EXPIRY_NOTICE_SECONDS: Final = 0.5
 
 
 class CommitBuffer:
@@ -131,7 +131,7 @@ class CommitBuffer:
             if self.writing_seconds > member.session_seconds / 2:
                 # The process may have been frozen. Let the member notice an expired membership,
                 # before outdated answers are written after those of the next owner.
-                await asyncio.sleep(_NOTICE_SECONDS)
+                await asyncio.sleep(_EXPIRY_NOTICE_SECONDS)
             self._is_due.clear()
             batch, self._batch = self._batch, CommitBatch()
             waiters, self._waiters = self._waiters, []
@@ -155,7 +155,7 @@ class CommitBuffer:
         return closed
 
     def _take_bookmarks(self, member: Member) -> dict[Partition, Bookmark]:
-        bookmarks = self._scheduler.take_bookmarks()
+        bookmarks = self._scheduler.pop_changed_bookmarks()
         while self._hold_changed:
             queue = self._hold_changed.pop()
             bookmarks[queue.partition] = queue.bookmark()

@@ -35,20 +35,20 @@ _RECURRING_SECONDS: Final = 30.0
 
 A damaged batch, or a second instance with the same id, can end each new session too.
 """
-_SAME_INSTANCE: Final = (
+_DUPLICATE_INSTANCE_ID_ADVICE: Final = (
     "another running process has the same group.instance.id; set a different one in each process, "
     "such as the name of its host or pod, or remove the setting"
 )
-_OTHER_PROTOCOL: Final = (
+_PROTOCOL_MISMATCH_ADVICE: Final = (
     "a queue (share group) or consumers with another partition.assignment.strategy use this "
     "group's name; choose another name with group=, stop those consumers, or set their strategy "
     "in config (the app's default is cooperative-sticky)"
 )
 _ADVICE: Final = {
-    "group.instance.id": _SAME_INSTANCE,
-    "instance id": _SAME_INSTANCE,
-    "inconsistent group protocol": _OTHER_PROTOCOL,
-    "group id does not exist": _OTHER_PROTOCOL,
+    "group.instance.id": _DUPLICATE_INSTANCE_ID_ADVICE,
+    "instance id": _DUPLICATE_INSTANCE_ID_ADVICE,
+    "inconsistent group protocol": _PROTOCOL_MISMATCH_ADVICE,
+    "group id does not exist": _PROTOCOL_MISMATCH_ADVICE,
 }
 """The advice for an error, keyed by a part of its text.
 
@@ -68,7 +68,7 @@ class GroupRunner:
         self._start_positions = StartPositions(
             services.connection.consumer(listener.group), listener.topics, services.start_offsets
         )
-        self._recurring: str | None = None
+        self._recurring_problem: str | None = None
         self._recurring_until = 0.0
         self._session: Session | None = None
         self._task: asyncio.Task[None] | None = None
@@ -86,7 +86,7 @@ class GroupRunner:
                     break
                 raise OttlaError(
                     f"listener {self._listener.name} (group {self._listener.group!r}) cannot "
-                    f"start: {_reason(error)}"
+                    f"start: {_describe_failure(error)}"
                 ) from error
         self._task = asyncio.create_task(self._supervise(session))
 
@@ -105,7 +105,7 @@ class GroupRunner:
         if task is None or task.done():
             return NeedsRestart("it does not run")
         if time.monotonic() < self._recurring_until:
-            return self._recurring
+            return self._recurring_problem
         if session is None:
             return self._last_failure
         return session.problem() or (None if session.has_joined else self._last_failure)
@@ -129,7 +129,7 @@ class GroupRunner:
         try:
             while True:
                 opened_at = time.monotonic()
-                self._report(error := await asyncio.shield(session.failure))
+                self._report_failure(error := await asyncio.shield(session.failure))
                 if time.monotonic() - opened_at > _BACKOFF_MS_MAX / 1000:
                     backoff.reset()
                 await session.finish(STUCK_SECONDS)
@@ -142,10 +142,10 @@ class GroupRunner:
             if self._task is not None:  # the loop ends without `stop`
                 await self._close()
 
-    def _report(self, error: BaseException) -> None:
-        self._last_failure = _reason(error)
-        if _SAME_INSTANCE in self._last_failure or isinstance(error, DamagedBatch):
-            self._recurring = self._last_failure
+    def _report_failure(self, error: BaseException) -> None:
+        self._last_failure = _describe_failure(error)
+        if _DUPLICATE_INSTANCE_ID_ADVICE in self._last_failure or isinstance(error, DamagedBatch):
+            self._recurring_problem = self._last_failure
             self._recurring_until = time.monotonic() + _RECURRING_SECONDS
         logger.warning(
             "listener %s joins its group again, and continues at the committed offsets: %s",
@@ -155,7 +155,7 @@ class GroupRunner:
         )
 
 
-def _reason(error: BaseException) -> str:
+def _describe_failure(error: BaseException) -> str:
     if not isinstance(error, KafkaException):
         return str(error)
     text = str(error.args[0].str())

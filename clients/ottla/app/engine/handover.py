@@ -72,7 +72,7 @@ class HeldPartitions:
         self.since.pop(partition, None)
         self._finished_below.pop(partition, None)
 
-    def take_free(self) -> dict[Partition, Bookmark]:
+    def pop_released(self) -> dict[Partition, Bookmark]:
         """Remove the partitions whose wait has ended, and return them with their bookmarks."""
         if not self.since or time.monotonic() - self._checked_at < _CHECK_SECONDS:
             return {}

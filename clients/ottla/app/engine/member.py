@@ -46,7 +46,7 @@ _UNPOLLED_SECONDS_MAX: Final = 1.0
 Pausing discards prefetched records.
 """
 _REQUEST_SECONDS: Final = 5.0
-_POSITIONS_SECONDS: Final = 0.5
+_POSITION_REPORT_SECONDS: Final = 0.5
 _PROBE_SECONDS: Final = 4.0
 _FAILED_PROBES_MAX: Final = 3
 _BLOCKED_SECONDS: Final = _FAILED_PROBES_MAX * _PROBE_SECONDS
@@ -56,7 +56,7 @@ _IDLE_VERIFY_SECONDS: Final = 2.0
 _FETCH_VERIFY_SECONDS: Final = 0.1
 """Fetched records wait for a check of their topics' ids, unless the last check is this recent."""
 _AUTO_CREATE: Final = "allow.auto.create.topics"
-_REFUSALS: Final = (
+_REFUSAL_ERRORS: Final = (
     KafkaError.GROUP_AUTHORIZATION_FAILED,
     KafkaError.TOPIC_AUTHORIZATION_FAILED,
     KafkaError.INCONSISTENT_GROUP_PROTOCOL,
@@ -64,8 +64,8 @@ _REFUSALS: Final = (
     KafkaError.GROUP_MAX_SIZE_REACHED,
     KafkaError._AUTO_OFFSET_RESET,
 )
-_FINAL: Final = (
-    *_REFUSALS,
+_NON_RETRIABLE_ERRORS: Final = (
+    *_REFUSAL_ERRORS,
     KafkaError._FATAL,
     KafkaError._ASSIGNMENT_LOST,
     KafkaError.FENCED_INSTANCE_ID,
@@ -74,7 +74,7 @@ _FINAL: Final = (
     KafkaError.UNKNOWN_MEMBER_ID,
 )
 """The errors after which repeating a request cannot help."""
-_UNREADABLE: Final = (KafkaError._BAD_MSG, KafkaError._BAD_COMPRESSION)
+_CORRUPT_BATCH_ERRORS: Final = (KafkaError._BAD_MSG, KafkaError._BAD_COMPRESSION)
 """The errors of an unreadable batch.
 
 librdkafka may skip such a batch, so the session must end before it commits a later offset.
@@ -156,8 +156,8 @@ class Member:
         self._stalls = Stalls(settings)
         self._consumer = Consumer({**settings, _AUTO_CREATE: False})
         self._admin = AdminClient({**connection.common(), _AUTO_CREATE: False})
-        self._watch = TopicWatch(self._admin, listener)
-        self._fetches = FetchWatch(self._admin, self._stalls, settings["isolation.level"])
+        self._topic_watch = TopicWatch(self._admin, listener)
+        self._fetch_watch = FetchWatch(self._admin, self._stalls, settings["isolation.level"])
         # The holder gives up first. This bound only covers a holder whose loop is blocked.
         self._held = HeldPartitions(
             self._admin, self._consumer, listener.group, 2 * self.hold_seconds_max
@@ -173,11 +173,11 @@ class Member:
         self._assigned: set[Partition] = set()
         self._paused: set[Partition] = set()
         self._revoked_in_poll: set[Partition] = set()
-        self._left_out: frozenset[Partition] | None = None
+        self._fetch_exclusions: frozenset[Partition] | None = None
         """The partitions to leave out of the requested fetch, or None if no fetch is requested."""
         self._member_id: str | None = None
         self._probed_at = time.monotonic()
-        self._may_hold = False
+        self._may_hold_partitions = False
         self._is_lost = False
         self._is_closing = False
         threading.Thread(target=self._run, name="ottla-member", daemon=True).start()
@@ -188,7 +188,7 @@ class Member:
 
         Once this property has been read, the member must keep its id.
         """
-        self._may_hold = True
+        self._may_hold_partitions = True
         return holder_name(self._member_id or "")
 
     def problem(self) -> str | None:
@@ -217,7 +217,7 @@ class Member:
                 if addresses and addresses.isdisjoint(self._stalls.addresses):
                     raise BrokersMoved
 
-    def held_over(self, seconds: float) -> list[Partition]:
+    def overdue_handovers(self, seconds: float) -> list[Partition]:
         """Return the assigned partitions that have waited this long for their previous owner."""
         limit = time.monotonic() - seconds
         return [partition for partition, since in self._held.since.copy().items() if since < limit]
@@ -229,7 +229,7 @@ class Member:
         """
 
         def set_request() -> None:
-            self._left_out = left_out
+            self._fetch_exclusions = left_out
 
         self._jobs.put(set_request)
 
@@ -240,7 +240,7 @@ class Member:
             self._verify_topics()
             self._commit(offsets)
 
-        self._call(commit)
+        self._call_on_member_thread(commit)
 
     def group_metadata(self) -> object:
         """Return what the coordinator needs to fence a transaction (KIP-447).
@@ -254,7 +254,7 @@ class Member:
             self._check_membership()
             return metadata
 
-        return self._call(read)
+        return self._call_on_member_thread(read)
 
     def close(self) -> None:
         """Begin to leave the group, without a commit."""
@@ -274,7 +274,7 @@ class Member:
                 raise KafkaException(result.error)
 
     def _verify_topics(self, age_seconds_max: float = 0.0) -> None:
-        self._watch.verify(self._topics, age_seconds_max)
+        self._topic_watch.verify(self._topics, age_seconds_max)
 
     def _check_membership(self) -> None:
         if self._is_lost or self._is_closing or not self._is_same_member():
@@ -285,7 +285,7 @@ class Member:
         # neither a commit without a member id, nor a commit with the id of a new membership.
         return bool(self._member_id) and self._consumer.memberid() == self._member_id
 
-    def _call(self, function: Callable[[], T]) -> T:
+    def _call_on_member_thread(self, function: Callable[[], T]) -> T:
         result: Future[Any] = Future()
 
         def job() -> None:
@@ -308,7 +308,7 @@ class Member:
             while True:
                 self._jobs.get_nowait()()
 
-    def _report(self, event: Callable[..., None], *arguments: object) -> None:
+    def _notify_owner(self, event: Callable[..., None], *arguments: object) -> None:
         try:
             self._loop.call_soon_threadsafe(event, *arguments)
         except RuntimeError:  # the loop was closed without a stop
@@ -316,31 +316,31 @@ class Member:
 
     def _run(self) -> None:
         try:
-            self._insist("the topics", self._prepare)
+            self._retry_request("the topics", self._prepare)
             self.is_preparing = False
             self._poll_until_closed()
             if self._is_lost:
                 raise MembershipLost
         except Exception as error:
             if not self._is_closing:
-                self._report(self._owner.on_failure, error)
+                self._notify_owner(self._owner.on_failure, error)
         finally:
             self._is_closing = True
             with contextlib.suppress(Exception):  # this call raises an earlier fatal error again
                 self._consumer.close()
             # Disconnects here, not in a thread that collects garbage.
-            del self._admin, self._watch, self._fetches
+            del self._admin, self._topic_watch, self._fetch_watch
             self._held.close()
             self.closed.set_result(None)
 
-    def _insist(self, subject: str, request: Callable[[], T]) -> T:
+    def _retry_request(self, subject: str, request: Callable[[], T]) -> T:
         """Repeat a request until it succeeds, the cluster refuses it, or the membership ends."""
         while not (self._is_closing or self._is_lost):
             try:
                 result = request()
             except KafkaException as failure:
                 error = failure.args[0]
-                if error.fatal() or error.code() in _FINAL:
+                if error.fatal() or error.code() in _NON_RETRIABLE_ERRORS:
                     raise
                 logger.info("waiting for %s: %s", subject, error.str())
                 self.failed_probes += error.code() in (KafkaError._TIMED_OUT, KafkaError._TRANSPORT)
@@ -354,12 +354,12 @@ class Member:
         raise MembershipLost
 
     def _prepare(self) -> None:
-        names = self._watch.names()
-        if not self._start_positions.is_fixed:
-            self._start_positions.note_ends(self._admin, self._consumer, names)
-            self._start_positions.is_fixed = True
-            self._watch.verify(names)
-            missing = [name for name in names if name not in self._watch.ids]
+        names = self._topic_watch.names()
+        if not self._start_positions.is_prepared:
+            self._start_positions.record_end_offsets(self._admin, self._consumer, names)
+            self._start_positions.is_prepared = True
+            self._topic_watch.verify(names)
+            missing = [name for name in names if name not in self._topic_watch.ids]
             if missing and self._may_create:
                 create_missing_topics(self._connection, missing)
         self._subscribe(names)
@@ -377,20 +377,20 @@ class Member:
             self._verify_topics(_IDLE_VERIFY_SECONDS)
             if self._has_patterns and time.monotonic() - matched_at > self._refresh_seconds:
                 with contextlib.suppress(KafkaException):
-                    self._subscribe(self._watch.names())
+                    self._subscribe(self._topic_watch.names())
                 matched_at = time.monotonic()
-            if free := self._held.take_free():
-                self._report(self._owner.on_assigned, free)
-            if time.monotonic() - positions_at > _POSITIONS_SECONDS:
+            if free := self._held.pop_released():
+                self._notify_owner(self._owner.on_assigned, free)
+            if time.monotonic() - positions_at > _POSITION_REPORT_SECONDS:
                 if self._assigned:
                     self._report_positions()
                 is_standby = self._is_standby()
                 self.has_joined |= is_standby
                 self._stalls.expects_assignment = bool(self._topics) and not is_standby
                 positions_at = time.monotonic()
-            self._serve_jobs(_POLL_SECONDS if self._left_out is None else 0.0)
-            if self._left_out is not None:
-                self._pause(self._assigned & self._left_out)
+            self._serve_jobs(_POLL_SECONDS if self._fetch_exclusions is None else 0.0)
+            if self._fetch_exclusions is not None:
+                self._pause(self._assigned & self._fetch_exclusions)
                 self._poll()
                 polled_at = time.monotonic()
             elif time.monotonic() - polled_at > _UNPOLLED_SECONDS_MAX:
@@ -412,7 +412,7 @@ class Member:
             [TopicPartition(*partition) for partition in self._assigned]
         )
         positions = {(position.topic, position.partition): position.offset for position in offsets}
-        self._report(self._owner.on_positions, positions)
+        self._notify_owner(self._owner.on_positions, positions)
 
     def _pause(self, wanted: set[Partition]) -> None:
         wanted = wanted | self._held.since.keys()
@@ -428,7 +428,7 @@ class Member:
         if not messages:  # with a time-out, `consume` would wait for a full list
             message = self._consumer.poll(_POLL_SECONDS)
             if message is None:
-                self._fetches.on_empty_poll()
+                self._fetch_watch.on_empty_poll()
                 self._probe()
                 return
             messages = [message]
@@ -440,7 +440,7 @@ class Member:
         self._verify_topics(_FETCH_VERIFY_SECONDS)
         fetched = [
             (partition, unfinished)
-            for partition, records in self._by_partition(messages)
+            for partition, records in self._group_by_partition(messages)
             if (unfinished := self._held.unfinished(partition, records))
         ]
         returned = self._revoked_in_poll & self._assigned
@@ -448,8 +448,8 @@ class Member:
             raise OttlaError("one fetch spans two assignments of a partition")
         if fetched:
             self.failed_probes, self._probed_at = 0, time.monotonic()
-        self._left_out = None
-        self._report(self._owner.on_records, fetched)
+        self._fetch_exclusions = None
+        self._notify_owner(self._owner.on_records, fetched)
 
     def _probe(self) -> None:
         """Request metadata, to distinguish idle topics from an unreachable cluster."""
@@ -475,7 +475,7 @@ class Member:
                 self._admin.list_topics(next(iter(self._topics), None), _PROBE_SECONDS / 2)
                 raise BrokersMoved
 
-    def _by_partition(self, messages: list[Message]) -> list[tuple[Any, list[Message]]]:
+    def _group_by_partition(self, messages: list[Message]) -> list[tuple[Any, list[Message]]]:
         is_one_topic = len(self._topics) == 1
         topics = [(self._topics[0], messages)] if is_one_topic else groupby(messages, Message.topic)
         return [
@@ -487,9 +487,9 @@ class Member:
     def _is_record(self, message: Message) -> bool:
         if (error := message.error()) is None:
             return True
-        if error.fatal() or error.code() == KafkaError._FATAL or error.code() in _REFUSALS:
+        if error.fatal() or error.code() == KafkaError._FATAL or error.code() in _REFUSAL_ERRORS:
             raise KafkaException(error)
-        if error.code() in _UNREADABLE:
+        if error.code() in _CORRUPT_BATCH_ERRORS:
             raise DamagedBatch(
                 f"a batch of {message.topic()}-{message.partition()} arrived damaged, and is "
                 f"fetched again: {error.str()}; if this repeats, check its leader and the network"
@@ -505,14 +505,16 @@ class Member:
         return False
 
     def _on_assign(self, _: Consumer, partitions: list[TopicPartition]) -> None:
-        if not (self._assigned or self._may_hold):
+        if not (self._assigned or self._may_hold_partitions):
             self._member_id = self._consumer.memberid()
         try:
-            if self._assigned or self._may_hold:
+            if self._assigned or self._may_hold_partitions:
                 self._check_membership()
-            offsets = self._insist("the committed offsets", lambda: self._starts(partitions))
+            offsets = self._retry_request(
+                "the committed offsets", lambda: self._find_start_offsets(partitions)
+            )
         except Exception as error:
-            self._lose(error)
+            self._fail_membership(error)
             return
         # Explicit offsets keep librdkafka from reading newer commits than those of the bookmarks.
         starts = [TopicPartition(entry.topic, entry.partition, entry.offset) for entry in offsets]
@@ -526,10 +528,10 @@ class Member:
             del bookmarks[partition]
             self._held.add(partition)
         self._pause(self._paused)
-        self._report(self._owner.on_assigned, bookmarks)
+        self._notify_owner(self._owner.on_assigned, bookmarks)
         self.has_joined, self.failed_probes = True, 0
 
-    def _starts(self, partitions: list[TopicPartition]) -> list[TopicPartition]:
+    def _find_start_offsets(self, partitions: list[TopicPartition]) -> list[TopicPartition]:
         """Return the offsets at which the partitions start, usually the committed offsets.
 
         This also waits for an open transaction of the previous owner.
@@ -549,7 +551,7 @@ class Member:
             for entry in new:
                 partition = (entry.topic, entry.partition)
                 entry.offset = self._start_positions.offset(
-                    partition, self._watch.ids.get(entry.topic)
+                    partition, self._topic_watch.ids.get(entry.topic)
                 )
             self._commit(new)  # otherwise the next owner would begin at a later end offset
         if (starts := self._start_positions.start_offsets) is not None:
@@ -562,7 +564,7 @@ class Member:
             return
         revoked = [(revocation.topic, revocation.partition) for revocation in partitions]
         released = threading.Event()
-        self._report(self._owner.on_revoked, revoked, released.set)
+        self._notify_owner(self._owner.on_revoked, revoked, released.set)
         while not (released.is_set() or self._is_closing):
             self._serve_jobs(_POLL_SECONDS)
         self._assigned.difference_update(revoked)
@@ -574,7 +576,7 @@ class Member:
     def _on_lost(self, _: Consumer, partitions: list[TopicPartition]) -> None:
         self._is_lost = True  # reported after this poll, which may also return the reason
 
-    def _lose(self, error: Exception) -> None:
+    def _fail_membership(self, error: Exception) -> None:
         self._is_lost = True
         if not self._is_closing:
-            self._report(self._owner.on_failure, error)
+            self._notify_owner(self._owner.on_failure, error)

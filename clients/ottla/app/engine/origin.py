@@ -37,14 +37,14 @@ class StartPositions:
     ) -> None:
         self.start_offsets = start_offsets
         self.is_latest = settings["auto.offset.reset"] in ("latest", "largest", "end")
-        self.is_fixed = False
+        self.is_prepared = False
         """Whether a session has prepared the listener's first start."""
         self._isolation = IsolationLevel[settings["isolation.level"].upper()]
         self._named_topics = named_topics
         self._ids: dict[str, str] = {}
         self._ends: dict[Partition, int] = {}
 
-    def note_ends(self, admin: AdminClient, consumer: Consumer, topics: list[str]) -> None:
+    def record_end_offsets(self, admin: AdminClient, consumer: Consumer, topics: list[str]) -> None:
         """Remember the end offsets of the topics.
 
         This method blocks, and may be repeated after a KafkaException.

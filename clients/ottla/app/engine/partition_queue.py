@@ -26,9 +26,9 @@ from ottla.app.outages import FailureHistory
 Partition: TypeAlias = tuple[str, int]
 OrderKey: TypeAlias = bytes | int
 
-_ALWAYS_FITTING: Final = 256
+_BOOKMARK_OFFSETS_MIN: Final = 256
 """A bookmark's metadata can list at least this many offsets, however far apart they are."""
-_EXAMINED_MIN: Final = 64
+_SCAN_RECORDS_MIN: Final = 64
 
 
 class FetchedRecord(Protocol):
@@ -76,15 +76,15 @@ class PartitionQueue(Generic[R]):
         If it is None, all these records are fresh or in the run of the fast path.
         """
         self._end_offset = bookmark.end_offset
-        self._expected = deque(bookmark.unfinished)
+        self._inherited_offsets = deque(bookmark.unfinished)
         """The offsets that the previous owner left unfinished, and that have not arrived yet."""
-        self._open = set(bookmark.unfinished)
+        self._tracked_offsets = set(bookmark.unfinished)
         """The offsets that are expected, parked or in a run with locked keys."""
-        self._fresh: list[R] = []
-        self._lone: Run[R] | None = None
-        self._locked: set[OrderKey] = set()
+        self._fresh_records: list[R] = []
+        self._fast_path_run: Run[R] | None = None
+        self._locked_keys: set[OrderKey] = set()
         self._parked: dict[OrderKey, deque[R]] = {}
-        self._oldest: list[tuple[int, OrderKey]] = []
+        self._ready_heap: list[tuple[int, OrderKey]] = []
         """A heap with the oldest waiting record of each unlocked key.
 
         It may have outdated entries.
@@ -100,35 +100,35 @@ class PartitionQueue(Generic[R]):
 
     @property
     def fresh_records(self) -> int:
-        return len(self._fresh)
+        return len(self._fresh_records)
 
     def held_bytes(self) -> int:
         """Return the size of the values of all unfinished records."""
         if self._held_bytes is None:
-            running = self._lone.records if self._lone else ()
-            self._held_bytes = sum(map(len, self._fresh)) + sum(map(len, running))
+            running = self._fast_path_run.records if self._fast_path_run else ()
+            self._held_bytes = sum(map(len, self._fresh_records)) + sum(map(len, running))
         return self._held_bytes
 
-    def has_parked_behind(self, run: Run[R]) -> bool:
+    def has_records_blocked_by(self, run: Run[R]) -> bool:
         """Return whether other records wait for the run, because they have one of its keys."""
         return any(key in self._parked for key in run.keys)
 
     def bookmark(self) -> Bookmark:
         end = self._end_offset
-        return Bookmark(end, tuple(sorted(filter(end.__gt__, self._open))))
+        return Bookmark(end, tuple(sorted(filter(end.__gt__, self._tracked_offsets))))
 
     def add(self, records: list[R]) -> None:
         first = records[0].offset()
         if self.last_offset is None and first < self.bookmark().offset:
             # The committed offset was out of range: it belongs to an earlier log.
             self._end_offset = first
-            self._expected.clear()
-            self._open.clear()
+            self._inherited_offsets.clear()
+            self._tracked_offsets.clear()
         self.last_offset = records[-1].offset()
-        if self._expected or first < self._end_offset:
-            records = self._without_inherited(records)
-        self._count(records, 1)
-        self._fresh += records
+        if self._inherited_offsets or first < self._end_offset:
+            records = self._apply_inherited_bookmark(records)
+        self._update_held_totals(records, 1)
+        self._fresh_records += records
 
     def skip_to(self, offset: int) -> bool:
         """Move the bookmark over offsets without records, if all records are finished."""
@@ -142,32 +142,36 @@ class PartitionQueue(Generic[R]):
 
         Returns None if no record may start.
         """
-        if not (self._fresh or self._oldest):
+        if not (self._fresh_records or self._ready_heap):
             return None
-        if self._lone is None and not self._open and self._fresh:
-            count = self._fitting(size)
-            self._lone = Run(self, self._fresh[:count])
-            del self._fresh[:count]
-            return self._lone
+        if self._fast_path_run is None and not self._tracked_offsets and self._fresh_records:
+            count = self._count_fitting_bookmark(size)
+            self._fast_path_run = Run(self, self._fresh_records[:count])
+            del self._fresh_records[:count]
+            return self._fast_path_run
         self._leave_fast_path()
         run: Run[R] = Run(self, [])
-        self._take_fresh(run, self._take_parked(run, size))
-        self._locked |= run.keys
+        self._add_fresh_records(run, self._add_parked_records(run, size))
+        self._locked_keys |= run.keys
         return run if run.records else None
 
-    def set_due(self, due_ms: float) -> None:
+    def set_batch_deadline(self, due_ms: float) -> None:
         """Let the records added since the last call wait for a full batch until `due_ms`."""
         if self.last_offset is not None:
             self._arrivals.append((due_ms, self.last_offset))
 
-    def is_filling(self, size: int, now_ms: float) -> bool:
+    def waits_for_full_batch(self, size: int, now_ms: float) -> bool:
         """Return whether the records that may start should wait for a fuller batch."""
         while self._arrivals and self._arrivals[0][0] <= now_ms:
             self._due_offset = self._arrivals.popleft()[1]
-        if self._run_sizes or len(self._fresh) >= size or not (self._oldest or self._fresh):
+        if (
+            self._run_sizes
+            or len(self._fresh_records) >= size
+            or not (self._ready_heap or self._fresh_records)
+        ):
             return False
-        oldest = self._oldest[0][0] if self._oldest else self._fresh[0].offset()
-        waiting = len(self._fresh) + sum(map(len, self._parked.values()))
+        oldest = self._ready_heap[0][0] if self._ready_heap else self._fresh_records[0].offset()
+        waiting = len(self._fresh_records) + sum(map(len, self._parked.values()))
         return oldest > self._due_offset and waiting < size
 
     def settle(self, run: Run[R], finished: int, kept: int) -> None:
@@ -179,13 +183,13 @@ class PartitionQueue(Generic[R]):
         run.records = run.records[finished : finished + kept]
         if done:
             self._end_offset = max(self._end_offset, done[-1].offset() + 1)
-            self._count(done, -1)
-        if run is self._lone:
-            self._fresh[:0] = rest
-            self._lone = run if kept else None
+            self._update_held_totals(done, -1)
+        if run is self._fast_path_run:
+            self._fresh_records[:0] = rest
+            self._fast_path_run = run if kept else None
             return
         offsets = [record.offset() for record in done]
-        self._open.difference_update(offsets)
+        self._tracked_offsets.difference_update(offsets)
         if self._run_sizes:
             for offset in offsets:
                 self._run_sizes.pop(offset, None)
@@ -193,9 +197,9 @@ class PartitionQueue(Generic[R]):
             self._parked.setdefault(self.order_key(record), deque()).appendleft(record)
         freed = run.keys.difference(map(self.order_key, run.records))
         run.keys -= freed
-        self._locked -= freed
+        self._locked_keys -= freed
         for key in self._parked.keys() & freed:
-            heappush(self._oldest, (self._parked[key][0].offset(), key))
+            heappush(self._ready_heap, (self._parked[key][0].offset(), key))
 
     def split(self, run: Run[R]) -> None:
         """Let the records of a failed batch start again in runs of half its size."""
@@ -205,76 +209,82 @@ class PartitionQueue(Generic[R]):
             self._run_sizes[record.offset()] = half
         self.settle(run, 0, 0)
 
-    def _without_inherited(self, records: list[R]) -> list[R]:
+    def _apply_inherited_bookmark(self, records: list[R]) -> list[R]:
         """Skip the records that the previous owner finished, and park its unfinished ones."""
         for index, record in enumerate(records):
             offset = record.offset()
-            while self._expected and self._expected[0] < offset:
-                self._open.discard(self._expected.popleft())  # compacted or deleted
+            while self._inherited_offsets and self._inherited_offsets[0] < offset:
+                self._tracked_offsets.discard(
+                    self._inherited_offsets.popleft()
+                )  # compacted or deleted
             if offset >= self._end_offset:
                 return records[index:]
-            if self._expected and self._expected[0] == offset:
-                self._expected.popleft()
+            if self._inherited_offsets and self._inherited_offsets[0] == offset:
+                self._inherited_offsets.popleft()
                 key = self.order_key(record)
                 self._parked.setdefault(key, deque()).append(record)
-                heappush(self._oldest, (offset, key))
-                self._count([record], 1)
+                heappush(self._ready_heap, (offset, key))
+                self._update_held_totals([record], 1)
         return []
 
-    def _take_parked(self, run: Run[R], size: int) -> int:
+    def _add_parked_records(self, run: Run[R], size: int) -> int:
         """Add parked records to the run, and return the size that the run may have."""
-        while self._oldest and len(run.records) < size:
-            offset, key = heappop(self._oldest)
+        while self._ready_heap and len(run.records) < size:
+            offset, key = heappop(self._ready_heap)
             parked = self._parked.get(key)
-            if parked is None or key in self._locked or parked[0].offset() != offset:
+            if parked is None or key in self._locked_keys or parked[0].offset() != offset:
                 continue
             if not run.records:
                 size = min(size, self._run_sizes.get(offset, size))
             run.records.append(parked.popleft())
             run.keys.add(key)
             if parked:
-                heappush(self._oldest, (parked[0].offset(), key))
+                heappush(self._ready_heap, (parked[0].offset(), key))
             else:
                 del self._parked[key]
         return size
 
-    def _take_fresh(self, run: Run[R], size: int) -> None:
-        while len(run.records) < size and (fitting := self._fitting(max(size, _EXAMINED_MIN))):
+    def _add_fresh_records(self, run: Run[R], size: int) -> None:
+        while len(run.records) < size and (
+            fitting := self._count_fitting_bookmark(max(size, _SCAN_RECORDS_MIN))
+        ):
             examined = 0
-            for record in self._fresh[:fitting]:
+            for record in self._fresh_records[:fitting]:
                 examined += 1
-                self._open.add(record.offset())
+                self._tracked_offsets.add(record.offset())
                 key = self.order_key(record)
-                if key in self._locked:
+                if key in self._locked_keys:
                     self._parked.setdefault(key, deque()).append(record)
                     continue
                 run.records.append(record)
                 run.keys.add(key)
                 if len(run.records) == size:
                     break
-            del self._fresh[:examined]
+            del self._fresh_records[:examined]
 
-    def _fitting(self, wanted: int) -> int:
+    def _count_fitting_bookmark(self, wanted: int) -> int:
         """Return how many of `wanted` fresh records may start without overflowing the bookmark."""
-        count = min(wanted, len(self._fresh))
-        if not count or len(self._open) + count <= _ALWAYS_FITTING:
+        count = min(wanted, len(self._fresh_records))
+        if not count or len(self._tracked_offsets) + count <= _BOOKMARK_OFFSETS_MIN:
             return count
-        first = min(self._open, default=self._fresh[0].offset())
-        while count and not fits(len(self._open) + count, self._fresh[count - 1].offset() - first):
+        first = min(self._tracked_offsets, default=self._fresh_records[0].offset())
+        while count and not fits(
+            len(self._tracked_offsets) + count, self._fresh_records[count - 1].offset() - first
+        ):
             count //= 2
         return count
 
     def _leave_fast_path(self) -> None:
         self._held_bytes = self.held_bytes()
-        if (run := self._lone) is not None:
-            self._lone = None
+        if (run := self._fast_path_run) is not None:
+            self._fast_path_run = None
             run.keys = set(map(self.order_key, run.records))
-            self._locked |= run.keys
-            self._open.update([record.offset() for record in run.records])
+            self._locked_keys |= run.keys
+            self._tracked_offsets.update([record.offset() for record in run.records])
 
-    def _count(self, records: list[R], sign: int) -> None:
+    def _update_held_totals(self, records: list[R], sign: int) -> None:
         self.held_records += sign * len(records)
-        if self._open:
+        if self._tracked_offsets:
             self._held_bytes = self.held_bytes() + sign * sum(map(len, records))
         else:
             self._held_bytes = None

@@ -33,17 +33,17 @@ class Scheduler(Generic[R]):
 
     def __init__(self) -> None:
         self._queues: dict[Partition, PartitionQueue[R]] = {}
-        self._turns: OrderedDict[PartitionQueue[R], None] = OrderedDict()
+        self._ready_queues: OrderedDict[PartitionQueue[R], None] = OrderedDict()
         """The queues that may have a record to start."""
         self._changed: set[PartitionQueue[R]] = set()
         self._paused: set[Partition] = set()
         self._retries: list[tuple[float, int, Run[R]]] = []
         self._sequence = count()
         self._is_serial = False
-        self._batch = 0
+        self._batch_size = 0
         """The size that batches wait for, or 0 if batches do not wait."""
         self._batch_wait_ms = 0.0
-        self._arrived: set[PartitionQueue[R]] = set()
+        self._queues_with_arrivals: set[PartitionQueue[R]] = set()
 
     def configure(self, *, is_serial: bool, batch: int | None, batch_wait_ms: float) -> None:
         """Set the listener's options.
@@ -52,7 +52,7 @@ class Scheduler(Generic[R]):
         offset order.
         """
         self._is_serial = is_serial
-        self._batch = batch if batch and batch_wait_ms else 0
+        self._batch_size = batch if batch and batch_wait_ms else 0
         self._batch_wait_ms = batch_wait_ms
 
     @property
@@ -70,7 +70,7 @@ class Scheduler(Generic[R]):
         """Start no more runs in these partitions. Their runs in progress can still finish."""
         for partition in partitions:
             if (queue := self._queues.pop(partition, None)) is not None:
-                self._turns.pop(queue, None)
+                self._ready_queues.pop(queue, None)
                 self._paused.discard(partition)
         self._retries = [retry for retry in self._retries if self.owns(retry[2])]
         heapify(self._retries)
@@ -94,9 +94,9 @@ class Scheduler(Generic[R]):
                 "the topic was truncated or created again"
             )
         queue.add(records)
-        if self._batch:
-            self._arrived.add(queue)
-        self._turns[queue] = None
+        if self._batch_size:
+            self._queues_with_arrivals.add(queue)
+        self._ready_queues[queue] = None
 
     def skip_to(self, partition: Partition, offset: int) -> None:
         """Note that all records below `offset` were added.
@@ -110,20 +110,20 @@ class Scheduler(Generic[R]):
         """Start a run of up to `size` records. Returns None if no record may start."""
         if self._retries and self._retries[0][0] <= now_ms:
             return heappop(self._retries)[2]
-        self.note_arrivals(now_ms)
-        for _ in range(len(self._turns)):
-            queue = self._turns.popitem(last=False)[0]
-            if self._batch and queue.is_filling(size, now_ms):
-                self._turns[queue] = None
+        self.start_batch_waits(now_ms)
+        for _ in range(len(self._ready_queues)):
+            queue = self._ready_queues.popitem(last=False)[0]
+            if self._batch_size and queue.waits_for_full_batch(size, now_ms):
+                self._ready_queues[queue] = None
             elif (run := queue.take(size)) is not None:
-                self._turns[queue] = None
+                self._ready_queues[queue] = None
                 return run
         return None
 
-    def note_arrivals(self, now_ms: float) -> None:
+    def start_batch_waits(self, now_ms: float) -> None:
         """Begin the wait for a full batch, for the records added since the last call."""
-        while self._arrived:
-            self._arrived.pop().set_due(now_ms + self._batch_wait_ms)
+        while self._queues_with_arrivals:
+            self._queues_with_arrivals.pop().set_batch_deadline(now_ms + self._batch_wait_ms)
 
     def put_back(self, run: Run[R]) -> None:
         """Undo `take`. A record that has never failed can then join a batch again."""
@@ -141,7 +141,7 @@ class Scheduler(Generic[R]):
         if finished:
             self._changed.add(run.queue)
         if self.owns(run):
-            self._turns[run.queue] = None
+            self._ready_queues[run.queue] = None
 
     def retry(self, run: Run[R], due_ms: float) -> None:
         """Start a run again at `due_ms`. Its keys stay locked."""
@@ -153,10 +153,12 @@ class Scheduler(Generic[R]):
         """Let a failed batch start again in halves. This does not count as an attempt."""
         if self.owns(run):
             run.queue.split(run)
-            self._turns[run.queue] = None
-            self._turns.move_to_end(run.queue, last=False)  # only single records reveal an outage
+            self._ready_queues[run.queue] = None
+            self._ready_queues.move_to_end(
+                run.queue, last=False
+            )  # only single records reveal an outage
 
-    def take_bookmarks(self) -> dict[Partition, Bookmark]:
+    def pop_changed_bookmarks(self) -> dict[Partition, Bookmark]:
         """Return the bookmarks that changed since the last call."""
         changed, self._changed = self._changed, set()
         return {queue.partition: queue.bookmark() for queue in changed}
@@ -168,9 +170,9 @@ class Scheduler(Generic[R]):
         ahead = [
             queue
             for queue in holding
-            if queue in self._turns and queue.partition not in self._paused
+            if queue in self._ready_queues and queue.partition not in self._paused
         ]
-        fresh = [queue.fresh_records for queue in ahead if queue.fresh_records >= self._batch]
+        fresh = [queue.fresh_records for queue in ahead if queue.fresh_records >= self._batch_size]
         has_capacity = (  # bytes last: a queue may have to count them
             sum(fresh) < AHEAD_RECORDS_MAX
             and sum(queue.held_records for queue in holding) < HELD_RECORDS_MAX
@@ -184,6 +186,6 @@ class Scheduler(Generic[R]):
 
         A pause begins when no record may start, and lasts until the queue has capacity again.
         """
-        if queue in self._turns and queue.partition not in self._paused:
+        if queue in self._ready_queues and queue.partition not in self._paused:
             return False
         return queue.fresh_records > 0 or queue.held_bytes() >= BLOCKED_PARTITION_BYTES_MAX

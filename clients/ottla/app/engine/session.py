@@ -38,7 +38,7 @@ _REVOKE_SECONDS: Final = 0.5
 """How long a rebalance waits for calls. Partitions with slower calls are held (handover.py)."""
 _TICK_SECONDS: Final = 0.025
 _CLOSE_SECONDS: Final = 3.0
-_PLAN_RECORDS: Final = 500
+_RECORDS_PER_FETCH_PLAN: Final = 500
 """Planning a fetch examines every partition, so it waits until this many records are finished."""
 
 
@@ -62,7 +62,7 @@ class Session:
         )
         self._member: Member | None = None
         self._tasks: set[asyncio.Task[None]] = set()
-        self._ordered: frozenset[Partition] | None = None
+        self._pending_fetch_exclusions: frozenset[Partition] | None = None
         self._unplanned_records = 0
         self._is_ending = False
         self._is_closed = False
@@ -80,9 +80,9 @@ class Session:
             return self._workers.hanging
         if self._member is not None and (problem := self._member.problem()):
             return problem
-        if self._member is not None and (held := self._member.held_over(HANDOVER_SECONDS)):
+        if self._member is not None and (held := self._member.overdue_handovers(HANDOVER_SECONDS)):
             return (
-                f"the handover of {_names(held)} has waited over {HANDOVER_SECONDS:g} s for a call "
+                f"the handover of {_format_partitions(held)} has waited over {HANDOVER_SECONDS:g} s for a call "
                 "in the previous owner"
             )
         if self._buffer.writing_seconds < STUCK_SECONDS:
@@ -103,7 +103,7 @@ class Session:
 
         Returns whether all of that succeeded.
         """
-        self._start_nothing()
+        self._stop_scheduling()
         deadline = asyncio.get_running_loop().time() + timeout
         name = self._listener.name
         is_finished = True
@@ -127,7 +127,7 @@ class Session:
     async def close(self) -> None:
         """Cancel the handlers, and leave the group."""
         self._is_closed = True
-        self._start_nothing()
+        self._stop_scheduling()
         for task in self._tasks:
             task.cancel()
         self._workers.close()
@@ -144,12 +144,14 @@ class Session:
 
     def on_assigned(self, bookmarks: dict[Partition, Bookmark]) -> None:
         if bookmarks and not self._is_ending:
-            logger.info("listener %s reads %s", self._listener.name, _names(list(bookmarks)))
+            logger.info(
+                "listener %s reads %s", self._listener.name, _format_partitions(list(bookmarks))
+            )
             for partition, bookmark in bookmarks.items():
                 self._scheduler.assign(partition, bookmark)
 
     def on_records(self, fetched: list[tuple[Partition, list[Message]]]) -> None:
-        self._ordered = None
+        self._pending_fetch_exclusions = None
         try:
             for partition, records in fetched:
                 self._scheduler.add(partition, records)
@@ -164,7 +166,9 @@ class Session:
 
     def on_revoked(self, partitions: list[Partition], release: Callable[[], None]) -> None:
         if not (self.failure.done() or self._is_closed):  # otherwise `close` releases the member
-            logger.info("listener %s hands over %s", self._listener.name, _names(partitions))
+            logger.info(
+                "listener %s hands over %s", self._listener.name, _format_partitions(partitions)
+            )
             self._scheduler.revoke(partitions)
             self._spawn(self._hand_over(partitions, release))
 
@@ -172,7 +176,7 @@ class Session:
         if not self.failure.done():
             self.failure.set_result(error)
             self._writer.abandoned.set()
-            self._start_nothing()
+            self._stop_scheduling()
 
     async def _hand_over(self, partitions: list[Partition], release: Callable[[], None]) -> None:
         with contextlib.suppress(TimeoutError):
@@ -195,7 +199,9 @@ class Session:
             if queue not in busy:
                 self._buffer.end_hold(queue)
             elif time.monotonic() - since > self._member.hold_seconds_max:
-                reason = f"a call has delayed the handover of {_names([queue.partition])}"
+                reason = (
+                    f"a call has delayed the handover of {_format_partitions([queue.partition])}"
+                )
                 self.on_failure(OttlaError(f"{reason} for max.poll.interval.ms"))
                 self._member.close()
 
@@ -208,7 +214,9 @@ class Session:
 
     def _on_progress(self, records: int) -> None:
         self._unplanned_records += records
-        if self._ordered is None and (not records or self._unplanned_records >= _PLAN_RECORDS):
+        if self._pending_fetch_exclusions is None and (
+            not records or self._unplanned_records >= _RECORDS_PER_FETCH_PLAN
+        ):
             self._plan_fetch()
 
     def _plan_fetch(self) -> None:
@@ -216,11 +224,11 @@ class Session:
         if self._member is None or self._is_ending:
             return
         left_out = self._scheduler.plan_fetch()
-        if left_out is not None and left_out != self._ordered:
-            self._ordered = left_out
+        if left_out is not None and left_out != self._pending_fetch_exclusions:
+            self._pending_fetch_exclusions = left_out
             self._member.fetch(left_out)
 
-    def _start_nothing(self) -> None:
+    def _stop_scheduling(self) -> None:
         self._is_ending = True
         self._scheduler.revoke(self._scheduler.partitions)
 
@@ -238,5 +246,5 @@ class Session:
             self.on_failure(error)
 
 
-def _names(partitions: list[Partition]) -> str:
+def _format_partitions(partitions: list[Partition]) -> str:
     return ", ".join(f"{topic}-{index}" for topic, index in sorted(partitions))

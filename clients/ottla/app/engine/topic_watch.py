@@ -45,7 +45,7 @@ class TopicWatch:
         self._admin = admin
         self._listener = listener
         self._responses: dict[str, Future[Any]] = {}
-        self._asked_at = -math.inf
+        self._requested_at = -math.inf
 
     def names(self) -> list[str]:
         """Return the topics to subscribe to. Python matches the patterns. Raises KafkaException."""
@@ -57,12 +57,12 @@ class TopicWatch:
 
     def verify(self, topics: Collection[str], age_seconds_max: float = 0.0) -> None:
         """Raise TopicReplaced if a topic is deleted, or its id has changed since the last call."""
-        if time.monotonic() - self._asked_at < age_seconds_max:
+        if time.monotonic() - self._requested_at < age_seconds_max:
             return
         self._admin.poll(0)  # forwards the log, and refreshes the token
         self._read_responses()
         if topics and not self._responses:
-            self._asked_at = time.monotonic()
+            self._requested_at = time.monotonic()
             self._responses = self._admin.describe_topics(
                 TopicCollection(list(topics)), request_timeout=_REQUEST_SECONDS
             )

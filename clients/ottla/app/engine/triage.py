@@ -23,17 +23,17 @@ from ottla.app.engine.partition_queue import R, Run
 from ottla.app.engine.scheduler import Scheduler
 from ottla.app.outages import Breaker, FailureHistory
 
-_FETCH_SECONDS: Final = 0.5
+_HOLD_FOR_FETCH_SECONDS: Final = 0.5
 """How long a dead letter is deferred while there are no other records to compare with.
 
 A fetch often returns the first record alone.
 """
-_BUSY_SECONDS: Final = 2.0
+_HOLD_FOR_CALLS_SECONDS: Final = 2.0
 """How long a dead letter is deferred for the calls in progress, if no other call can start."""
 _HELD_SECONDS_MAX: Final = 60.0
-_EXAMINED_MAX: Final = 50
+_SET_ASIDE_RECORDS_MAX: Final = 50
 """How many records one `take` may set aside, since it occupies the loop."""
-_SEARCHED_MAX: Final = 500
+_OVERDUE_SEARCH_RECORDS_MAX: Final = 500
 """How many failed records, and how many untried records, a probe searches for an overdue record."""
 
 
@@ -59,7 +59,7 @@ class Triage(Generic[R]):
         self._held: deque[tuple[Run[R], FailureHistory, BaseException, Breaker]] = deque()
         self._waiting = [(deque[Run[R]](), deque[Run[R]]()) for _ in admission.breakers]
         """For each handler, the runs that have never failed, and those that have."""
-        self._freed_key: Hashable = None
+        self._unblocked_key: Hashable = None
         """The key of the latest dead letter that blocked other records.
 
         The next record with this key probes first.
@@ -72,7 +72,7 @@ class Triage(Generic[R]):
         """
         while self._admission.admits(now):
             if self._admission.has_outage:
-                handler, run = self._take_in_outage(now)
+                handler, run = self._next_run_in_outage(now)
             else:
                 handler, run = (
                     None,
@@ -84,12 +84,12 @@ class Triage(Generic[R]):
                 return run
             if not self._held or self._expects_calls(now, is_busy=is_busy):
                 break
-            self._decide_oldest(now)
+            self._resolve_oldest_held(now)
         return None
 
     def on_end(self, run: Run[R], succeeded: Container[int], now: float) -> None:
         self._admission.on_end(succeeded, run.started_at, now)
-        self._follow_breakers(now)
+        self._apply_breaker_states(now)
 
     def on_failure(self, run: Run[R], error: BaseException, now: float) -> None:
         """Handle the failure of a run, which has only the record that failed.
@@ -108,15 +108,15 @@ class Triage(Generic[R]):
             now,
             blocks_others=self._blocks_probes(handler, run),
         )
-        if outcome is None and run.queue.has_parked_behind(run):
-            self._freed_key = key
+        if outcome is None and run.queue.has_records_blocked_by(run):
+            self._unblocked_key = key
         if isinstance(outcome, Breaker):
             self._held.append((run, history, error, outcome))
         else:
-            self._conclude(run, error, outcome, now)
+            self._retry_or_dead_letter(run, error, outcome, now)
         if not self._scheduler.owns(run):
             self.on_revoked(now)
-        self._follow_breakers(now)
+        self._apply_breaker_states(now)
 
     def on_revoked(self, now: float) -> None:
         """Make the deferred decisions about the failed records of revoked partitions.
@@ -127,7 +127,7 @@ class Triage(Generic[R]):
             if self._scheduler.owns(self._held[0][0]):
                 self._held.rotate(-1)
             else:
-                self._decide_oldest(now)
+                self._resolve_oldest_held(now)
         owns = self._scheduler.owns
         self._waiting = [(deque(filter(owns, a)), deque(filter(owns, b))) for a, b in self._waiting]
         if not self._scheduler.held_records:
@@ -135,11 +135,11 @@ class Triage(Generic[R]):
 
     def tick(self, now: float) -> None:
         self._admission.refresh(now)
-        self._follow_breakers(now)
+        self._apply_breaker_states(now)
 
-    def _take_in_outage(self, now: float) -> tuple[int | None, Run[R] | None]:
+    def _next_run_in_outage(self, now: float) -> tuple[int | None, Run[R] | None]:
         breakers = self._admission.breakers
-        for _ in range(_EXAMINED_MAX):
+        for _ in range(_SET_ASIDE_RECORDS_MAX):
             if (run := self._scheduler.take(1, 1000 * now)) is None:
                 break
             handler = self._handler_of(run.records[0])
@@ -151,14 +151,14 @@ class Triage(Generic[R]):
                     return handler, run
                 self._scheduler.put_back(run)  # a busy handler must not prevent the probes
                 break
-            if _key_of(run) == self._freed_key and breakers[handler].admits(now):
-                self._freed_key = None
+            if _key_of(run) == self._unblocked_key and breakers[handler].admits(now):
+                self._unblocked_key = None
                 return handler, run
             self._waiting[handler][run.attempt > 1].append(run)
         for handler, (untried, failed) in enumerate(self._waiting):
             if not (breaker := breakers[handler]).admits(now):
                 continue
-            if (overdue := self._take_overdue(handler, now)) is not None:
+            if (overdue := self._pop_overdue_run(handler, now)) is not None:
                 return handler, overdue
             # Probes rotate, since the records that failed, and their neighbours, may be poison.
             turn = breaker.probes % 3 if breaker.probes >= breaker.quick_probes else 0
@@ -170,10 +170,10 @@ class Triage(Generic[R]):
                 breaker.close(now)
         return None, None
 
-    def _take_overdue(self, handler: int, now: float) -> Run[R] | None:
+    def _pop_overdue_run(self, handler: int, now: float) -> Run[R] | None:
         """Remove and return a run that is due for its last attempts and cannot wait its turn."""
         for runs in reversed(self._waiting[handler]):
-            for run in islice(runs, _SEARCHED_MAX):
+            for run in islice(runs, _OVERDUE_SEARCH_RECORDS_MAX):
                 blocks = self._blocks_probes(handler, run)
                 if self._admission.is_overdue(handler, run.history, now, blocks_others=blocks):
                     runs.remove(run)
@@ -187,17 +187,17 @@ class Triage(Generic[R]):
         have failed.
         """
         untried, _ = self._waiting[handler]
-        if untried and self._admission.breakers[handler].unblocked:
+        if untried and self._admission.breakers[handler].abandoned_blockers:
             return False
-        return run.queue.has_parked_behind(run)
+        return run.queue.has_records_blocked_by(run)
 
     def _expects_calls(self, now: float, *, is_busy: bool) -> bool:
         seconds = now - self._held[0][1].failed_at
         if is_busy or self._admission.has_outage:
-            return seconds < _BUSY_SECONDS
-        return seconds < _FETCH_SECONDS and self._scheduler.held_records <= len(self._held)
+            return seconds < _HOLD_FOR_CALLS_SECONDS
+        return seconds < _HOLD_FOR_FETCH_SECONDS and self._scheduler.held_records <= len(self._held)
 
-    def _follow_breakers(self, now: float) -> None:
+    def _apply_breaker_states(self, now: float) -> None:
         for breaker, (untried, failed) in zip(self._admission.breakers, self._waiting, strict=True):
             while not breaker.is_open and (runs := failed or untried):
                 self._scheduler.put_back(runs.popleft())
@@ -205,13 +205,17 @@ class Triage(Generic[R]):
             _, history, _, breaker = self._held[0]
             if breaker.is_at_fault(history) is None and now < history.failed_at + _HELD_SECONDS_MAX:
                 break
-            self._decide_oldest(now)
+            self._resolve_oldest_held(now)
 
-    def _decide_oldest(self, now: float) -> None:
+    def _resolve_oldest_held(self, now: float) -> None:
         run, history, error, breaker = self._held.popleft()
-        self._conclude(run, error, math.inf if breaker.is_at_fault(history) is False else None, now)
+        self._retry_or_dead_letter(
+            run, error, math.inf if breaker.is_at_fault(history) is False else None, now
+        )
 
-    def _conclude(self, run: Run[R], error: BaseException, delay: float | None, now: float) -> None:
+    def _retry_or_dead_letter(
+        self, run: Run[R], error: BaseException, delay: float | None, now: float
+    ) -> None:
         self._report(run.records[0], error, delay)
         if delay is None:
             self._scheduler.settle(run, 1)

@@ -32,23 +32,23 @@ from ottla.app.listener import Listener
 logger = logging.getLogger("ottla.app")
 
 RUN_RECORDS_MAX: Final = 4_000
-_COMPUTING_RUN_SECONDS: Final = 0.012
+_CPU_BOUND_RUN_SECONDS: Final = 0.012
 """The target length of a run that only computes.
 
 A run on a thread does not occupy the loop, and its start and end cost more.
 """
 _OVERDUE_SECONDS: Final = 0.05
-_WAITING_SECONDS: Final = 0.000_2
+_IO_BOUND_RECORD_SECONDS: Final = 0.000_2
 """A handler that needs longer than this per record probably waits for I/O.
 
 Long runs would then lock keys that other workers could serve.
 """
-_COMPUTING_SECONDS: Final = 0.000_04
+_CPU_BOUND_RECORD_SECONDS: Final = 0.000_04
 """A handler that needs less than this per record only computes.
 
 More threads would then only compete for the interpreter.
 """
-_COMPUTING_RECORDS_MIN: Final = 100
+_CPU_BOUND_RECORDS_MIN: Final = 100
 """The smallest run that can show that a handler only computes.
 
 A few fast calls prove nothing, since the handler may wait for every tenth record.
@@ -84,8 +84,8 @@ class Workers:
         self._active: dict[Run[Message], Work] = {}
         self._idle: list[asyncio.Event] = []
         self._run_ended = asyncio.Event()
-        self._size = listener.batch or 1
-        self._is_computing = False
+        self._run_size = listener.batch or 1
+        self._is_cpu_bound = False
         self._turn_ends_at: float | None = None
         """After this time, no run starts in the current loop iteration.
 
@@ -93,10 +93,10 @@ class Workers:
         """
         self._withdrawn: dict[Work, int] = {}
         """How many records `_interrupt` has withdrawn from each `Work`."""
-        self._withdrawing = threading.RLock()
+        self._withdraw_lock = threading.RLock()
         self._admission = services.admission or Admission(listener, services.observers)
         self._admission.interrupt = self._interrupt
-        self._triage = Triage(self._admission, scheduler, caller.handler_of, self._report)
+        self._triage = Triage(self._admission, scheduler, caller.handler_of, self._report_failure)
         scheduler.configure(
             is_serial=listener.order == "partition",
             batch=listener.batch,
@@ -108,13 +108,13 @@ class Workers:
         loop = asyncio.get_running_loop()
         woken = asyncio.Event()
         while True:
-            if (run := self._take()) is None:
+            if (run := self._next_run()) is None:
                 woken.clear()
                 self._idle.append(woken)
                 await woken.wait()
                 continue
             work = self._active[run] = Work(run.records, run.attempt)
-            if self._admission.is_paused:  # another thread has paused it since `_take`
+            if self._admission.is_paused:  # another thread has paused it since `_next_run`
                 self._interrupt()
             self.wake()
             if self._threads is None:
@@ -124,7 +124,7 @@ class Workers:
                     self._threads, copy_context().run, self._caller.call_blocking, work
                 )
             del self._active[run]
-            self._end(run, work)
+            self._finish_run(run, work)
             self._run_ended.set()
 
     def wake(self) -> None:
@@ -137,13 +137,13 @@ class Workers:
         now, hanging = time.monotonic(), None
         for run, work in self._active.items():
             if now - work.started_at > _OVERDUE_SECONDS:
-                self._shorten(run, work)
+                self._shorten_run(run, work)
             if run.records and not hanging:
                 hanging = self._caller.hanging(work, run.records[0], now)
         if hanging and not self.hanging:
             logger.warning("listener %s: %s", self._listener.name, hanging)
         self.hanging = hanging
-        self._scheduler.note_arrivals(1000 * now)
+        self._scheduler.start_batch_waits(1000 * now)
         self._triage.tick(now)
         self.wake()
 
@@ -157,7 +157,7 @@ class Workers:
         while revoked := [run for run in self._active if not self._scheduler.owns(run)]:
             for run in revoked:
                 self._active[run].is_revoked = True
-                self._shorten(run, self._active[run])
+                self._shorten_run(run, self._active[run])
             self._run_ended.clear()
             await self._run_ended.wait()
 
@@ -170,7 +170,7 @@ class Workers:
         if self._threads is not None:
             self._threads.shutdown(wait=False, cancel_futures=True)
 
-    def _take(self) -> Run[Message] | None:
+    def _next_run(self) -> Run[Message] | None:
         now = time.monotonic()
         if self._turn_ends_at is None:
             self._turn_ends_at = now + RUN_SECONDS
@@ -179,11 +179,11 @@ class Workers:
             return None
         if not self._buffer.has_capacity:
             return None
-        if self._is_computing and self._active:
+        if self._is_cpu_bound and self._active:
             newest = next(reversed(self._active.values()))
             if now - newest.started_at < _OVERDUE_SECONDS:
                 return None
-        run = self._triage.take(self._size, now, is_busy=bool(self._active))
+        run = self._triage.take(self._run_size, now, is_busy=bool(self._active))
         if run is None and not self._active:
             self._on_progress(0)
         return run
@@ -196,21 +196,21 @@ class Workers:
     def _interrupt(self) -> None:
         """End each run after its current call. Any thread may call this, including a handler's."""
         if self._listener.batch is None:
-            with self._withdrawing:
+            with self._withdraw_lock:
                 for work in self._active.copy().values():
                     if count := work.withdraw():
                         self._withdrawn[work] = count
 
     def _withdraw(self, run: Run[Message], work: Work) -> int:
         """Let the work start no further call, and return how many records it has started."""
-        with self._withdrawing:
+        with self._withdraw_lock:
             return len(run.records) - work.withdraw() - self._withdrawn.pop(work, 0)
 
-    def _shorten(self, run: Run[Message], work: Work) -> None:
+    def _shorten_run(self, run: Run[Message], work: Work) -> None:
         """Shorten the run to the one record whose call may be in progress."""
         if self._listener.batch is not None or len(run.records) < 2:
             return
-        self._size, self._is_computing = 1, False
+        self._run_size, self._is_cpu_bound = 1, False
         started = self._withdraw(run, work)
         if started:
             outputs = work.outputs.take_before(run.records[started - 1])
@@ -218,13 +218,13 @@ class Workers:
             work.settled = started - 1
         self._scheduler.settle(run, work.settled, min(started, 1))
 
-    def _end(self, run: Run[Message], work: Work) -> None:
+    def _finish_run(self, run: Run[Message], work: Work) -> None:
         started, now = self._withdraw(run, work), time.monotonic()
         failed = 0 if work.error is None else started if self._listener.batch else 1
         self._buffer.add_answers(work.outputs, run.records)
         self._scheduler.settle(run, started - failed, failed)
         if handled := work.settled + started - failed:
-            self._resize(handled + failed, work.seconds)
+            self._adapt_run_size(handled + failed, work.seconds)
             for observer in self._services.observers:
                 observer.handled(self._listener, handled, work.seconds)
             self._on_progress(handled)
@@ -240,22 +240,22 @@ class Workers:
         ):
             self._triage.on_failure(run, work.error, now)
 
-    def _report(self, message: Message, error: BaseException, delay: float | None) -> None:
+    def _report_failure(self, message: Message, error: BaseException, delay: float | None) -> None:
         report_failure(self._listener, self._services, message, error, delay)
         if delay is None:
             self._buffer.add_dead_letter(dead_letter(self._listener, message, error))
 
-    def _resize(self, records: int, seconds: float) -> None:
+    def _adapt_run_size(self, records: int, seconds: float) -> None:
         if self._listener.batch is not None:
             return
         record_seconds = seconds / records
-        if record_seconds > _COMPUTING_SECONDS:
-            self._is_computing = False
-        elif self._threads is not None and records >= _COMPUTING_RECORDS_MIN:
-            self._is_computing = True
-        if record_seconds > _WAITING_SECONDS and self._listener.workers > 1:
-            self._size = 1
+        if record_seconds > _CPU_BOUND_RECORD_SECONDS:
+            self._is_cpu_bound = False
+        elif self._threads is not None and records >= _CPU_BOUND_RECORDS_MIN:
+            self._is_cpu_bound = True
+        if record_seconds > _IO_BOUND_RECORD_SECONDS and self._listener.workers > 1:
+            self._run_size = 1
         else:
-            run_seconds = _COMPUTING_RUN_SECONDS if self._is_computing else RUN_SECONDS
+            run_seconds = _CPU_BOUND_RUN_SECONDS if self._is_cpu_bound else RUN_SECONDS
             fitting = int(run_seconds / max(record_seconds, 1e-9))
-            self._size = max(1, min(fitting, 4 * self._size, RUN_RECORDS_MAX))
+            self._run_size = max(1, min(fitting, 4 * self._run_size, RUN_RECORDS_MAX))

@@ -40,8 +40,12 @@ logger = logging.getLogger("ottla.app")
 _BACKOFF_SECONDS_MAX: Final = 2.0
 _COORDINATOR_SECONDS_MAX: Final = 30.0
 _TOO_LARGE: Final = {KafkaError.MSG_SIZE_TOO_LARGE, KafkaError.RECORD_LIST_TOO_LARGE}
-_RECORD_FAULTS: Final = {*_TOO_LARGE, KafkaError.INVALID_RECORD, KafkaError._UNKNOWN_PARTITION}
-_EXPELLED: Final = (KafkaError.UNKNOWN_MEMBER_ID, KafkaError._ASSIGNMENT_LOST)
+_INVALID_RECORD_ERRORS: Final = {
+    *_TOO_LARGE,
+    KafkaError.INVALID_RECORD,
+    KafkaError._UNKNOWN_PARTITION,
+}
+_MEMBERSHIP_LOST_ERRORS: Final = (KafkaError.UNKNOWN_MEMBER_ID, KafkaError._ASSIGNMENT_LOST)
 _REBALANCING: Final = (KafkaError.ILLEGAL_GENERATION, KafkaError.REBALANCE_IN_PROGRESS)
 
 
@@ -71,9 +75,9 @@ class Writer:
         self._transactional_id = transactional_id
         self._producers: dict[bool, BatchProducer] = {}
         self._has_transactions = False
-        self._next_init_at: float | None = None
-        self._keeps_metadata = True
-        self._created: set[str] = set()
+        self._next_transaction_check_at: float | None = None
+        self._commits_full_bookmarks = True
+        self._created_topics: set[str] = set()
         self._uncommitted: dict[Partition, Bookmark] = {}
         self._failures = 0
 
@@ -89,7 +93,9 @@ class Writer:
         try:
             self._producer(transactional=True).init_transactions(_COORDINATOR_SECONDS_MAX)
         except KafkaException as error:
-            raise ConfigError(f"exactly_once needs transactions: {self._advice(error)}") from None
+            raise ConfigError(
+                f"exactly_once needs transactions: {self._describe_transaction_error(error)}"
+            ) from None
 
     def write(self, batch: CommitBatch, member: Member, commit: bool) -> None:
         """Write a commit batch. Without `commit`, its bookmarks may wait for a later batch."""
@@ -100,11 +106,11 @@ class Writer:
             producer.serve_callbacks()
         if self._listener.exactly_once:
             if self._uncommitted:
-                self._transact([batch.answers], batch, member)
+                self._write_in_transaction([batch.answers], batch, member)
         else:
             self._deliver(batch.answers, batch)
             if batch.dead_letters and self._can_transact():
-                self._transact([], batch, member)
+                self._write_in_transaction([], batch, member)
             elif batch.dead_letters or commit:
                 self._create_topics(batch)
                 self._deliver(batch.dead_letters, batch)
@@ -132,9 +138,9 @@ class Writer:
                 del parts[0]
             except Undelivered as error:
                 parts[0] = error.outputs
-                parts = self._after_refusal(parts, 0, error, batch)
+                parts = self._handle_undelivered(parts, 0, error, batch)
 
-    def _transact(
+    def _write_in_transaction(
         self, answers: list[Sequence[Output]], batch: CommitBatch, member: Member
     ) -> None:
         parts = [part for part in (*answers, list(batch.dead_letters)) if part]
@@ -153,7 +159,7 @@ class Writer:
             except Undelivered as error:
                 producer.abort()
                 known = len(batch.dead_letters)
-                parts = self._after_refusal(parts, written, error, batch)
+                parts = self._handle_undelivered(parts, written, error, batch)
                 parts += [[letter] for letter in batch.dead_letters[known:]]
             except Stalled as error:
                 self._producers.pop(True).close()
@@ -166,7 +172,7 @@ class Writer:
                 if not error.args[0].txn_requires_abort():
                     raise
                 producer.abort()
-                self._after_failed_commit(error)
+                self._handle_failed_commit(error)
 
     def _commit(self, member: Member) -> None:
         while self._uncommitted:
@@ -174,19 +180,19 @@ class Writer:
                 member.commit(self._offsets())
                 self._uncommitted.clear()
             except KafkaException as error:
-                self._after_failed_commit(error)
+                self._handle_failed_commit(error)
 
     def _offsets(self) -> list[TopicPartition]:
         offsets = []
         for (topic, index), bookmark in self._uncommitted.items():
             short = Bookmark(bookmark.offset, holder=bookmark.holder)
-            if metadata := (bookmark if self._keeps_metadata else short).metadata():
+            if metadata := (bookmark if self._commits_full_bookmarks else short).metadata():
                 offsets.append(TopicPartition(topic, index, bookmark.offset, metadata))
             else:
                 offsets.append(TopicPartition(topic, index, bookmark.offset))
         return offsets
 
-    def _after_refusal(
+    def _handle_undelivered(
         self, parts: list[Sequence[Output]], index: int, error: Undelivered, batch: CommitBatch
     ) -> list[Sequence[Output]]:
         """Return the parts to write after a failed write.
@@ -195,7 +201,7 @@ class Writer:
         found.
         """
         part = parts[index]
-        is_record_fault = not error.codes.isdisjoint(_RECORD_FAULTS)
+        is_record_fault = not error.codes.isdisjoint(_INVALID_RECORD_ERRORS)
         if is_record_fault and (half := len(part) // 2):
             return [*parts[:index], part[:half], part[half:], *parts[index + 1 :]]
         sources = sources_of(part[0])
@@ -205,7 +211,7 @@ class Writer:
             batch.dead_letters[letters[0]] = small
             return [*parts[:index], [small], *parts[index + 1 :]]
         if letters or not is_record_fault:
-            self._created.clear()
+            self._created_topics.clear()
             self._back_off(f"{error} (for {describe(sources[0])})")
             return parts
         failure = SendError(str(error))
@@ -226,16 +232,16 @@ class Writer:
             if (left := [output for output in part if id(output) not in dropped_ids])
         ]
 
-    def _after_failed_commit(self, failure: KafkaException) -> None:
+    def _handle_failed_commit(self, failure: KafkaException) -> None:
         error = failure.args[0]
         reason = f"cannot commit offsets: {error.str()}"
-        if error.code() in _EXPELLED:
+        if error.code() in _MEMBERSHIP_LOST_ERRORS:
             raise MembershipLost
         if error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART:
             raise failure
         if error.code() == KafkaError.OFFSET_METADATA_TOO_LARGE:
             reason += "; set offset.metadata.max.bytes of the brokers to 4096 or more"
-            self._keeps_metadata = self._listener.exactly_once
+            self._commits_full_bookmarks = self._listener.exactly_once
         self._back_off(reason, logging.INFO if error.code() in _REBALANCING else logging.WARNING)
 
     def _back_off(self, reason: str, level: int = logging.WARNING) -> None:
@@ -251,8 +257,8 @@ class Writer:
 
         After a refusal, the cluster is checked again each minute.
         """
-        is_first = self._next_init_at is None
-        if self._has_transactions or time.monotonic() < (self._next_init_at or 0.0):
+        is_first = self._next_transaction_check_at is None
+        if self._has_transactions or time.monotonic() < (self._next_transaction_check_at or 0.0):
             return self._has_transactions
         try:
             self._await_coordinator(_COORDINATOR_SECONDS_MAX if is_first else 0.0)
@@ -260,12 +266,12 @@ class Writer:
         except KafkaException as error:
             if (refused := self._producers.pop(True, None)) is not None:
                 refused.close()
-            self._next_init_at = time.monotonic() + 60.0
+            self._next_transaction_check_at = time.monotonic() + 60.0
             if is_first:
                 logger.warning(
                     "listener %s has no transactions, so a crash can repeat a dead letter: %s",
                     self._listener.name,
-                    self._advice(error),
+                    self._describe_transaction_error(error),
                 )
         return self._has_transactions
 
@@ -284,7 +290,7 @@ class Writer:
                     raise
                 self._back_off("the coordinator of transactions does not respond")
 
-    def _advice(self, error: KafkaException) -> str:
+    def _describe_transaction_error(self, error: KafkaException) -> str:
         return (
             f"{error.args[0].str()}; the cluster must allow transactional ids that begin with "
             f"{self._listener.group + '-'!r}"
@@ -292,10 +298,10 @@ class Writer:
 
     def _create_topics(self, batch: CommitBatch) -> None:
         for letter in batch.dead_letters:
-            if (topic := letter[1]) not in self._created:
+            if (topic := letter[1]) not in self._created_topics:
                 source = str(sources_of(letter)[0].topic())
                 create_dead_letter_topic(self._services.connection, topic, source)
-                self._created.add(topic)
+                self._created_topics.add(topic)
 
     def _producer(self, transactional: bool) -> BatchProducer:
         if transactional not in self._producers:

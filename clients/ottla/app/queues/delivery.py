@@ -51,7 +51,7 @@ class QueueContext:
         self.writer = QueueWriter(listener, services)
         self.workers = asyncio.Semaphore(listener.workers)
         self.threads = ThreadPoolExecutor(listener.workers, "ottla-worker")
-        self.trial = asyncio.Lock()
+        self.crash_suspect_lock = asyncio.Lock()
         """This lock is held during the calls for records that may crash the process."""
         self.unconfirmed: OrderedDict[object, None] = OrderedDict()
         """Finished records that the broker may deliver again."""
@@ -94,9 +94,9 @@ class Delivery:
         self._arrived_timestamp_ms = 1000 * time.time()
         self._is_closing = False
         self._waits: set[asyncio.Timeout] = set()
-        self._works: dict[Work, Job] = {}
+        self._active_work: dict[Work, Job] = {}
         self._finished: list[Job] = []
-        self._accepting = asyncio.Lock()
+        self._accept_lock = asyncio.Lock()
 
     @property
     def is_overdue(self) -> bool:
@@ -105,14 +105,14 @@ class Delivery:
 
     def hanging(self) -> str | None:
         """Describe the oldest call if it has lasted too long. Any thread may call this method."""
-        for work, job in self._works.copy().items():
+        for work, job in self._active_work.copy().items():
             return self._context.caller.hanging(work, job.original, time.monotonic())
         return None
 
     def close(self) -> None:
         """Start no further call, and postpone all waiting records, even those awaiting a schema."""
         self._is_closing = True
-        for work in self._works:
+        for work in self._active_work:
             work.is_revoked = True
         for wait in self._waits:
             if not wait.expired():
@@ -122,16 +122,16 @@ class Delivery:
         """Handle the records, and return when all are accepted."""
         timer = self._loop.call_later(self._limits.lock_seconds / 4, self.close)
         try:
-            jobs = await self._sort_out()
-            suspect_count = max(2, self._limits.spent_count - 2)
+            jobs = await self._finish_jobs_without_call()
+            suspect_count = max(2, self._limits.dead_letter_delivery_count - 2)
             if any(job.delivery_count >= suspect_count for job in jobs):
-                await self._try_suspects(jobs)
+                await self._run_crash_suspects(jobs)
             else:
                 await self._dispatch(jobs)
         finally:
             timer.cancel()
 
-    async def _sort_out(self) -> list[Job]:
+    async def _finish_jobs_without_call(self) -> list[Job]:
         """Finish the jobs that need no call, and return the others."""
         skipped, failed, runnable = [], [], []
         starts = self._context.services.start_offsets
@@ -141,26 +141,31 @@ class Delivery:
                 skipped.append(job)
             elif starts is not None and job.is_before(starts):
                 skipped.append(job)
-            elif job.fault is not None or job.delivery_count >= self._limits.spent_count:
+            elif (
+                job.fault is not None
+                or job.delivery_count >= self._limits.dead_letter_delivery_count
+            ):
                 failed.append(job)
             else:
                 runnable.append(job)
         await self._accept(skipped)
-        await self._finish(failed, self._give_up)
+        await self._write_and_accept(failed, self._dead_letter_job)
         return runnable
 
-    async def _try_suspects(self, jobs: list[Job]) -> None:
+    async def _run_crash_suspects(self, jobs: list[Job]) -> None:
         """Keep a record that crashes the process from using up the deliveries of other records.
 
         Suspect records run one at a time, so the crashing record is the first of its next delivery.
         Before the last attempt, the other records are postponed, since a copy has a new delivery
         count.
         """
-        if self._context.trial.locked():
+        if self._context.crash_suspect_lock.locked():
             await self._postpone(jobs)
             return
-        async with self._context.trial:
-            is_last = any(job.delivery_count + 1 >= self._limits.spent_count for job in jobs)
+        async with self._context.crash_suspect_lock:
+            is_last = any(
+                job.delivery_count + 1 >= self._limits.dead_letter_delivery_count for job in jobs
+            )
             tried = 1 if is_last else _WRITES_MAX
             await self._postpone(jobs[tried:])
             for job in jobs[:tried]:
@@ -174,12 +179,12 @@ class Delivery:
                 if not _is_due(waiting[0]):
                     tasks.create_task(self._postpone([waiting.popleft()]))
                 elif await self._reserve_worker(waiting[0]):
-                    self._start(self._take_batch(waiting), tasks)
+                    self._start_call(self._pop_batch(waiting), tasks)
                 else:
                     break
             await self._postpone(list(waiting))
 
-    def _start(self, jobs: list[Job], tasks: asyncio.TaskGroup) -> None:
+    def _start_call(self, jobs: list[Job], tasks: asyncio.TaskGroup) -> None:
         """Start a call on the reserved worker, or postpone the record during an outage."""
         context, now = self._context, time.monotonic()
         handler = (
@@ -196,7 +201,7 @@ class Delivery:
         context.calls += 1
         call = tasks.create_task(self._call(jobs))
         call.add_done_callback(self._release_worker)
-        tasks.create_task(self._conclude(jobs, call, now))
+        tasks.create_task(self._handle_call_result(jobs, call, now))
 
     def _ready_at(self, job: Job) -> float:
         """Return the loop time at which a job is ready.
@@ -210,13 +215,13 @@ class Delivery:
 
     async def _wait_until_ready(self, job: Job) -> bool:
         if not self._is_closing and (ready_at := self._ready_at(job)) > self._loop.time():
-            async with self._until(ready_at):
+            async with self._interruptible_wait(ready_at):
                 await self._loop.create_future()
         return not self._is_closing
 
     async def _reserve_worker(self, job: Job) -> bool:
         context = self._context
-        async with self._until(self._ready_at(job) + self._limits.start_seconds):
+        async with self._interruptible_wait(self._ready_at(job) + self._limits.start_seconds):
             while not (self._is_closing or context.admission.is_halted):
                 await context.workers.acquire()
                 if context.admits(time.monotonic()):
@@ -230,7 +235,7 @@ class Delivery:
         self._context.workers.release()
 
     @contextlib.asynccontextmanager
-    async def _until(self, deadline: float) -> AsyncIterator[None]:
+    async def _interruptible_wait(self, deadline: float) -> AsyncIterator[None]:
         """Leave the block at the deadline, or at `close`."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout_at(deadline) as wait:
@@ -240,7 +245,7 @@ class Delivery:
                 finally:
                     self._waits.remove(wait)
 
-    def _take_batch(self, waiting: deque[Job]) -> list[Job]:
+    def _pop_batch(self, waiting: deque[Job]) -> list[Job]:
         batch = [waiting.popleft()]
         is_probe = self._context.admission.has_outage
         while (
@@ -257,25 +262,27 @@ class Delivery:
         context = self._context
         work = Work([job.original for job in jobs], jobs[0].progress.attempt)
         work.is_revoked = self._is_closing
-        self._works[work] = jobs[0]
+        self._active_work[work] = jobs[0]
         if context.caller.is_async:
             await context.caller.call_async(work)
         else:
             await self._loop.run_in_executor(
                 context.threads, copy_context().run, context.caller.call_blocking, work
             )
-        del self._works[work]
+        del self._active_work[work]
         if isinstance(work.error, SystemExit):
             context.admission.halt()
         return work
 
-    async def _conclude(self, jobs: list[Job], call: Awaitable[Work], started_at: float) -> None:
+    async def _handle_call_result(
+        self, jobs: list[Job], call: Awaitable[Work], started_at: float
+    ) -> None:
         work = await call
         if work.error is None and not self._context.listener.dispatches:
             work.succeeded.add(0)
         self._context.admission.on_end(work.succeeded, started_at, time.monotonic())
         if work.error is None:
-            await self._succeed(jobs, work)
+            await self._handle_success(jobs, work)
         elif isinstance(work.error, SchemaPending | SystemExit):
             await self._postpone(jobs)
         elif len(jobs) > 1:
@@ -283,9 +290,9 @@ class Delivery:
                 job.progress.is_alone = True
             await self._dispatch(jobs)
         else:
-            await self._fail(jobs[0], work.error, started_at)
+            await self._handle_failure(jobs[0], work.error, started_at)
 
-    async def _succeed(self, jobs: list[Job], work: Work) -> None:
+    async def _handle_success(self, jobs: list[Job], work: Work) -> None:
         context = self._context
         for observer in context.services.observers:
             observer.handled(context.listener, len(jobs), work.seconds)
@@ -299,7 +306,7 @@ class Delivery:
                         await context.writer.dead_letter(unrefused.pop(key), refusal)
         await self._accept(jobs)
 
-    async def _fail(self, job: Job, error: BaseException, started_at: float) -> None:
+    async def _handle_failure(self, job: Job, error: BaseException, started_at: float) -> None:
         context = self._context
         history = context.history_of(job)
         handler = context.caller.handler_of(job.original) or 0
@@ -325,14 +332,14 @@ class Delivery:
 
         This waits for other calls to show whether the downstream service works.
         """
-        async with self._until(self._loop.time() + self._limits.start_seconds):
+        async with self._interruptible_wait(self._loop.time() + self._limits.start_seconds):
             while breaker.is_at_fault(history) is None:
                 await asyncio.sleep(ADMISSION_SECONDS)
                 if not self._context.calls:
                     break
         return breaker.is_at_fault(history) is not False
 
-    async def _give_up(self, job: Job) -> None:
+    async def _dead_letter_job(self, job: Job) -> None:
         error = job.fault or DeliveryLimitError(
             f"{job.delivery_count - 1} deliveries ended without a result: the process died, or "
             f"needed longer than the lock of {self._limits.lock_seconds:g} s"
@@ -340,9 +347,11 @@ class Delivery:
         await self._context.writer.dead_letter(job, error)
 
     async def _postpone(self, jobs: list[Job]) -> None:
-        await self._finish(jobs, self._context.writer.copy)
+        await self._write_and_accept(jobs, self._context.writer.copy)
 
-    async def _finish(self, jobs: list[Job], write: Callable[[Job], Awaitable[None]]) -> None:
+    async def _write_and_accept(
+        self, jobs: list[Job], write: Callable[[Job], Awaitable[None]]
+    ) -> None:
         for start in range(0, len(jobs), _WRITES_MAX):
             part = jobs[start : start + _WRITES_MAX]
             await asyncio.gather(*map(write, part))
@@ -355,7 +364,7 @@ class Delivery:
         """
         unconfirmed = self._context.unconfirmed
         self._finished += jobs
-        async with self._accepting:
+        async with self._accept_lock:
             finished, self._finished = self._finished, []
             for job in await self._member.accept(finished) if finished else ():
                 unconfirmed[job.identity] = None

@@ -19,7 +19,7 @@ from ottla.app.listener import is_topic_name
 from ottla.app.records import HeaderList, headers_of
 from ottla.app.start_offsets import StartOffsets
 
-_HEADER: Final = "ottla_retry"
+_RETRY_HEADER: Final = "ottla_retry"
 _Long = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
 
 
@@ -44,7 +44,7 @@ class Limits:
         return min(2.0, self.lock_seconds / 12)
 
     @property
-    def spent_count(self) -> int:
+    def dead_letter_delivery_count(self) -> int:
         """The delivery count at which a record becomes a dead letter.
 
         One more delivery remains, in case that write fails.
@@ -114,7 +114,7 @@ class Job:
 
     def copy_headers(self, timestamp_ms: int) -> HeaderList:
         progress = msgspec.structs.replace(self.progress, copied_timestamp_ms=timestamp_ms)
-        return [*headers_of(self.original), (_HEADER, msgspec.json.encode(progress))]
+        return [*headers_of(self.original), (_RETRY_HEADER, msgspec.json.encode(progress))]
 
 
 def read_job(message: Any, topic: str) -> Job:
@@ -129,11 +129,11 @@ def read_job(message: Any, topic: str) -> Job:
     if message.topic() == topic:
         return Job(message, message, progress, fault)
     try:
-        progress = msgspec.json.decode(dict(headers[-1:]).get(_HEADER) or b"", type=Progress)
+        progress = msgspec.json.decode(dict(headers[-1:]).get(_RETRY_HEADER) or b"", type=Progress)
         headers = headers[:-1]
     except (msgspec.DecodeError, ValueError, RecursionError):
         fault = UndecodableError(
-            f"the record is from {message.topic()}, and has no valid header {_HEADER}; "
+            f"the record is from {message.topic()}, and has no valid header {_RETRY_HEADER}; "
             f"send records to {topic}"
         )
     original = Message(

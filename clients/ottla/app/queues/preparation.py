@@ -28,16 +28,19 @@ from ottla.core.errors import ConfigError
 logger = logging.getLogger("ottla.app")
 
 _REQUEST_SECONDS: Final = 10.0
-_ONE_BROKER_SECONDS: Final = 2.0
-_SET_FOR_GROUP: Final = 8
+_BROKER_REQUEST_SECONDS: Final = 2.0
+_GROUP_CONFIG_SOURCE: Final = 8
 """The source that DescribeConfigs reports for a setting that is set on the group."""
-_START: Final = "share.auto.offset.reset"
-_LOCK: Final = "share.record.lock.duration.ms"
-_DELIVERIES: Final = "share.delivery.count.limit"
-_BROKER_LETTERS: Final = "errors.deadletterqueue.topic.name"
-_RAISED: Final = {_LOCK: ("30000", "60000"), _DELIVERIES: ("5", "10")}
+_OFFSET_RESET_SETTING: Final = "share.auto.offset.reset"
+_LOCK_DURATION_SETTING: Final = "share.record.lock.duration.ms"
+_DELIVERY_LIMIT_SETTING: Final = "share.delivery.count.limit"
+_DEAD_LETTER_TOPIC_SETTING: Final = "errors.deadletterqueue.topic.name"
+_DEFAULT_AND_MAX_VALUES: Final = {
+    _LOCK_DURATION_SETTING: ("30000", "60000"),
+    _DELIVERY_LIMIT_SETTING: ("5", "10"),
+}
 """For each setting, Kafka's default and the highest value that its brokers allow by default."""
-_SIZE: Final = "max.message.bytes"
+_MAX_MESSAGE_BYTES_SETTING: Final = "max.message.bytes"
 _COPY_BYTES_MIN: Final = 8 * 2**20
 """The lowest size limit of a retry topic.
 
@@ -60,7 +63,7 @@ def prepare(listener: Listener, connection: Connection) -> tuple[ShareGroup, Sha
     """
     admin = AdminClient(connection.common())
     name, retry_name = listener.group, f"{listener.group}.retry"
-    if _START not in _settings(admin, "group", name):
+    if _OFFSET_RESET_SETTING not in _describe_settings(admin, "group", name):
         raise ConfigError("the cluster has no share groups; upgrade it, or remove queue=True")
     copies = {retry_topic(topic, name): topic for topic in listener.topics}
     for topic, source in copies.items():
@@ -68,54 +71,58 @@ def prepare(listener: Listener, connection: Connection) -> tuple[ShareGroup, Sha
     consumer_settings = connection.consumer(name)
     is_latest = consumer_settings["auto.offset.reset"] in ("latest", "largest", "end")
     required = {
-        _START: "latest" if is_latest else "earliest",
+        _OFFSET_RESET_SETTING: "latest" if is_latest else "earliest",
         "share.isolation.level": consumer_settings["isolation.level"],
     }
     dead_letter_topic = topic_name(f"dlq.{name}")
-    limits = _configure(admin, name, required, dead_letter_topic)
-    retry_limits = _configure(admin, retry_name, {_START: "earliest"}, dead_letter_topic)
+    limits = _configure_group(admin, name, required, dead_letter_topic)
+    retry_limits = _configure_group(
+        admin, retry_name, {_OFFSET_RESET_SETTING: "earliest"}, dead_letter_topic
+    )
     return (
         ShareGroup(name, {topic: topic for topic in listener.topics}, limits),
         ShareGroup(retry_name, copies, retry_limits),
     )
 
 
-def _configure(
+def _configure_group(
     admin: AdminClient, group: str, required: dict[str, str], dead_letter_topic: str
 ) -> Limits:
-    entries = _settings(admin, "group", group)
+    entries = _describe_settings(admin, "group", group)
     values = {name: entry.value for name, entry in entries.items()}
-    unset = {name for name, entry in entries.items() if entry.source != _SET_FOR_GROUP}
+    unset = {name for name, entry in entries.items() if entry.source != _GROUP_CONFIG_SOURCE}
     missing = {name: new for name, new in required.items() if name in unset and values[name] != new}
     try:
         if missing:
-            _set(admin, group, missing)
+            _alter_group_settings(admin, group, missing)
     except KafkaException as error:
         pairs = " ".join(f"{name}={value}" for name, value in missing.items())
         raise ConfigError(
             f"cannot configure the group {group!r}: {error.args[0].str()}; allow alter-configs "
             f"on it, or run: ottla config set --group {group!r} {pairs}"
         ) from None
-    for name, (default, raised) in _RAISED.items():
+    for name, (default, raised) in _DEFAULT_AND_MAX_VALUES.items():
         if values.setdefault(name, default) == default and name in unset:
             with contextlib.suppress(KafkaException):
-                _set(admin, group, {name: raised})
+                _alter_group_settings(admin, group, {name: raised})
                 values[name] = raised
-    if _BROKER_LETTERS in unset:
+    if _DEAD_LETTER_TOPIC_SETTING in unset:
         with contextlib.suppress(KafkaException):
-            _create(admin, dead_letter_topic, {"errors.deadletterqueue.group.enable": "true"})
+            _create_topic(admin, dead_letter_topic, {"errors.deadletterqueue.group.enable": "true"})
             copying = {"errors.deadletterqueue.copy.record.enable": "true"}
-            _set(admin, group, {_BROKER_LETTERS: dead_letter_topic, **copying})
-            values[_BROKER_LETTERS] = dead_letter_topic
-    if not values.get(_BROKER_LETTERS):
+            _alter_group_settings(
+                admin, group, {_DEAD_LETTER_TOPIC_SETTING: dead_letter_topic, **copying}
+            )
+            values[_DEAD_LETTER_TOPIC_SETTING] = dead_letter_topic
+    if not values.get(_DEAD_LETTER_TOPIC_SETTING):
         logger.warning(
             "the group %r has no %s: if no process can write a record's dead letter in its last "
             "two deliveries, the broker drops the record",
             group,
-            _BROKER_LETTERS,
+            _DEAD_LETTER_TOPIC_SETTING,
         )
-    _await_brokers(admin, group, missing.get(_START, values[_START]))
-    return Limits(int(values[_LOCK]) / 1000, int(values[_DELIVERIES]))
+    _await_brokers(admin, group, missing.get(_OFFSET_RESET_SETTING, values[_OFFSET_RESET_SETTING]))
+    return Limits(int(values[_LOCK_DURATION_SETTING]) / 1000, int(values[_DELIVERY_LIMIT_SETTING]))
 
 
 def _await_brokers(admin: AdminClient, group: str, start: str) -> None:
@@ -125,24 +132,32 @@ def _await_brokers(admin: AdminClient, group: str, start: str) -> None:
     """
     deadline = time.monotonic() + _REQUEST_SECONDS
     for broker in admin.describe_cluster(request_timeout=_REQUEST_SECONDS).result().nodes:
-        options = {"broker": broker.id, "request_timeout": _ONE_BROKER_SECONDS}
+        options = {"broker": broker.id, "request_timeout": _BROKER_REQUEST_SECONDS}
         with contextlib.suppress(KafkaException):
-            while _settings(admin, "group", group, **options)[_START].value != start:
+            while (
+                _describe_settings(admin, "group", group, **options)[_OFFSET_RESET_SETTING].value
+                != start
+            ):
                 if time.monotonic() > deadline:
-                    raise ConfigError(f"broker {broker.id} has not applied {_START}; start again")
+                    raise ConfigError(
+                        f"broker {broker.id} has not applied {_OFFSET_RESET_SETTING}; start again"
+                    )
                 time.sleep(0.02)
 
 
 def _create_retry_topic(admin: AdminClient, topic: str, source: str) -> None:
-    settings = {"cleanup.policy": "delete", _SIZE: str(_COPY_BYTES_MIN)}
+    settings = {"cleanup.policy": "delete", _MAX_MESSAGE_BYTES_SETTING: str(_COPY_BYTES_MIN)}
     with contextlib.suppress(KafkaException, KeyError):
-        entries = _settings(admin, "topic", source)
+        entries = _describe_settings(admin, "topic", source)
         settings["retention.ms"] = entries["retention.ms"].value
-        settings[_SIZE] = str(
-            min(max(int(entries[_SIZE].value) + 1024, _COPY_BYTES_MIN), 2**31 - 1)
+        settings[_MAX_MESSAGE_BYTES_SETTING] = str(
+            min(
+                max(int(entries[_MAX_MESSAGE_BYTES_SETTING].value) + 1024, _COPY_BYTES_MIN),
+                2**31 - 1,
+            )
         )
     try:
-        _create(admin, topic, settings)
+        _create_topic(admin, topic, settings)
     except KafkaException as error:
         if admin.list_topics(topic, _REQUEST_SECONDS).topics[topic].error is not None:
             raise ConfigError(
@@ -151,7 +166,7 @@ def _create_retry_topic(admin: AdminClient, topic: str, source: str) -> None:
             ) from None
 
 
-def _create(admin: AdminClient, topic: str, settings: dict[str, str]) -> None:
+def _create_topic(admin: AdminClient, topic: str, settings: dict[str, str]) -> None:
     """Create a topic with one partition, which all members of a group share, unless it exists."""
     wanted = NewTopic(topic, 1, -1, config=settings)
     try:
@@ -161,7 +176,9 @@ def _create(admin: AdminClient, topic: str, settings: dict[str, str]) -> None:
             raise
 
 
-def _settings(admin: AdminClient, kind: str, name: str, **options: float) -> dict[str, Any]:
+def _describe_settings(
+    admin: AdminClient, kind: str, name: str, **options: float
+) -> dict[str, Any]:
     resource = ConfigResource(kind, name)
     options.setdefault("request_timeout", _REQUEST_SECONDS)
     response = admin.describe_configs([resource], **options)[resource]
@@ -175,7 +192,7 @@ def _settings(admin: AdminClient, kind: str, name: str, **options: float) -> dic
         raise
 
 
-def _set(admin: AdminClient, group: str, values: dict[str, str]) -> None:
+def _alter_group_settings(admin: AdminClient, group: str, values: dict[str, str]) -> None:
     entries = [
         ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET)
         for name, value in values.items()

@@ -36,14 +36,14 @@ _FAILURE_SECONDS: Final = 5.0
 """How long a failure counts as a problem. The consumer does not report a successful join."""
 _PROBE_SECONDS: Final = 10.0
 _CLOSE_SECONDS: Final = 5.0
-_SILENT_SECONDS_MAX: Final = 30.0
+_UNPOLLED_SECONDS_MAX: Final = 30.0
 """A member that may not poll for longer than this leaves its group.
 
 Other members then receive its partitions.
 """
-_EMPTY_SECONDS: Final = 30.0
+_OUTAGE_IDLE_SECONDS: Final = 30.0
 """An outage ends if its probe has found no record for this long."""
-_OVERDUE: Final = (
+_LOCK_EXPIRED_MESSAGE: Final = (
     "a record is unfinished at the end of its lock, so other processes may repeat it; if the "
     "handler needs that long, raise share.record.lock.duration.ms of its groups"
 )
@@ -62,7 +62,7 @@ class QueueRunner:
         self._is_stopping = False
         self._failure: str | None = None
         self._failed_at = 0.0
-        self._probing: asyncio.Task[None] | None = None
+        self._probe_task: asyncio.Task[None] | None = None
         self._outage: str | None = None
 
     async def start(self) -> None:
@@ -70,23 +70,23 @@ class QueueRunner:
         try:
             records, copies = await asyncio.to_thread(prepare, listener, self._connection)
         except (OttlaError, KafkaException) as error:
-            raise self._refusal(_reason(error)) from error
+            raise self._start_error(_error_text(error)) from error
         capacity = listener.workers * (listener.batch or 1)
         for group, count in ((records, min(listener.workers, _MEMBERS_MAX)), (copies, 1)):
             records_max = max(_POLL_RECORDS_MIN, -(-capacity // count))
             for _ in range(count):
                 member = Member(self._connection, group, records_max)
                 self._members.append(member)
-                self._tasks.append(asyncio.create_task(self._serve(member)))
+                self._tasks.append(asyncio.create_task(self._run_member(member)))
         await asyncio.sleep(_JOIN_SECONDS)
         if self._failure is not None:
-            raise self._refusal(self._failure)
-        self._probing = asyncio.create_task(self._probe())
+            raise self._start_error(self._failure)
+        self._probe_task = asyncio.create_task(self._probe())
 
     async def stop(self, timeout: float) -> bool:
         self._is_stopping = True
-        if self._probing is not None:
-            self._probing.cancel()
+        if self._probe_task is not None:
+            self._probe_task.cancel()
         for delivery in self._deliveries:
             delivery.close()
         try:
@@ -107,7 +107,7 @@ class QueueRunner:
             *(delivery.hanging() for delivery in tuple(self._deliveries)),
             self._outage,
             self._context.writer.trouble,
-            _OVERDUE if self._is_overdue() else None,
+            _LOCK_EXPIRED_MESSAGE if self._is_overdue() else None,
             self._recent_failure(),
             *(member.stalls.problem() for member in self._members),
         )
@@ -130,20 +130,20 @@ class QueueRunner:
         finally:
             ended.set()
 
-    async def _serve(self, member: Member) -> None:
+    async def _run_member(self, member: Member) -> None:
         try:
             while not self._is_stopping:
                 try:
-                    await self._step(member)
+                    await self._poll_and_handle(member)
                 except Exception as error:
-                    self._report(member, error)
+                    self._report_failure(member, error)
                     await member.leave()
                     await asyncio.sleep(_BACKOFF_SECONDS)
         finally:
             await asyncio.wait([member.close()], timeout=_CLOSE_SECONDS)
 
-    async def _step(self, member: Member) -> None:
-        self._context.admission.end_outages(time.monotonic(), _EMPTY_SECONDS)
+    async def _poll_and_handle(self, member: Member) -> None:
+        self._context.admission.end_outages(time.monotonic(), _OUTAGE_IDLE_SECONDS)
         # each member would receive the overdue record, and use up a delivery
         if self._is_overdue():
             await member.leave()
@@ -158,7 +158,7 @@ class QueueRunner:
             finally:
                 self._deliveries.remove(delivery)
             if delivery.is_overdue:
-                logger.warning("listener %s: %s", self._listener.name, _OVERDUE)
+                logger.warning("listener %s: %s", self._listener.name, _LOCK_EXPIRED_MESSAGE)
             async with self._context.workers:
                 pass  # without a free worker, more records would only be postponed
             await self._wait_for_admission(member)
@@ -170,7 +170,7 @@ class QueueRunner:
         up no deliveries.
         """
         admission = self._context.admission
-        leave_at = time.monotonic() + _SILENT_SECONDS_MAX
+        leave_at = time.monotonic() + _UNPOLLED_SECONDS_MAX
         while not self._is_stopping and not self._context.admits(now := time.monotonic()):
             admission.refresh(now)
             if now > leave_at:
@@ -184,16 +184,16 @@ class QueueRunner:
     def _recent_failure(self) -> str | None:
         return self._failure if time.monotonic() < self._failed_at + _FAILURE_SECONDS else None
 
-    def _report(self, member: Member, error: Exception) -> None:
-        failure = f"share group {member.group.name!r}: {_reason(error)}"
+    def _report_failure(self, member: Member, error: Exception) -> None:
+        failure = f"share group {member.group.name!r}: {_error_text(error)}"
         if self._recent_failure() is None:
             trace = None if isinstance(error, KafkaException) else error
             logger.warning("listener %s: %s", self._listener.name, failure, exc_info=trace)
         self._failure, self._failed_at = failure, time.monotonic()
 
-    def _refusal(self, reason: str) -> OttlaError:
+    def _start_error(self, reason: str) -> OttlaError:
         return OttlaError(f"listener {self._listener.name} cannot start as a queue: {reason}")
 
 
-def _reason(error: Exception) -> str:
+def _error_text(error: Exception) -> str:
     return str(error.args[0].str() if isinstance(error, KafkaException) else error)

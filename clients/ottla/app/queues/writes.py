@@ -24,7 +24,7 @@ from ottla.app.topics import create_dead_letter_topic
 logger = logging.getLogger("ottla.app")
 
 _BACKOFF_SECONDS: Final = 0.5
-_RECORD_FAULTS: Final = (
+_INVALID_RECORD_ERRORS: Final = (
     KafkaError.MSG_SIZE_TOO_LARGE,
     KafkaError.RECORD_LIST_TOO_LARGE,
     KafkaError.INVALID_RECORD,
@@ -45,9 +45,9 @@ class QueueWriter:
         self._services = services
         # Brokers reject and deliver whole batches. With one record in each batch, a rejection
         # identifies its record, and copies spread over all members.
-        self._singly = Sender(services.connection, {"batch.num.messages": 1})
-        self._creating = asyncio.Lock()
-        self._created: set[str] = set()
+        self._unbatched_sender = Sender(services.connection, {"batch.num.messages": 1})
+        self._topic_creation_lock = asyncio.Lock()
+        self._created_topics: set[str] = set()
 
     async def answer(self, output: Output) -> SendError | None:
         """Write an answer. Returns the error if the topic can never accept this answer."""
@@ -71,11 +71,11 @@ class QueueWriter:
         report_failure(self._listener, self._services, job.original, error, None)
         letter = dead_letter(self._listener, job.original, error)
         topic, source = letter[1], str(job.original.topic())
-        async with self._creating:
-            if topic not in self._created:
+        async with self._topic_creation_lock:
+            if topic not in self._created_topics:
                 connection = self._services.connection
                 await asyncio.to_thread(create_dead_letter_topic, connection, topic, source)
-                self._created.add(topic)
+                self._created_topics.add(topic)
         while (refusal := await self._write(letter)) is not None:
             if (shorter := smaller(letter)) is None:
                 await self._back_off(refusal)
@@ -84,14 +84,14 @@ class QueueWriter:
             observer.dead_lettered(self._listener, 1)
 
     async def close(self) -> None:
-        await asyncio.to_thread(self._singly.close, 0.0)
+        await asyncio.to_thread(self._unbatched_sender.close, 0.0)
 
     async def _write(self, output: Output) -> SendError | None:
         while True:
             try:
-                await self._singly.deliver(*output[1:])
+                await self._unbatched_sender.deliver(*output[1:])
             except SendError as error:
-                if error.code in _RECORD_FAULTS:
+                if error.code in _INVALID_RECORD_ERRORS:
                     return error
                 await self._back_off(error)
             else:

@@ -17,8 +17,10 @@ from ottla.app.relay.tables import EVENTS, Lease, Scope, Stamp, Tables
 logger = logging.getLogger("ottla.app")
 
 _LABELS: Final = ("outbox", "database")
-_EVENTS = Gauge("ottla_app_outbox_events", "Events that wait in the outbox.", _LABELS)
-_AGE = Gauge("ottla_app_outbox_age_seconds", "How long the first of them has waited.", _LABELS)
+_EVENTS_GAUGE = Gauge("ottla_app_outbox_events", "Events that wait in the outbox.", _LABELS)
+_AGE_GAUGE = Gauge(
+    "ottla_app_outbox_age_seconds", "How long the first of them has waited.", _LABELS
+)
 _INTERVAL_SECONDS_MIN: Final = 5.0
 _INTERVAL_SECONDS_MAX: Final = 60.0
 _PAUSE_FACTOR: Final = 20
@@ -26,7 +28,7 @@ _PAUSE_FACTOR: Final = 20
 
 Counting reads the whole table.
 """
-_FORGOTTEN_SECONDS: Final = 60.0
+_ORPHANED_SECONDS: Final = 60.0
 
 
 class Backlog:
@@ -39,8 +41,8 @@ class Backlog:
         self._started_at = time.monotonic()
         self._seen_at: dict[Lease, float] = {}
         """When each lease was first seen in its present state."""
-        self._other: Stamp | None = None
-        self._other_seen_at = self._started_at
+        self._oldest_orphan: Stamp | None = None
+        self._orphan_seen_at = self._started_at
         self.problem: str | None = None
         """The description of events that no relay sends, or None.
 
@@ -54,41 +56,43 @@ class Backlog:
                 values = self._measure()
             except Exception:  # the relay reports the errors of the database
                 values = math.nan, math.nan
-            for gauge, value in zip((_EVENTS, _AGE), values, strict=True):
+            for gauge, value in zip((_EVENTS_GAUGE, _AGE_GAUGE), values, strict=True):
                 gauge.labels(*self._labels).set(value)
             with contextlib.suppress(Exception):
                 disconnect()
             seconds = _PAUSE_FACTOR * (time.monotonic() - began_at)
             stopping.wait(min(max(seconds, _INTERVAL_SECONDS_MIN), _INTERVAL_SECONDS_MAX))
-        for gauge in (_EVENTS, _AGE):
+        for gauge in (_EVENTS_GAUGE, _AGE_GAUGE):
             with contextlib.suppress(KeyError):
                 gauge.remove(*self._labels)
 
     def _measure(self) -> tuple[float, float]:
         leases = self._tables.leases()
         first_lease = next((lease for lease in leases if lease.is_first), None)
-        scope = Scope(self._name, has_unnamed=first_lease is None or first_lease.is_of(self._name))
-        problem = self._find_forgotten(scope, leases)
+        scope = Scope(
+            self._name, has_unnamed=first_lease is None or first_lease.belongs_to(self._name)
+        )
+        problem = self._find_orphaned_events(scope, leases)
         if problem not in (None, self.problem):
             logger.warning("%s", problem)
         self.problem = problem
         first = self._tables.first(scope)
         return (0, 0) if first is None else (self._tables.count(scope), self._age(first))
 
-    def _find_forgotten(self, own_scope: Scope, leases: list[Lease]) -> str | None:
+    def _find_orphaned_events(self, own_scope: Scope, leases: list[Lease]) -> str | None:
         """Describe an event that waits while nobody renews the lease of its outbox."""
         now = time.monotonic()
         self._seen_at = {lease: self._seen_at.get(lease, now) for lease in leases}
         relayed = [
             Scope(lease.outbox, has_unnamed=lease.is_first)
             for lease, seen_at in self._seen_at.items()
-            if lease.owner and now - seen_at < _FORGOTTEN_SECONDS
+            if lease.owner and now - seen_at < _ORPHANED_SECONDS
         ]
         other = self._tables.first(own_scope, *relayed, is_outside=True)
-        if other != self._other:
-            self._other, self._other_seen_at = other, now
+        if other != self._oldest_orphan:
+            self._oldest_orphan, self._orphan_seen_at = other, now
         # The writer's clock can be wrong, so the event's own time is not used.
-        if other is None or now - self._other_seen_at < _FORGOTTEN_SECONDS:
+        if other is None or now - self._orphan_seen_at < _ORPHANED_SECONDS:
             return None
         name = other.outbox or (leases[0].outbox if leases else self._name)
         return (

@@ -22,7 +22,7 @@ from ottla.core.errors import OttlaError
 logger = logging.getLogger("ottla.app")
 
 _RENEWAL_SECONDS: Final = 1.0
-_MARK: Final = "-"
+_OWNER_PREFIX: Final = "-"
 """The prefix of an owner's name, unless the owner is a guest or a relay of 0.3.0."""
 
 
@@ -46,23 +46,25 @@ class Candidate:
         self._tables = tables
         self._connection = connection
         self._abandoned = abandoned
-        self._binds = binds
-        self._as_guest = uuid.uuid4().hex
-        self._as_owner = _MARK + self._as_guest[1:]
+        self._binds_to_cluster = binds
+        self._guest_name = uuid.uuid4().hex
+        self._owner_name = _OWNER_PREFIX + self._guest_name[1:]
         self._cluster_id: str | None = None
         self._may_be_guest: bool | None = None
-        self._seen = Lease("", "", -1)
+        self._last_seen_lease = Lease("", "", -1)
         self._changed_at = self._renew_at = 0.0
 
     @property
     def is_guest(self) -> bool:
         """Whether this process holds the first lease of the table on behalf of another app."""
-        return self._seen.owner == self._as_guest
+        return self._last_seen_lease.owner == self._guest_name
 
     @property
     def scope(self) -> Scope:
         """The events that the owner of the lease sends."""
-        return Scope(None if self.is_guest else self._name, has_unnamed=self._seen.is_first)
+        return Scope(
+            None if self.is_guest else self._name, has_unnamed=self._last_seen_lease.is_first
+        )
 
     def claim(self, lease_seconds: float) -> str | None:
         """Renew or acquire the lease, and return its name.
@@ -72,7 +74,7 @@ class Candidate:
         if (now := time.monotonic()) >= self._renew_at:
             self._renew(lease_seconds)
             self._renew_at = now + _RENEWAL_SECONDS
-        return self._seen.name if self._is_owner() else None
+        return self._last_seen_lease.name if self._is_owner() else None
 
     def force_renewal(self) -> None:
         """Make the next claim read the lease table."""
@@ -88,19 +90,19 @@ class Candidate:
 
     def release(self) -> None:
         if self._is_owner():
-            self._tables.release(self._seen.owner)
-            self._seen = Lease("", "", -1)
+            self._tables.release(self._last_seen_lease.owner)
+            self._last_seen_lease = Lease("", "", -1)
         self.force_renewal()
 
     def _is_owner(self) -> bool:
-        return self._seen.owner in (self._as_owner, self._as_guest)
+        return self._last_seen_lease.owner in (self._owner_name, self._guest_name)
 
     def _renew(self, lease_seconds: float) -> None:
-        lease, owner = self._choose()
-        if lease.id != self._seen.id:
+        lease, owner = self._choose_lease()
+        if lease.id != self._last_seen_lease.id:
             self.release()
-        if lease != self._seen:
-            self._seen, self._changed_at = lease, time.monotonic()
+        if lease != self._last_seen_lease:
+            self._last_seen_lease, self._changed_at = lease, time.monotonic()
         is_free = not lease.owner or time.monotonic() - self._changed_at > lease_seconds
         if self._cluster_id is None or is_free:
             self._cluster_id = cluster_id(self._connection, self._abandoned)
@@ -114,29 +116,31 @@ class Candidate:
                 f"UPDATE {LEASE} SET beat = {binding} WHERE id = {lease.id}"
             )
         if is_free or lease.owner == owner:
-            binds = self._binds and owner == self._as_owner and not lease.binding
-            self._seen = self._tables.claim(lease, owner, binding if binds else lease.beat + 1)
+            binds = self._binds_to_cluster and owner == self._owner_name and not lease.binding
+            self._last_seen_lease = self._tables.claim(
+                lease, owner, binding if binds else lease.beat + 1
+            )
             self._changed_at = time.monotonic()
-            if self._seen.owner == owner != lease.owner:
+            if self._last_seen_lease.owner == owner != lease.owner:
                 logger.info("this process relays the outbox, as %s", lease.name)
 
-    def _choose(self) -> tuple[Lease, str]:
+    def _choose_lease(self) -> tuple[Lease, str]:
         """Return the lease to compete for, and the name to use as its owner."""
         while True:
             leases = self._tables.leases()
-            if leases and self._needs_guest(leases[0]):
-                return leases[0], self._as_guest
+            if leases and self._must_join_as_guest(leases[0]):
+                return leases[0], self._guest_name
             for lease in leases:
-                if lease.is_of(self._name):
-                    return lease, self._as_owner
+                if lease.belongs_to(self._name):
+                    return lease, self._owner_name
             self._tables.add_lease(self._name, leases)
 
-    def _needs_guest(self, lease: Lease) -> bool:
-        if not lease.is_first or lease.binding or lease.is_of(self._name):
+    def _must_join_as_guest(self, lease: Lease) -> bool:
+        if not lease.is_first or lease.binding or lease.belongs_to(self._name):
             return False
         if self._may_be_guest is None:
             self._may_be_guest = has_receipts(self._connection, lease.name, self._abandoned)
         return self._may_be_guest and (
-            lease.owner[:1] not in ("", _MARK)
+            lease.owner[:1] not in ("", _OWNER_PREFIX)
             or self._tables.first(Scope(None, has_unnamed=True)) is not None
         )

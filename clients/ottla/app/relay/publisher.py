@@ -51,14 +51,14 @@ Without this limit, librdkafka repeats a rejected write until the transaction's 
 """
 _RECEIPT_OFFSET: Final = 2**53 - 1
 """The offset of a receipt, which is the largest number that every JSON reader keeps exact."""
-_RECEIPT: Final = re.compile(r"[0-9a-f]{32}((?: \d+)+)")
-_EVENT_FAULTS: Final = {
+_RECEIPT_PATTERN: Final = re.compile(r"[0-9a-f]{32}((?: \d+)+)")
+_INVALID_EVENT_ERRORS: Final = {
     KafkaError.MSG_SIZE_TOO_LARGE,
     KafkaError.RECORD_LIST_TOO_LARGE,
     KafkaError.INVALID_RECORD,
     KafkaError.INVALID_TIMESTAMP,
 }
-_PRODUCER_FAULTS: Final = {
+_FATAL_PRODUCER_ERRORS: Final = {
     KafkaError._FATAL,
     KafkaError._FENCED,
     KafkaError.PRODUCER_FENCED,
@@ -111,11 +111,11 @@ class Publisher:
         self._group = consumer.consumer_group_metadata()
         consumer.close()
         self._producer.init_transactions(_COORDINATOR_SECONDS_MAX)
-        receipts = _receipts(self._admin, self._name, self._abandoned, is_stable=True)
+        receipts = _fetch_receipts(self._admin, self._name, self._abandoned, is_stable=True)
         for offset in receipts:
-            if named := _RECEIPT.fullmatch(offset.metadata or ""):
+            if named := _RECEIPT_PATTERN.fullmatch(offset.metadata or ""):
                 events = self._tables.find(map(int, named[1].split()))
-                if _receipt(events) == offset.metadata:
+                if _make_receipt(events) == offset.metadata:
                     self._tables.delete(events)
         # Receipts of 0.3.0 have other offsets.
         if lagging := [receipt for receipt in receipts if receipt.offset != _RECEIPT_OFFSET]:
@@ -152,7 +152,7 @@ class Publisher:
         `on_wait` is called often during the write, which lasts at most the transaction's time-out.
         """
         self._producer.begin()
-        receipt = TopicPartition(events[0].topic, 0, _RECEIPT_OFFSET, _receipt(events))
+        receipt = TopicPartition(events[0].topic, 0, _RECEIPT_OFFSET, _make_receipt(events))
         try:
             self._producer.on_wait = on_wait
             self._producer.write(
@@ -164,9 +164,9 @@ class Publisher:
             self._producer.on_wait = None
             self._producer.commit([receipt], self._group)
         except Undelivered as error:
-            if error.codes & _PRODUCER_FAULTS:
+            if error.codes & _FATAL_PRODUCER_ERRORS:
                 raise
-            raise Refused(str(error), is_of_topic=not error.codes & _EVENT_FAULTS) from None
+            raise Refused(str(error), is_of_topic=not error.codes & _INVALID_EVENT_ERRORS) from None
         except KafkaException as error:
             if error.args[0].code() != KafkaError.TOPIC_AUTHORIZATION_FAILED:
                 raise
@@ -186,7 +186,7 @@ def cluster_id(connection: Connection, abandoned: threading.Event) -> str:
     admin = AdminClient(connection.common())
     try:
         response = admin.describe_cluster(request_timeout=_REQUEST_SECONDS)
-        return str(_result(admin, response, abandoned).cluster_id)
+        return str(_wait_for_result(admin, response, abandoned).cluster_id)
     except KafkaException as error:
         text = f"no broker responds at {connection.bootstrap}: {error.args[0].str()}"
         raise OttlaError(text) from None
@@ -195,14 +195,16 @@ def cluster_id(connection: Connection, abandoned: threading.Event) -> str:
 def has_receipts(connection: Connection, name: str, abandoned: threading.Event) -> bool:
     """Return whether a publisher with this name is known to have used this cluster."""
     try:
-        return bool(_receipts(AdminClient(connection.common()), name, abandoned, is_stable=False))
+        return bool(
+            _fetch_receipts(AdminClient(connection.common()), name, abandoned, is_stable=False)
+        )
     except KafkaException as error:
         if error.args[0].code() != KafkaError.GROUP_AUTHORIZATION_FAILED:
             raise
         return False
 
 
-def _receipts(
+def _fetch_receipts(
     admin: AdminClient, name: str, abandoned: threading.Event, *, is_stable: bool
 ) -> list[Any]:
     responses = admin.list_consumer_group_offsets(
@@ -210,7 +212,7 @@ def _receipts(
         require_stable=is_stable,
         request_timeout=_REQUEST_SECONDS,
     )
-    offsets = _result(admin, responses[_group_id(name)], abandoned).topic_partitions
+    offsets = _wait_for_result(admin, responses[_group_id(name)], abandoned).topic_partitions
     for offset in offsets:
         if offset.error is not None:
             raise KafkaException(offset.error)
@@ -225,7 +227,7 @@ def _group_id(name: str) -> str:
     return name.encode("ascii", "backslashreplace").decode()
 
 
-def _result(admin: AdminClient, response: Future[Any], abandoned: threading.Event) -> Any:
+def _wait_for_result(admin: AdminClient, response: Future[Any], abandoned: threading.Event) -> Any:
     while not response.done():
         admin.poll(0.01)  # a login with a token needs its callback
         if abandoned.is_set():
@@ -236,7 +238,7 @@ def _result(admin: AdminClient, response: Future[Any], abandoned: threading.Even
     return response.result()
 
 
-def _receipt(events: Sequence[Event]) -> str:
+def _make_receipt(events: Sequence[Event]) -> str:
     """Return the receipt of the events: a digest, followed by their row ids.
 
     The digest keeps an old receipt from matching new events that have the same ids.

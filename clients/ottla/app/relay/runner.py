@@ -60,7 +60,7 @@ class Relay:
         self._publisher: Publisher | None = None
         self._selection = Selection(self._tables)
         self._error: str | None = None
-        self._worked_at = time.monotonic()
+        self._last_success_at = time.monotonic()
         self._stopping = threading.Event()
         self._abandoned = threading.Event()
         self._thread = threading.Thread(target=self._run, name="ottla-relay", daemon=True)
@@ -68,7 +68,7 @@ class Relay:
             app_name, self._tables, services.connection, self._abandoned, binds=binds
         )
         self._backlog = Backlog(app_name, database, self._tables)
-        self._measuring = threading.Thread(
+        self._backlog_thread = threading.Thread(
             target=self._backlog.watch,
             args=(self._stopping, disconnect),
             name="ottla-backlog",
@@ -76,9 +76,9 @@ class Relay:
         )
 
     async def start(self) -> None:
-        self._worked_at = time.monotonic()
+        self._last_success_at = time.monotonic()
         self._thread.start()
-        self._measuring.start()
+        self._backlog_thread.start()
 
     async def stop(self, timeout: float) -> bool:
         """Stop after sending the remaining events, if time allows.
@@ -92,14 +92,14 @@ class Relay:
                 await asyncio.to_thread(self._thread.join, seconds * 0.6)
                 self._abandoned.set()
                 await asyncio.to_thread(self._thread.join, seconds * 0.3)
-            if self._measuring.is_alive():
-                await asyncio.to_thread(self._measuring.join, seconds * 0.1)
+            if self._backlog_thread.is_alive():
+                await asyncio.to_thread(self._backlog_thread.join, seconds * 0.1)
         finally:
             self._abandoned.set()
         return True
 
     def problem(self) -> str | None:
-        seconds, error = time.monotonic() - self._worked_at, self._error
+        seconds, error = time.monotonic() - self._last_success_at, self._error
         if error is not None and seconds > _FAILING_SECONDS:
             return f"the relay has failed for {seconds:.0f} s: {error}"
         if seconds > _SILENT_SECONDS:
@@ -119,7 +119,7 @@ class Relay:
             else:
                 if self._error is not None:
                     logger.info("the relay of the outbox works again")
-                self._error, self._worked_at = None, time.monotonic()
+                self._error, self._last_success_at = None, time.monotonic()
                 backoff.reset()
             if not has_more:
                 if is_last:
@@ -174,10 +174,10 @@ class Relay:
         first = events[0]
         needs_leaders = first.key is not None and not self._selection.is_working(first.topic)
         try:
-            ready.append(self._prepared(publisher, first, needs_leaders=needs_leaders))
+            ready.append(self._prepare_event(publisher, first, needs_leaders=needs_leaders))
             with contextlib.suppress(Refused):  # a refused event is the first of a later step
                 for event in events[1:]:
-                    ready.append(self._prepared(publisher, event))
+                    ready.append(self._prepare_event(publisher, event))
             # Without renewals, a silent topic would pass the lease from process to process.
             publisher.publish(ready, lambda: self._candidate.claim(LEASE_SECONDS))
         except Refused as error:
@@ -191,7 +191,7 @@ class Relay:
             for observer in self._services.observers:
                 observer.sent(topic, count)
 
-    def _prepared(
+    def _prepare_event(
         self, publisher: Publisher, event: Event, *, needs_leaders: bool = False
     ) -> Event:
         """Return the event with its schema id. Raises Refused if a write could not succeed."""

@@ -52,7 +52,7 @@ class _Refusal:
 
 
 @dataclass(slots=True)
-class _Isolation:
+class _IsolatedTopic:
     until: float = 0.0
     count: int = 1
     refusals: dict[int, _Refusal] = field(default_factory=dict)
@@ -71,10 +71,10 @@ class Selection:
 
     def __init__(self, tables: Tables) -> None:
         self._tables = tables
-        self._working: set[str] = set()
-        self._isolated: dict[str, _Isolation] = {}
+        self._healthy_topics: set[str] = set()
+        self._isolated: dict[str, _IsolatedTopic] = {}
         """The isolated topics, in the order of their next turns."""
-        self._chosen_at = self._turn_at = self._retry_at = 0.0
+        self._chosen_at = self._next_isolated_turn_at = self._retry_at = 0.0
 
     def problem(self) -> str | None:
         for isolation in list(self._isolated.values()):
@@ -83,15 +83,15 @@ class Selection:
         return None
 
     def is_working(self, topic: str) -> bool:
-        return topic in self._working
+        return topic in self._healthy_topics
 
     def next_events(self, scope: Scope, now: float) -> list[Event]:
         """Return the events for the next transaction. The caller may send just a prefix of them."""
         self._chosen_at = now
-        if now >= self._turn_at:
-            events = self._of_isolated(scope, now) or self._of_others(scope)
+        if now >= self._next_isolated_turn_at:
+            events = self._next_isolated_events(scope, now) or self._next_regular_events(scope)
         else:
-            events = self._of_others(scope) or self._of_isolated(scope, now)
+            events = self._next_regular_events(scope) or self._next_isolated_events(scope, now)
         small = itertools.takewhile(lambda event: len(event.value or b"") <= _LARGE_BYTES, events)
         return list(small) or events[:1]
 
@@ -100,12 +100,12 @@ class Selection:
             isolation = self._end_turn(events[0].topic, now)
             isolation.count = min(2 * isolation.count, EVENTS_MAX)
             isolation.refusals.pop(events[0].id, None)
-        elif len(self._working) < _TOPICS_MAX:
-            self._working.add(events[0].topic)
+        elif len(self._healthy_topics) < _TOPICS_MAX:
+            self._healthy_topics.add(events[0].topic)
 
     def on_refused(self, events: Sequence[Event], error: Refused, now: float) -> None:
         topics, event = {event.topic for event in events}, events[0]
-        self._working -= topics
+        self._healthy_topics -= topics
         if len(topics) > 1:
             return
         isolation = self._end_turn(event.topic, now)
@@ -127,24 +127,24 @@ class Selection:
         refusal = _Refusal(bare, error.is_of_topic, text, backoff, now + backoff.next_seconds())
         isolation.refusals[event.id] = refusal
 
-    def _end_turn(self, topic: str, now: float) -> _Isolation:
-        self._turn_at = now + (now - self._chosen_at)
+    def _end_turn(self, topic: str, now: float) -> _IsolatedTopic:
+        self._next_isolated_turn_at = now + (now - self._chosen_at)
         order = dict(self._isolated)  # `problem` must see the topic at every moment
-        isolation = order[topic] = order.pop(topic, _Isolation())
+        isolation = order[topic] = order.pop(topic, _IsolatedTopic())
         self._isolated = order
         return isolation
 
-    def _of_others(self, scope: Scope) -> list[Event]:
+    def _next_regular_events(self, scope: Scope) -> list[Event]:
         if len(self._isolated) >= _TOPICS_MAX:
             return []
         events = self._tables.oldest(EVENTS_MAX, [], self._isolated, scope=scope)
-        if events and events[0].topic not in self._working:
+        if events and events[0].topic not in self._healthy_topics:
             return [event for event in events if event.topic == events[0].topic]
-        return [event for event in events if event.topic in self._working]
+        return [event for event in events if event.topic in self._healthy_topics]
 
-    def _of_isolated(self, scope: Scope, now: float) -> list[Event]:
+    def _next_isolated_events(self, scope: Scope, now: float) -> list[Event]:
         for topic, isolation in list(self._isolated.items()):
-            if now >= self._retry_at and (events := self._retry(isolation, now)):
+            if now >= self._retry_at and (events := self._next_retry_event(isolation, now)):
                 return events
             if not isolation.refusals and now >= isolation.until:
                 del self._isolated[topic]
@@ -155,7 +155,7 @@ class Selection:
                     return events
         return []
 
-    def _retry(self, isolation: _Isolation, now: float) -> list[Event]:
+    def _next_retry_event(self, isolation: _IsolatedTopic, now: float) -> list[Event]:
         for refusal in sorted(isolation.refusals.values(), key=lambda refusal: refusal.retry_at):
             if now >= refusal.retry_at:
                 held = refusal.event

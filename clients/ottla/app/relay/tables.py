@@ -47,10 +47,10 @@ INSERT: Final = (
     f"INSERT INTO {EVENTS} ({_COLUMNS}) "
     "VALUES (:event_id, :topic, :record_key, :record_value, :headers, :timestamp_ms)"
 )
-_OUTBOX_PAIR: Final = "ottla-outbox"
-_SCHEMA_PAIR: Final = "ottla-schema"
-_NAMED: Final = f'[["{_OUTBOX_PAIR}", "'
-_STAMP: Final = re.compile(re.escape(_NAMED) + r'(\S+) (\d+)"')
+_OUTBOX_HEADER: Final = "ottla-outbox"
+_SCHEMA_REQUESTS_HEADER: Final = "ottla-schema"
+_OUTBOX_HEADER_PREFIX: Final = f'[["{_OUTBOX_HEADER}", "'
+_STAMP_PATTERN: Final = re.compile(re.escape(_OUTBOX_HEADER_PREFIX) + r'(\S+) (\d+)"')
 _NAME_CHARACTERS_MAX: Final = 200
 _RENEWAL_BITS: Final = 33
 
@@ -92,24 +92,27 @@ class NewEvent:
     def row_sync(self) -> dict[str, Any]:
         """Return the parameters of `INSERT`. This may block to wait for the schema registry."""
         began_at = time.monotonic()
-        while isinstance(row := self._row(began_at), SchemaPending):
+        while isinstance(row := self._try_build_row(began_at), SchemaPending):
             row.wait_sync()
         return row
 
     async def row(self) -> dict[str, Any]:
         began_at = time.monotonic()
-        while isinstance(row := self._row(began_at), SchemaPending):
+        while isinstance(row := self._try_build_row(began_at), SchemaPending):
             await row.wait()
         return row
 
-    def _row(self, began_at: float) -> dict[str, Any] | SchemaPending:
+    def _try_build_row(self, began_at: float) -> dict[str, Any] | SchemaPending:
         app, topic = self.app, self.topic
         if not is_topic_name(topic):
             raise SendError(f"{topic!r} is not a topic name: use up to 249 of a-z A-Z 0-9 . _ -")
         if (time_ms := self.timestamp_ms) is not None and (type(time_ms) is not int or time_ms < 1):
             raise SendError(f"timestamp_ms is a positive int of milliseconds, not {time_ms!r}")
         notes: list[tuple[str, object]] = [
-            (_OUTBOX_PAIR, f"{_quoted(self.outbox or app.name)} {int(time.time() * 1000)}")
+            (
+                _OUTBOX_HEADER,
+                f"{_quote_outbox_name(self.outbox or app.name)} {int(time.time() * 1000)}",
+            )
         ]
         try:
             value = encode(self.value, topic, self.format, app._registry)
@@ -117,7 +120,7 @@ class NewEvent:
             if self.format is None or app._registry.is_worth_waiting(began_at):
                 return pending
             value, requests = encode_deferred(self.value, topic, self.format)
-            notes.append((_SCHEMA_PAIR, requests))
+            notes.append((_SCHEMA_REQUESTS_HEADER, requests))
         pairs = [pair for pair in header_list(self.headers) if pair[0] != ID_HEADER]
         app.tracer = app.tracer or configured_tracer(app.name)
         with nullcontext() if app.tracer is None else app.tracer.sending(topic, pairs):
@@ -162,7 +165,7 @@ class Lease:
         """
         return self.beat >> _RENEWAL_BITS << _RENEWAL_BITS
 
-    def is_of(self, outbox: str) -> bool:
+    def belongs_to(self, outbox: str) -> bool:
         return self.outbox == outbox[:_NAME_CHARACTERS_MAX]
 
 
@@ -182,11 +185,13 @@ class Scope:
     def condition(self, parameter: str = "own") -> tuple[str, dict[str, Any]]:
         conditions, parameters = [], {}
         if self.outbox is not None:
-            prefix = parameters[parameter] = f"{_NAMED}{_quoted(self.outbox)} "
+            prefix = parameters[parameter] = (
+                f"{_OUTBOX_HEADER_PREFIX}{_quote_outbox_name(self.outbox)} "
+            )
             conditions.append(f"substr(headers, 1, {len(prefix)}) = :{parameter}")
         if self.has_unnamed:
-            parameters["named"] = _NAMED
-            conditions.append(f"substr(headers, 1, {len(_NAMED)}) <> :named")
+            parameters["named"] = _OUTBOX_HEADER_PREFIX
+            conditions.append(f"substr(headers, 1, {len(_OUTBOX_HEADER_PREFIX)}) <> :named")
         return f"({' OR '.join(conditions)})", parameters
 
 
@@ -273,7 +278,7 @@ class Tables:
         }
         where = f"{'NOT ' if is_outside else ''}({condition}) ORDER BY id LIMIT 1"
         for (headers,) in self._execute(f"SELECT headers FROM {EVENTS} WHERE {where}", parameters):
-            match = _STAMP.match(headers)
+            match = _STAMP_PATTERN.match(headers)
             return Stamp(unquote(match[1]), int(match[2])) if match else Stamp()
         return None
 
@@ -306,18 +311,18 @@ class Tables:
 
     def _select(self, condition: str, parameters: dict[str, Any]) -> list[Event]:
         rows = self._execute(f"SELECT id, {_COLUMNS} FROM {EVENTS} WHERE {condition}", parameters)
-        return [_event(*row) for row in rows]
+        return [_event_from_row(*row) for row in rows]
 
 
-def _event(
+def _event_from_row(
     id: int, event_id: str, topic: str, key: Any, value: Any, headers: str, timestamp_ms: int | None
 ) -> Event:
     requests = None
     try:
-        key = _bytes(key)
-        value = _bytes(value)
-        texts = json.loads(headers)[1 if headers.startswith(_NAMED) else 0 :]
-        if texts and texts[0][0] == _SCHEMA_PAIR and isinstance(texts[0][1], list):
+        key = _column_bytes(key)
+        value = _column_bytes(value)
+        texts = json.loads(headers)[1 if headers.startswith(_OUTBOX_HEADER_PREFIX) else 0 :]
+        if texts and texts[0][0] == _SCHEMA_REQUESTS_HEADER and isinstance(texts[0][1], list):
             requests = texts.pop(0)[1]
         pairs: HeaderList = [
             (name.encode().decode(), None if text is None else text.encode("latin-1"))
@@ -332,7 +337,7 @@ def _event(
     return Event(id, event_id, topic, key, value, pairs, requests)
 
 
-def _bytes(column: Any) -> bytes | None:
+def _column_bytes(column: Any) -> bytes | None:
     """Return a column's value as bytes.
 
     Raises TypeError if SQLite has stored a text or a number in the column.
@@ -340,5 +345,5 @@ def _bytes(column: Any) -> bytes | None:
     return None if column is None else bytes(memoryview(column))
 
 
-def _quoted(outbox: str) -> str:
+def _quote_outbox_name(outbox: str) -> str:
     return quote(outbox[:_NAME_CHARACTERS_MAX])

@@ -23,7 +23,7 @@ class Pauses:
     def __init__(self) -> None:
         self.lock = threading.RLock()
         self._are_all_paused = False
-        self._exceptions: dict[Hashable, bool] = {}
+        self._overrides: dict[Hashable, bool] = {}
         self._admissions: dict[Listener, Admission] = {}
 
     def set(self, listeners: Sequence[Listener] | None, is_paused: bool) -> None:
@@ -34,13 +34,13 @@ class Pauses:
         """
         with self.lock:
             if listeners is None:
-                self._are_all_paused, self._exceptions = is_paused, {}
+                self._are_all_paused, self._overrides = is_paused, {}
             else:
-                self._exceptions.update(dict.fromkeys(map(_identity, listeners), is_paused))
+                self._overrides.update(dict.fromkeys(map(_listener_key, listeners), is_paused))
             self._apply(listeners)
 
     def is_paused(self, listener: Listener) -> bool:
-        return self._exceptions.get(_identity(listener), self._are_all_paused)
+        return self._overrides.get(_listener_key(listener), self._are_all_paused)
 
     def admit(
         self, listeners: Sequence[Listener], observers: Sequence[Observer]
@@ -54,12 +54,12 @@ class Pauses:
     @contextmanager
     def restoring(self) -> Iterator[None]:
         """Undo the changes of the block at its end."""
-        before = self._are_all_paused, dict(self._exceptions)
+        before = self._are_all_paused, dict(self._overrides)
         try:
             yield
         finally:
             with self.lock:
-                self._are_all_paused, self._exceptions = before
+                self._are_all_paused, self._overrides = before
                 self._apply()
 
     def _apply(self, chosen: Sequence[Listener] | None = None) -> None:
@@ -86,7 +86,7 @@ def listeners_of(
     """
     selected: list[Listener] = []
     for handler in handlers:
-        if not (matches := [listener for listener in listeners if _calls(listener, handler)]):
+        if not (matches := [listener for listener in listeners if _has_handler(listener, handler)]):
             names = sorted(
                 {declared.name for listener in listeners for declared in listener.handlers}
             )
@@ -99,7 +99,7 @@ def listeners_of(
     return selected or None
 
 
-def _calls(listener: Listener, handler: Callable[..., Any] | str) -> bool:
+def _has_handler(listener: Listener, handler: Callable[..., Any] | str) -> bool:
     if isinstance(handler, str):
         return handler in [declared.name for declared in listener.handlers]
     return inspect.unwrap(handler) in [
@@ -107,6 +107,6 @@ def _calls(listener: Listener, handler: Callable[..., Any] | str) -> bool:
     ]
 
 
-def _identity(listener: Listener) -> Hashable:
+def _listener_key(listener: Listener) -> Hashable:
     """Return a key that also matches copies of the listener, since a test runs such copies."""
     return listener.group, listener.topics, listener.patterns

@@ -33,9 +33,9 @@ With the default time-out, a stop fits into the 30 s that Kubernetes allows.
 """
 STOP_SECONDS_MAX: Final = 86_400
 _EXIT_SECONDS_MAX: Final = 1.0
-_FROZEN_SECONDS: Final = 1.5
+_WATCHDOG_GRACE_SECONDS: Final = 1.5
 _STDERR: Final = 2
-_HEALTH_SECONDS: Final = 0.5
+_HEALTH_CHECK_SECONDS: Final = 0.5
 
 
 def run_process(app: Hosted, stop_timeout: float, status: Address | None) -> None:
@@ -43,14 +43,14 @@ def run_process(app: Hosted, stop_timeout: float, status: Address | None) -> Non
 
     After any other end, this raises SystemExit or terminates the process.
     """
-    _check(app, stop_timeout)
+    _check_can_run(app, stop_timeout)
     try:
         with contextlib.ExitStack() as stack:
             if status is not None:
                 port = status_port(status, app.healthy, live=app.alive, ready=app.ready)
                 bound = stack.enter_context(port)
                 logger.info("serving http://%s/metrics and /health", bound)
-            stop = _Stop(stop_timeout)
+            stop = _ProcessHost(stop_timeout)
             with stop.on_signals():
                 is_clean = asyncio.run(_serve(app, stop))
     except OttlaError as error:
@@ -62,7 +62,7 @@ def run_process(app: Hosted, stop_timeout: float, status: Address | None) -> Non
         raise SystemExit(UNFINISHED)
 
 
-def _check(app: Hosted, stop_timeout: float) -> None:
+def _check_can_run(app: Hosted, stop_timeout: float) -> None:
     if not (app.listeners or app._background_runners):
         raise ConfigError(
             f"the app {app.name!r} has no listener; declare one with @app.listener, or import the "
@@ -78,7 +78,7 @@ def _check(app: Hosted, stop_timeout: float) -> None:
     raise OttlaError("app.run() needs the main thread, and no running loop; use 'async with app:'")
 
 
-async def _serve(app: Hosted, stop: _Stop) -> bool:
+async def _serve(app: Hosted, stop: _ProcessHost) -> bool:
     """Start and stop the app, and return whether the stop was clean.
 
     One task does both, since a task group in the app's lifespan requires that.
@@ -95,7 +95,7 @@ async def _serve(app: Hosted, stop: _Stop) -> bool:
         )
     finally:
         if not (is_clean := await app._leave(stop)):
-            _after(_EXIT_SECONDS_MAX, lambda: _exit_if_threads_remain(stop.failure_code))
+            _call_later(_EXIT_SECONDS_MAX, lambda: _exit_if_threads_remain(stop.failure_code))
     logger.info("%s has stopped", app.name)
     return is_clean
 
@@ -103,7 +103,7 @@ async def _serve(app: Hosted, stop: _Stop) -> bool:
 async def _log_health(app: Hosted) -> None:
     was_healthy = True
     while True:
-        await asyncio.sleep(_HEALTH_SECONDS)
+        await asyncio.sleep(_HEALTH_CHECK_SECONDS)
         problems = app.problems()
         if problems and was_healthy:
             logger.warning("%s is not healthy: %s", app.name, "; ".join(problems))
@@ -112,7 +112,7 @@ async def _log_health(app: Hosted) -> None:
         was_healthy = not problems
 
 
-class _Stop(Host):
+class _ProcessHost(Host):
     """Turns the first signal or `App.stop` into a cancellation, and limits the time until the exit.
 
     This class does not use the loop's signal handlers, since a handler of records may block the
@@ -173,29 +173,31 @@ class _Stop(Host):
         # Supervisors forward or repeat SIGTERM, so only a second Ctrl-C shortens the stop.
         if number == signal.SIGINT:
             if self._was_interrupted:
-                _after(0, lambda: _exit(INTERRUPTED, "Ctrl-C was pressed twice"))
+                _call_later(0, lambda: _exit(INTERRUPTED, "Ctrl-C was pressed twice"))
             self._was_interrupted = True
-        self._request(self.stop_timeout)
+        self._request_stop(self.stop_timeout)
 
     def on_stopping(self, timeout: float) -> None:
         if not self._is_requested:
             self.stop_timeout = min(timeout, STOP_SECONDS_MAX)
-            self._request(self.stop_timeout)
+            self._request_stop(self.stop_timeout)
 
-    def _request(self, timeout: float) -> None:
+    def _request_stop(self, timeout: float) -> None:
         if self._deadline is not None:
             return
         self._is_requested = True
         seconds_max = timeout + CLOSE_SECONDS_MAX
-        self._deadline = _after(seconds_max, lambda: _exit(self.failure_code, "the stop timed out"))
+        self._deadline = _call_later(
+            seconds_max, lambda: _exit(self.failure_code, "the stop timed out")
+        )
         # Native code that blocks with the GIL stops every Python thread, but not this timer.
-        last_seconds = seconds_max + _FROZEN_SECONDS
+        last_seconds = seconds_max + _WATCHDOG_GRACE_SECONDS
         faulthandler.dump_traceback_later(last_seconds, exit=True, file=_STDERR)
         if (task := self._task) is not None:
             task.get_loop().call_soon_threadsafe(self._cancel)
 
 
-def _after(seconds: float, function: Callable[[], None]) -> threading.Timer:
+def _call_later(seconds: float, function: Callable[[], None]) -> threading.Timer:
     timer = threading.Timer(seconds, function)
     timer.daemon = True
     timer.start()
@@ -215,7 +217,7 @@ def _exit_if_threads_remain(code: int) -> None:
 
 
 def _exit(code: int, reason: str) -> None:
-    _after(_EXIT_SECONDS_MAX, lambda: os._exit(code))  # a full pipe blocks the log
+    _call_later(_EXIT_SECONDS_MAX, lambda: os._exit(code))  # a full pipe blocks the log
     logger.error("ending the process: %s; unfinished records will be repeated", reason)
     sys.stdout.flush()
     os._exit(code)

@@ -20,9 +20,9 @@ from ottla.app.log import printable
 from ottla.core.errors import OttlaError
 from ottla.core.system.installation import install_command
 
-_PARENT: Final = "OTTLA_RELOADER_PID"
+_RELOADER_PID_VARIABLE: Final = "OTTLA_RELOADER_PID"
 _POLL_MS: Final = 200
-_FOREIGN_FOLDERS: Final = ("site-packages", "node_modules")
+_THIRD_PARTY_FOLDERS: Final = ("site-packages", "node_modules")
 
 
 def run_reloading(
@@ -38,22 +38,24 @@ def run_reloading(
     child: subprocess.Popen[bytes] | None = None
     try:
         # The first child starts after the watcher, so that no change is missed.
-        for step, files in enumerate(_changes(Path.cwd(), stop)):
+        for step, files in enumerate(_watch_changes(Path.cwd(), stop)):
             if step == 0:
                 report(printable(f"Watching the Python files in {Path.cwd()}."))
             elif files:
                 report(printable(f"{files[0]} changed; restarting."))
             if step == 0 or files:
-                _end(child, stop_seconds_max)
+                _stop_child(child, stop_seconds_max)
                 if stop.is_set():
                     return
                 _remove_bytecode(files)
-                child = subprocess.Popen(command, env={**os.environ, _PARENT: str(os.getpid())})
+                child = subprocess.Popen(
+                    command, env={**os.environ, _RELOADER_PID_VARIABLE: str(os.getpid())}
+                )
             elif child is not None and child.poll() is not None:
                 report(f"The app ended with code {child.returncode}; waiting for a change.")
                 child = None
     finally:
-        _end(child, stop_seconds_max)
+        _stop_child(child, stop_seconds_max)
 
 
 def follow_reloader() -> bool:
@@ -61,7 +63,7 @@ def follow_reloader() -> bool:
 
     If so, this process stops when its parent dies, since an orphan would keep its partitions.
     """
-    parent = os.environ.pop(_PARENT, None)
+    parent = os.environ.pop(_RELOADER_PID_VARIABLE, None)
 
     def follow() -> None:
         while str(os.getppid()) == parent:
@@ -73,7 +75,7 @@ def follow_reloader() -> bool:
     return parent is not None
 
 
-def _changes(folder: Path, stop: threading.Event) -> Iterator[list[Path]]:
+def _watch_changes(folder: Path, stop: threading.Event) -> Iterator[list[Path]]:
     """Yield a list of the changed source files every `_POLL_MS`. The list is often empty."""
     try:
         import watchfiles
@@ -99,7 +101,7 @@ def _changes(folder: Path, stop: threading.Event) -> Iterator[list[Path]]:
 
 
 def _is_source(file: Path) -> bool:
-    is_foreign = any(part.startswith(".") or part in _FOREIGN_FOLDERS for part in file.parts)
+    is_foreign = any(part.startswith(".") or part in _THIRD_PARTY_FOLDERS for part in file.parts)
     return file.suffix == ".py" and not is_foreign
 
 
@@ -113,7 +115,7 @@ def _remove_bytecode(files: Sequence[Path]) -> None:
             os.unlink(cache_from_source(str(file)))
 
 
-def _end(child: subprocess.Popen[bytes] | None, seconds_max: float) -> None:
+def _stop_child(child: subprocess.Popen[bytes] | None, seconds_max: float) -> None:
     if child is None:
         return
     child.terminate()

@@ -38,19 +38,19 @@ class Runners:
         """Completes at the end of the stop, with whether all calls ended and were committed."""
         self.stopped.set_running_or_notify_cancel()  # a waiter that is cancelled cannot cancel it
         self._lock = threading.RLock()
-        self._starts: list[asyncio.Task[None]] = []
+        self._start_tasks: list[asyncio.Task[None]] = []
         self._stop_task: asyncio.Task[Any] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
-        self._beat()
+        self._record_loop_heartbeat()
 
-    def _beat(self) -> None:
+    def _record_loop_heartbeat(self) -> None:
         self._loop_ran_at = time.monotonic()
         if not self.is_stopping:
-            self.loop.call_later(1.0, self._beat)
+            self.loop.call_later(1.0, self._record_loop_heartbeat)
 
     @contextmanager
-    def marking(self) -> Iterator[None]:
-        """Mark the tasks that begin in this block, so that `is_calling` is True in their calls."""
+    def marking_handler_tasks(self) -> Iterator[None]:
+        """Mark the tasks that begin in this block, so that `is_inside_handler` is True in their calls."""
         token = _current.set(self)
         try:
             yield
@@ -58,7 +58,7 @@ class Runners:
             _current.reset(token)
 
     @property
-    def is_calling(self) -> bool:
+    def is_inside_handler(self) -> bool:
         """Whether the caller is a handler, or a task that a handler has created."""
         return _current.get() is self
 
@@ -66,10 +66,10 @@ class Runners:
         """Start all runners. A stop during the start ends the start without an error."""
         if self.is_stopping:
             return
-        with self.marking():
+        with self.marking_handler_tasks():
             runners = (*self.listeners, *self.others)
-            self._starts = [asyncio.create_task(runner.start()) for _, runner in runners]
-        for error in await asyncio.gather(*self._starts, return_exceptions=True):
+            self._start_tasks = [asyncio.create_task(runner.start()) for _, runner in runners]
+        for error in await asyncio.gather(*self._start_tasks, return_exceptions=True):
             if error is not None and not self.is_stopping:
                 raise error
         self.has_started = True
@@ -124,7 +124,7 @@ class Runners:
     async def _stop(self, timeout: float) -> None:
         self._stop_task = asyncio.current_task()
         try:
-            if starting := [task for task in self._starts if task.cancel()]:
+            if starting := [task for task in self._start_tasks if task.cancel()]:
                 await asyncio.wait(starting)
             try:
                 is_clean = await _stop_all(self.listeners, timeout)

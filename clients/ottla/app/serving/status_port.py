@@ -19,7 +19,7 @@ from ottla.core.errors import ConfigError
 logger = logging.getLogger("ottla.app")
 
 CONNECTIONS_MAX: Final = 32
-_SILENCE_SECONDS_MAX: Final = 5.0
+_CLIENT_TIMEOUT_SECONDS: Final = 5.0
 _POLL_SECONDS: Final = 0.1
 
 
@@ -75,7 +75,7 @@ class _Server(socketserver.ThreadingTCPServer):
 
 class _Handler(MetricsHandler):
     server: _Server
-    timeout = _SILENCE_SECONDS_MAX
+    timeout = _CLIENT_TIMEOUT_SECONDS
 
     def do_GET(self) -> None:  # noqa: N802
         path = self.path.partition("?")[0]

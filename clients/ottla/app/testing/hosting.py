@@ -93,7 +93,7 @@ def hosted(
     if any(listener.patterns for listener in listeners):
         test_config.setdefault("topic.metadata.refresh.interval.ms", 200)
     with contextlib.ExitStack() as stack:
-        loop = stack.enter_context(_taken_over(app)) or loop or _shared_loop()
+        loop = stack.enter_context(_suspend_running_app(app)) or loop or _shared_loop()
         stack.enter_context(app._pauses.restoring())
         app._check_stopped("change its cluster")
         redirect = stack.enter_context(redirect_apps(cluster))
@@ -101,7 +101,7 @@ def hosted(
         stack.callback(_restore, app, bootstrap, config)
         app.connect(cluster.bootstrap, redirect.applied_to(test_config))
         if not real_delays:
-            app.listeners = [_without_waits(listener) for listener in listeners]
+            app.listeners = [_without_retry_delays(listener) for listener in listeners]
             stack.callback(setattr, app, "listeners", listeners)
         journal = Journal()
         app.observers.append(journal)
@@ -113,7 +113,7 @@ def hosted(
         stack.callback(sender.close)
         host = TestHost(_STOP_SECONDS)
         run = Run(app, registry(), sender, topics, journal, loop, host)
-        with _running(app, host, loop), portals_to(loop):
+        with _run_app(app, host, loop), portals_to(loop):
             try:
                 yield run
             finally:
@@ -123,7 +123,7 @@ def hosted(
 
 
 @contextlib.contextmanager
-def _taken_over(app: Hosted) -> Iterator[asyncio.AbstractEventLoop | None]:
+def _suspend_running_app(app: Hosted) -> Iterator[asyncio.AbstractEventLoop | None]:
     """Stop the listeners for the block if a web application runs them, and yield their loop.
 
     Yields None if the app does not run.
@@ -148,8 +148,11 @@ def _taken_over(app: Hosted) -> Iterator[asyncio.AbstractEventLoop | None]:
             call(app.start())
 
 
-def _without_waits(listener: Listener) -> Listener:
-    retry, others = without_delays(listener.retry), tuple(map(_without_waits, listener.others))
+def _without_retry_delays(listener: Listener) -> Listener:
+    retry, others = (
+        without_delays(listener.retry),
+        tuple(map(_without_retry_delays, listener.others)),
+    )
     return replace(
         listener,
         retry=retry,
@@ -161,7 +164,7 @@ def _without_waits(listener: Listener) -> Listener:
 
 def _restore(app: Hosted, bootstrap: str | None, config: dict[str, object]) -> None:
     app._destination.hosted_redirect = None
-    with contextlib.suppress(OttlaError):  # the app did not stop, and `_running` reports that
+    with contextlib.suppress(OttlaError):  # the app did not stop, and `_run_app` reports that
         app.connect(bootstrap, config)
 
 
@@ -179,7 +182,7 @@ def _shared_loop() -> asyncio.AbstractEventLoop:
 
 
 @contextlib.contextmanager
-def _running(app: Hosted, host: TestHost, loop: asyncio.AbstractEventLoop) -> Iterator[None]:
+def _run_app(app: Hosted, host: TestHost, loop: asyncio.AbstractEventLoop) -> Iterator[None]:
     started: Future[None] = Future()
     leave = asyncio.Event()
 

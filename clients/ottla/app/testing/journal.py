@@ -26,7 +26,7 @@ class Journal(PauseObserver):
         self._lock = threading.Lock()
         self._handled: Counter[Listener] = Counter()
         self._failed: Counter[Listener] = Counter()
-        self._dead: Counter[Listener] = Counter()
+        self._dead_letters: Counter[Listener] = Counter()
         self._sent: Counter[str] = Counter()
         self._failures: dict[Listener, tuple[BaseException, bool]] = {}
         self._pauses: dict[Listener, BaseException] = {}
@@ -43,7 +43,7 @@ class Journal(PauseObserver):
 
     def dead_lettered(self, listener: Listener, records: int) -> None:
         with self._lock:
-            self._dead[listener] += records
+            self._dead_letters[listener] += records
 
     def sent(self, topic: str, records: int) -> None:
         with self._lock:
@@ -71,17 +71,19 @@ class Journal(PauseObserver):
 
     def lines(self, listeners: Sequence[Listener], loop: asyncio.AbstractEventLoop) -> list[str]:
         """Return lines that describe what each listener did, and where its handler is running."""
-        frames = list(_frames(loop))
+        frames = list(_running_frames(loop))
         with self._lock:
-            lines = [line for listener in listeners for line in self._about(listener, frames)]
+            lines = [
+                line for listener in listeners for line in self._describe_listener(listener, frames)
+            ]
             return [*lines, f"the app sent {by_topic(self._sent)}"]
 
-    def _about(self, listener: Listener, frames: list[FrameType]) -> Iterator[str]:
+    def _describe_listener(self, listener: Listener, frames: list[FrameType]) -> Iterator[str]:
         topics = (*listener.topics, *(pattern.pattern for pattern in listener.patterns))
         yield (
             f"listener {listener.name} ({', '.join(topics)}): "
             f"handled {self._handled[listener]}, failed attempts {self._failed[listener]}, "
-            f"dead letters {self._dead[listener]}"
+            f"dead letters {self._dead_letters[listener]}"
         )
         if listener in self._failures:
             error, will_retry = self._failures[listener]
@@ -104,7 +106,7 @@ def by_topic(records: Counter[str]) -> str:
     return ", ".join(f"{count} to {topic}" for topic, count in (+records).items()) or "nothing"
 
 
-def _frames(loop: asyncio.AbstractEventLoop) -> Iterator[FrameType]:
+def _running_frames(loop: asyncio.AbstractEventLoop) -> Iterator[FrameType]:
     for innermost in sys._current_frames().values():
         yield from (frame for frame, _ in traceback.walk_stack(innermost))
     for task in asyncio.all_tasks(loop):

@@ -31,7 +31,7 @@ from ottla.dead_letters.failure import Failure, read_failure
 T = TypeVar("T")
 
 TIMEOUT_SECONDS: Final = 10.0
-_LOOK_SECONDS: Final = 0.1
+_READ_TIMEOUT_SECONDS: Final = 0.1
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,9 +87,13 @@ class Run:
     ) -> Sent:
         """Send a record, by default in the format of the topic's listener. Bytes stay unchanged."""
         self._check_running()
-        if format is None and not isinstance(value, bytes) and (readers := self._readers(topic)):
+        if (
+            format is None
+            and not isinstance(value, bytes)
+            and (readers := self._listeners_of_topic(topic))
+        ):
             format = codec_for(readers[0].parameter()[0], self._registry).format
-        data = _with_schema(lambda: encode(value, topic, format, self._registry))
+        data = _retry_until_schema_arrives(lambda: encode(value, topic, format, self._registry))
         pairs = header_list(headers)
         sent = self._sender.send(
             topic, data, key_bytes(key), pairs, partition, timestamp_ms
@@ -110,17 +114,23 @@ class Run:
         reads the topic, and otherwise bytes. A tombstone has the value None.
         """
         __tracebackhide__ = True  # pytest then shows the line of the test
-        decode = codec_for(self._kind(topic) if kind is None else kind, self._registry).decode
+        decode = codec_for(self._value_type(topic) if kind is None else kind, self._registry).decode
         raw = self._next(topic, timeout)
         try:
-            value = None if raw.value is None else _with_schema(lambda: decode(raw.value))
+            value = (
+                None
+                if raw.value is None
+                else _retry_until_schema_arrives(lambda: decode(raw.value))
+            )
         except UndecodableError as error:
             raise UndecodableError(
                 f"topic {topic}, partition {raw.partition}, offset {raw.offset}, "
                 f"{describe_key(raw.key)}, value {raw.value!r:.200}: {error}"
             ) from None
         headers = dict(raw.headers)
-        return Record(value, _key(raw), headers, topic, raw.partition, raw.offset, raw.timestamp)
+        return Record(
+            value, _decode_key(raw), headers, topic, raw.partition, raw.offset, raw.timestamp
+        )
 
     def dead_letter(self, topic: str, *, timeout: float = TIMEOUT_SECONDS) -> DeadLetter:
         """Return the next dead letter.
@@ -135,15 +145,16 @@ class Run:
         known |= {listener.dead_letters for listener in listeners if listener.dead_letters}
         if topic.endswith(".dlt"):  # a pattern may match its source
             known |= {
-                listener.dead_letter_topic(topic[:-4]) for listener in self._readers(topic[:-4])
+                listener.dead_letter_topic(topic[:-4])
+                for listener in self._listeners_of_topic(topic[:-4])
             }
         matches = known & {topic} or {
-            listener.dead_letter_topic(topic) for listener in self._readers(topic)
+            listener.dead_letter_topic(topic) for listener in self._listeners_of_topic(topic)
         }
         if len(matches) != 1:
             raise OttlaError(f"name one of the dead letter topics {sorted(known)}, not {topic!r}")
         raw = self._next(matches.pop(), timeout)
-        return DeadLetter(raw.value, _key(raw), read_failure(raw.headers))
+        return DeadLetter(raw.value, _decode_key(raw), read_failure(raw.headers))
 
     def wait(self, *, timeout: float = TIMEOUT_SECONDS) -> None:
         """Wait until the app is idle: each record since the run began is finished and committed.
@@ -156,7 +167,7 @@ class Run:
         while (reason := self._why_busy()) is not None:
             self._raise_exit()
             if time.monotonic() >= deadline:
-                raise self._timed_out(reason, timeout)
+                raise self._timeout_error(reason, timeout)
             time.sleep(POLL_SECONDS)
 
     def _why_busy(self) -> str | None:
@@ -184,12 +195,12 @@ class Run:
         while True:
             self._check_running()
             has_stopped = self._app._loop() is None
-            if (record := self._topics.next(topic, _LOOK_SECONDS)) is not None:
+            if (record := self._topics.next(topic, _READ_TIMEOUT_SECONDS)) is not None:
                 return record
             if has_stopped:
                 self._raise_exit()
             if time.monotonic() >= deadline:
-                raise self._timed_out(f"no record arrived in {topic}", timeout)
+                raise self._timeout_error(f"no record arrived in {topic}", timeout)
 
     def _raise_exit(self) -> None:
         """Raise the SystemExit of a handler, once, after the app has stopped."""
@@ -198,7 +209,7 @@ class Run:
             self._has_raised_exit = True
             raise self._host.exit
 
-    def _timed_out(self, event: str, timeout: float) -> TimeoutError:
+    def _timeout_error(self, event: str, timeout: float) -> TimeoutError:
         lines = [
             f"{event} within {timeout:g} s",
             f"the test sent {by_topic(self._sent)}",
@@ -209,17 +220,17 @@ class Run:
         error.__cause__ = self._journal.last_error
         return error
 
-    def _readers(self, topic: str) -> list[Listener]:
+    def _listeners_of_topic(self, topic: str) -> list[Listener]:
         return [listener for listener in self._app.listeners if listener.reads(topic)]
 
-    def _kind(self, topic: str) -> object:
+    def _value_type(self, topic: str) -> object:
         writers = [
             [handler.answer_annotation() for handler in listener.handlers if handler.to == topic]
             for listener in self._app.listeners
         ]
         readers = [
             [handler.parameter()[0] for handler in listener.handlers]
-            for listener in self._readers(topic)
+            for listener in self._listeners_of_topic(topic)
         ]
         for kinds in (*writers, *readers):
             if known := [kind for kind in kinds if kind not in (Any, None, type(None))]:
@@ -239,11 +250,11 @@ class Run:
             raise OttlaError("the app has stopped; use the run inside 'with app.on(cluster)'")
 
 
-def _key(record: ConsumerRecord) -> str | None:
+def _decode_key(record: ConsumerRecord) -> str | None:
     return None if record.key is None else record.key.decode("utf-8", "surrogateescape")
 
 
-def _with_schema(convert: Callable[[], T]) -> T:
+def _retry_until_schema_arrives(convert: Callable[[], T]) -> T:
     deadline = time.monotonic() + 3 * TIMEOUT_SECONDS  # a broker may have to load its registry
     while True:
         try:

@@ -38,17 +38,17 @@ class Topics:
         options = ClientOptions.make(_REQUEST_SECONDS_MAX, security=cluster.security)
         self._options = replace(options, client_id=EXEMPT_CLIENT_ID)
         self._cluster = cluster
-        self._test_starts = StartOffsets(cluster.start_offsets).by_partition
+        self._test_start_offsets = StartOffsets(cluster.start_offsets).by_partition
         self._bootstrap = cluster.bootstrap
         self._admin = Admin(self._bootstrap, options=self._options)
-        self._starts: dict[TopicPartition, int] = {}
+        self._start_offsets: dict[TopicPartition, int] = {}
         self._consumers: dict[str, Consumer] = {}
         self._scanner: Consumer | None = None
         self._lock = threading.RLock()
 
     def begin(self, needed: Iterable[str]) -> None:
         """Note where each topic ends, and create the `needed` topics that are missing."""
-        self._starts = self.ends(lambda _: True)
+        self._start_offsets = self.ends(lambda _: True)
         if missing := set(needed) - {topic.name for topic in self._admin.list_topics()}:
             try:
                 self._admin.create_topics([NewTopic(name) for name in sorted(missing)])
@@ -60,14 +60,14 @@ class Topics:
         """Skip the records of earlier tests, since a fixture can keep one run for several tests."""
         starts = StartOffsets(self._cluster.start_offsets).by_partition
         with self._lock:
-            for key in self._test_starts.keys() - starts.keys():  # its topic was replaced
-                self._starts.pop(key, None)
-            for key, offset in starts.items() - self._test_starts.items():
-                if offset > self._starts.get(key, 0):
-                    self._starts[key] = offset
+            for key in self._test_start_offsets.keys() - starts.keys():  # its topic was replaced
+                self._start_offsets.pop(key, None)
+            for key, offset in starts.items() - self._test_start_offsets.items():
+                if offset > self._start_offsets.get(key, 0):
+                    self._start_offsets[key] = offset
                     if (consumer := self._consumers.pop(key[0], None)) is not None:
                         consumer.close()
-            self._test_starts = starts
+            self._test_start_offsets = starts
 
     def ends(self, is_wanted: Callable[[str], bool]) -> dict[TopicPartition, int]:
         """Return the high watermark of each partition of the wanted topics that has a leader."""
@@ -85,7 +85,9 @@ class Topics:
         deadline = time.monotonic() + timeout
         while True:
             with self._lock:
-                if self._open(topic) and (records := self._consumers[topic].poll(POLL_SECONDS, 1)):
+                if self._ensure_consumer(topic) and (
+                    records := self._consumers[topic].poll(POLL_SECONDS, 1)
+                ):
                     return records[0]
             if time.monotonic() >= deadline:
                 return None
@@ -96,12 +98,14 @@ class Topics:
         written = {
             key: end
             for key, end in ends.items()
-            if end > self._starts.get(key, 0) and receives(listener, key[0])
+            if end > self._start_offsets.get(key, 0) and receives(listener, key[0])
         }
         with self._lock:
             finished = self.finished_below(listener) if written else {}
             return not any(
-                self._has_record(key, max(finished.get(key, 0), self._starts.get(key, 0)), end)
+                self._has_record(
+                    key, max(finished.get(key, 0), self._start_offsets.get(key, 0)), end
+                )
                 for key, end in written.items()
             )
 
@@ -112,7 +116,7 @@ class Topics:
         """
         if start >= end:
             return False
-        scanner = self._scanner = self._scanner or self._consumer()
+        scanner = self._scanner = self._scanner or self._create_consumer()
         scanner.assign({key: start})
         for _ in range(_SCAN_POLLS_MAX):
             if scanner.poll(POLL_SECONDS, 1):
@@ -135,7 +139,7 @@ class Topics:
                 consumer.close()
             self._admin.close()
 
-    def _open(self, topic: str) -> bool:
+    def _ensure_consumer(self, topic: str) -> bool:
         if topic in self._consumers:
             return True
         try:
@@ -147,11 +151,11 @@ class Topics:
             if error.code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 raise
             return False
-        self._consumers[topic] = consumer = self._consumer()
-        consumer.assign({key: self._starts.get(key, 0) for key in keys})
+        self._consumers[topic] = consumer = self._create_consumer()
+        consumer.assign({key: self._start_offsets.get(key, 0) for key in keys})
         return True
 
-    def _consumer(self) -> Consumer:
+    def _create_consumer(self) -> Consumer:
         return Consumer(
             self._bootstrap,
             offset_reset="earliest",

@@ -56,7 +56,7 @@ def list_brokers(
             "broker": broker.broker_id,
             "address": str(Address(broker.host, broker.port)),
             "rack": broker.rack,
-            **_counts(layout, broker.broker_id),
+            **_partition_counts(layout, broker.broker_id),
             "demoted": broker.broker_id in demoted,
             "drained": broker.broker_id in layout.drained,
         }
@@ -95,7 +95,7 @@ def _demoted_note(broker_id: int) -> str:
     return f"Broker {broker_id} is demoted; 'ottla broker promote {broker_id}' ends that."
 
 
-def _counts(layout: ClusterLayout, broker_id: int) -> dict[str, Any]:
+def _partition_counts(layout: ClusterLayout, broker_id: int) -> dict[str, Any]:
     partitions = [partition for topic in layout.topics for partition in topic.partitions]
     return {
         "replicas": sum(broker_id in partition.replicas for partition in partitions),
@@ -121,7 +121,7 @@ def describe(
 
     with common.admin(bootstrap) as admin:
         layout = layout_of(admin)
-        (broker,) = layout.planned_for([broker_id])
+        (broker,) = layout.planner_brokers([broker_id])
         directories = admin.describe_log_directories([broker_id])[broker_id]
         is_demoted = bool(demoted_brokers(admin, [broker_id]))
     partitions: list[dict[str, Any]] = [

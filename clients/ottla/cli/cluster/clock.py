@@ -59,23 +59,23 @@ def confirm(
         if time.jump_ms > 0:
             expiry = expiry_at(admin, time.timestamp_ms + time.jump_ms)
         if time.jump_ms:
-            lines = [f"The clock shows {_text(time)}.", *_effects(time, expiry)]
+            lines = [f"The clock shows {_cluster_time_text(time)}.", *_expiry_lines(time, expiry)]
             if executed and must_ask(yes):
                 safeguards.confirm(lines, "Delete by this time")
             elif not json_output:
                 with contextlib.suppress(ReaderGone):  # `| head` must not skip the confirmation
                     say("\n".join(lines))
             if executed:
-                time = _confirm(admin, time)
+                time = _confirm_jump(admin, time)
     if json_output:
         print_json({**time._asdict(), "executed": executed, "expires": asdict(expiry)})
     elif time.jump_ms:
-        say(f"{'Confirmed' if executed else 'Would confirm'} {_text(time)}.")
+        say(f"{'Confirmed' if executed else 'Would confirm'} {_cluster_time_text(time)}.")
     else:
-        say(f"Nothing needs a confirmation. The cluster's time is {_text(time)}.")
+        say(f"Nothing needs a confirmation. The cluster's time is {_cluster_time_text(time)}.")
 
 
-def _effects(time: ClusterTime, expiry: Expiry) -> Iterator[str]:
+def _expiry_lines(time: ClusterTime, expiry: Expiry) -> Iterator[str]:
     if time.jump_ms < 0:
         yield "An earlier time expires nothing."
         return
@@ -94,13 +94,15 @@ def _effects(time: ClusterTime, expiry: Expiry) -> Iterator[str]:
     )
 
 
-def _confirm(admin: Admin, shown: ClusterTime) -> ClusterTime:
+def _confirm_jump(admin: Admin, shown: ClusterTime) -> ClusterTime:
     """Confirm only the jump that the user has seen, and wait until the cluster has accepted it."""
     time = admin.confirm_clock(validate_only=True)
     if not time.jump_ms:
         return time
     if abs(time.jump_ms - shown.jump_ms) > TOLERANCE_MS:
-        raise OttlaError(f"nothing was confirmed: the clock has jumped again, to {_text(time)}")
+        raise OttlaError(
+            f"nothing was confirmed: the clock has jumped again, to {_cluster_time_text(time)}"
+        )
     time = admin.confirm_clock()
     for _ in range(_POLLS_MAX):
         if not admin.confirm_clock(validate_only=True).jump_ms:
@@ -109,7 +111,7 @@ def _confirm(admin: Admin, shown: ClusterTime) -> ClusterTime:
     raise OttlaError("the cluster still reports an unconfirmed time; check it with 'ottla doctor'")
 
 
-def _text(time: ClusterTime) -> str:
+def _cluster_time_text(time: ClusterTime) -> str:
     shown = time_text((time.timestamp_ms + time.jump_ms) // 1000 * 1000)
     return (
         f"{shown}, {offset_text(time.jump_ms)} the last confirmed time" if time.jump_ms else shown

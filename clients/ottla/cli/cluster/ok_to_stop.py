@@ -58,7 +58,7 @@ def ok_to_stop(
     is_ok, shown_reason = False, ""
     with common.admin(bootstrap, _REQUEST_SECONDS_MAX) as admin:
         while True:
-            obstacles = _obstacles(admin, node_id)
+            obstacles = _check_node(admin, node_id)
             blocking = [
                 obstacle
                 for obstacle in obstacles
@@ -89,7 +89,7 @@ def ok_to_stop(
         raise typer.Exit(1)
 
 
-def _obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
+def _check_node(admin: Admin, node_id: int) -> list[Obstacle]:
     """Return why a node may not stop. A temporary error, as during an election, counts too."""
     from ottla.client.errors import DeadlineError, NoClusterError
     from ottla.client.inspection.stopping import find_obstacles

@@ -54,7 +54,7 @@ def describe(bootstrap: BootstrapOption = None, json_output: JsonOption = False)
     with common.admin(bootstrap) as admin:
         description = admin.describe_quorum()
     if json_output:
-        print_json(_json(description))
+        print_json(_quorum_json(description))
         return
     say(
         f"Node {description.leader_id} leads in epoch {description.leader_epoch}; entries below "
@@ -63,8 +63,8 @@ def describe(bootstrap: BootstrapOption = None, json_output: JsonOption = False)
     rows = [
         [
             str(replica.node_id),
-            _role(replica, description),
-            *_state(replica),
+            _replica_role(replica, description),
+            *_replica_cells(replica),
             *(
                 description.listeners.get(replica.node_id, {}).get(name, "")
                 for name in ("RAFT", "INTERNAL")
@@ -118,9 +118,9 @@ def add_voter(
 
       ottla quorum add-voter 4 --directory-id 9gUX…Q --raft n4:29092 --internal n4:19092
     """
-    directory = _directory(directory_id)
-    raft_address = _address(raft, "--raft")
-    internal_address = None if internal is None else _address(internal, "--internal")
+    directory = _parse_directory_id(directory_id)
+    raft_address = _parse_address(raft, "--raft")
+    internal_address = None if internal is None else _parse_address(internal, "--internal")
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap, timeout) as admin:
         voters = "" if execute else _check_addition(admin.describe_quorum(), node_id)
@@ -163,7 +163,7 @@ def remove_voter(
 
       ottla quorum remove-voter 3
     """
-    directory = None if directory_id is None else _directory(directory_id)
+    directory = None if directory_id is None else _parse_directory_id(directory_id)
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap, timeout) as admin:
         voters = "" if execute else _check_removal(admin.describe_quorum(), node_id, directory)
@@ -240,7 +240,7 @@ def _check_addition(description: QuorumDescription, node_id: int) -> str:
     """
     if any(voter.node_id == node_id for voter in description.voters):
         raise OttlaError(f"node {node_id} is already a voter")
-    return _voters(description)
+    return _voter_ids_text(description)
 
 
 def _check_removal(description: QuorumDescription, node_id: int, directory_id: bytes | None) -> str:
@@ -250,13 +250,13 @@ def _check_removal(description: QuorumDescription, node_id: int, directory_id: b
     """
     voter = next((voter for voter in description.voters if voter.node_id == node_id), None)
     if voter is None:
-        raise OttlaError(f"node {node_id} is not among the voters {_voters(description)}")
+        raise OttlaError(f"node {node_id} is not among the voters {_voter_ids_text(description)}")
     if directory_id is not None and voter.directory_id not in (None, directory_id):
         raise OttlaError(f"voter {node_id} has another directory id; see 'ottla quorum describe'")
     if len(description.voters) == 1:
         raise OttlaError(f"node {node_id} is the last voter: add another one first")
     _check_majority(description, node_id)
-    return _voters(description)
+    return _voter_ids_text(description)
 
 
 def _check_majority(description: QuorumDescription, node_id: int) -> None:
@@ -275,11 +275,11 @@ def _check_majority(description: QuorumDescription, node_id: int) -> None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, refusal)
 
 
-def _voters(description: QuorumDescription) -> str:
+def _voter_ids_text(description: QuorumDescription) -> str:
     return ", ".join(str(voter.node_id) for voter in description.voters)
 
 
-def _directory(text: str) -> bytes:
+def _parse_directory_id(text: str) -> bytes:
     from ottla.core.identifiers import uuid_from_text
 
     try:
@@ -291,20 +291,20 @@ def _directory(text: str) -> bytes:
         ) from None
 
 
-def _address(text: str, option: str) -> tuple[str, int]:
+def _parse_address(text: str, option: str) -> tuple[str, int]:
     host, separator, port = text.rpartition(":")
     if not separator or not host or not port.isdigit() or not 1 <= int(port) <= 65535:
         raise typer.BadParameter(f"expected HOST:PORT, not '{text}'", param_hint=option)
     return host.strip("[]"), int(port)
 
 
-def _role(replica: QuorumReplica, description: QuorumDescription) -> str:
+def _replica_role(replica: QuorumReplica, description: QuorumDescription) -> str:
     if replica in description.observers:
         return "observer"
     return "leader" if replica.node_id == description.leader_id else "voter"
 
 
-def _state(replica: QuorumReplica) -> tuple[str, str, str]:
+def _replica_cells(replica: QuorumReplica) -> tuple[str, str, str]:
     from ottla.core.identifiers import uuid_text
 
     return (
@@ -314,7 +314,7 @@ def _state(replica: QuorumReplica) -> tuple[str, str, str]:
     )
 
 
-def _json(description: QuorumDescription) -> dict[str, Any]:
+def _quorum_json(description: QuorumDescription) -> dict[str, Any]:
     return {
         "leader": description.leader_id,
         "leader_epoch": description.leader_epoch,

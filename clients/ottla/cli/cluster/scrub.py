@@ -36,7 +36,7 @@ PATIENCE_SECONDS: Final = {"no_copy": 2.0, "waiting": 15.0, "repairing": 120.0, 
 """
 
 
-class _StartByDefault(Group):
+class _DefaultToStartGroup(Group):
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         is_start = not args or (args[0].startswith("-") and args[0] not in ("-h", "--help"))
         if is_start and not ctx.resilient_parsing:
@@ -50,7 +50,7 @@ class Marker(StrEnum):
 
 
 app = typer.Typer(
-    cls=_StartByDefault,
+    cls=_DefaultToStartGroup,
     help="Find and repair damage on the brokers' disks. Without a command: start.",
 )
 
@@ -90,9 +90,9 @@ def start(
             action = "Started a scrub on" if executed else "Would start a scrub on"
             _report_change(before, action, json_output, executed)
             return
-        after = _follow(before, lambda: admin.scrub_status(topic, broker_id))
+        after = _wait_for_scrub(before, lambda: admin.scrub_status(topic, broker_id))
     is_stopped = any(directory.was_stopped for broker in after for directory in broker.directories)
-    _report(after, json_output, ["the scrub was stopped"] if is_stopped else [])
+    _report_status(after, json_output, ["the scrub was stopped"] if is_stopped else [])
     if not json_output:
         count = _damage_count(after) - _damage_count(before)
         repaired = f"Repaired {counted(count, 'damaged place')}. " if count > 0 else ""
@@ -111,7 +111,7 @@ def status(
     The exit code is 1 if there is such a range, or if something cannot be checked.
     """
     with common.admin(bootstrap) as admin:
-        _report(admin.scrub_status(topic, broker_id), json_output)
+        _report_status(admin.scrub_status(topic, broker_id), json_output)
 
 
 @app.command()
@@ -195,7 +195,9 @@ def reset_count(
     _report_change(statuses, action, json_output, executed)
 
 
-def _follow(started: list[ScrubStatus], read: Callable[[], list[ScrubStatus]]) -> list[ScrubStatus]:
+def _wait_for_scrub(
+    started: list[ScrubStatus], read: Callable[[], list[ScrubStatus]]
+) -> list[ScrubStatus]:
     """Wait for the passes and the repairs. A broker that has missed the start keeps its error."""
     missed = {broker.broker_id: broker for broker in started if not broker.directories}
     sizes: dict[tuple[int, str], int] = {}
@@ -246,7 +248,7 @@ def _report_change(
         print_json({"brokers": [asdict(broker) for broker in statuses], "executed": executed})
     else:
         say(f"{action} {counted(sum(bool(broker.directories) for broker in statuses), 'broker')}.")
-    _fail_with(
+    _fail_if_errors(
         [
             f"broker {broker.broker_id}: {broker.error}"
             for broker in statuses
@@ -255,12 +257,14 @@ def _report_change(
     )
 
 
-def _report(statuses: Sequence[ScrubStatus], json_output: bool, errors: Sequence[str] = ()) -> None:
+def _report_status(
+    statuses: Sequence[ScrubStatus], json_output: bool, errors: Sequence[str] = ()
+) -> None:
     if json_output:
         print_json({"brokers": [asdict(broker) for broker in statuses]})
     else:
         columns = ["#broker", "directory", "scrub", "last finished", "#damage in 30 days"]
-        print_table(columns, [*_rows(statuses)])
+        print_table(columns, [*_directory_rows(statuses)])
         for broker in statuses:
             for part in broker.damage:
                 suggest(visible(f"broker {broker.broker_id}: {part.problem()}"))
@@ -272,10 +276,10 @@ def _report(statuses: Sequence[ScrubStatus], json_output: bool, errors: Sequence
     ]
     if ranges := {str(part) for broker in statuses for part in broker.damage}:
         errors.append(f"damage remains in {counted(len(ranges), 'range')}")
-    _fail_with(errors)
+    _fail_if_errors(errors)
 
 
-def _rows(statuses: Sequence[ScrubStatus]) -> Iterator[list[str]]:
+def _directory_rows(statuses: Sequence[ScrubStatus]) -> Iterator[list[str]]:
     for broker in statuses:
         for directory in broker.directories:
             state = directory.state
@@ -290,7 +294,7 @@ def _rows(statuses: Sequence[ScrubStatus]) -> Iterator[list[str]]:
             yield [str(broker.broker_id), directory.path, state, last, str(directory.damage_count)]
 
 
-def _fail_with(errors: Sequence[str]) -> None:
+def _fail_if_errors(errors: Sequence[str]) -> None:
     if errors:
         fail(visible("; ".join(errors)))
         raise typer.Exit(1)

@@ -55,14 +55,14 @@ class Levels:
     obstacle: str | None
 
 
-def _levels(admin: Admin) -> Levels:
+def _read_levels(admin: Admin) -> Levels:
     brokers = admin.describe_levels()
     voters = admin.describe_quorum().voters
     registered = admin.describe_cluster(include_fenced=True).brokers
     voter_ids = {voter.node_id for voter in voters}
-    stopped = {broker.broker_id for broker in registered if broker.fenced} - voter_ids | _silent(
-        voters
-    )
+    stopped = {
+        broker.broker_id for broker in registered if broker.fenced
+    } - voter_ids | _silent_voter_ids(voters)
     others = voter_ids - brokers.keys() - stopped
     controllers = admin.describe_controller_levels(sorted(others)) if others else {}
     nodes: dict[int, BrokerLevels | NodeLevels] = {**brokers, **controllers}
@@ -76,11 +76,11 @@ def _levels(admin: Admin) -> Levels:
         },
         finalized,
         latest,
-        _obstacle(admin, nodes, latest) if latest > finalized else None,
+        _finalize_obstacle(admin, nodes, latest) if latest > finalized else None,
     )
 
 
-def _silent(voters: Sequence[QuorumReplica]) -> set[int]:
+def _silent_voter_ids(voters: Sequence[QuorumReplica]) -> set[int]:
     """Return the voters that do not respond to the leader.
 
     Their silence is measured from the newest fetch time, which is the leader's.
@@ -94,7 +94,7 @@ def _silent(voters: Sequence[QuorumReplica]) -> set[int]:
     }
 
 
-def _obstacle(
+def _finalize_obstacle(
     admin: Admin, nodes: Mapping[int, BrokerLevels | NodeLevels], level: int
 ) -> str | None:
     """Return why `level` cannot be finalized, or None.
@@ -129,7 +129,7 @@ def status(
     """
     _, target = chosen_cluster(context, data, bootstrap)
     with common.admin(target) as admin:
-        cluster_levels = _levels(admin)
+        cluster_levels = _read_levels(admin)
     if json_output:
         print_json(
             {
@@ -195,7 +195,7 @@ def finalize(
     executed = is_executed(dry_run, execute, by_default=True)
     _, target = chosen_cluster(context, data, bootstrap)
     with common.admin(target) as admin:
-        cluster_levels = _levels(admin)
+        cluster_levels = _read_levels(admin)
         if cluster_levels.obstacle is not None:
             raise ProtocolError(ErrorCode.INVALID_UPDATE_VERSION, cluster_levels.obstacle)
         if executed and cluster_levels.latest > cluster_levels.finalized:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from ottla.cli.habits.rules import Line
+from ottla.cli.habits.rules import CommandLine
 
-_PRINTED: Final = {
+_FORMAT_PLACEHOLDERS: Final = {
     "print.timestamp": "%T",
     "print.partition": "Partition:%p",
     "print.offset": "Offset:%o",
@@ -19,7 +19,7 @@ _PRINTED: Final = {
 """The --format placeholder for each field that the console consumer and kcat can print, in the
 order in which they print them.
 """
-_ENTITIES: Final = {
+_ENTITY_OPTIONS: Final = {
     "topics": ("--topic", None),
     "brokers": ("--broker", "--all-brokers"),
     "groups": ("--group", None),
@@ -31,13 +31,13 @@ _ENTITIES: Final = {
 """For each entity type of kafka-configs, Ottla's options for one entity and for the default."""
 
 
-def consume(line: Line) -> None:
+def consume(line: CommandLine) -> None:
     """Complete a translated `consume` line: its patterns, its --format and its topic."""
-    _patterns(line)
+    _translate_patterns(line)
     printed = {"print.value": "true", **dict(line.fields)}
     if line.values("-K"):
         printed["print.key"] = "true"
-    parts = [token for name, token in _PRINTED.items() if printed.get(name) == "true"]
+    parts = [token for name, token in _FORMAT_PLACEHOLDERS.items() if printed.get(name) == "true"]
     if (parts != ["%s"] or "line" in printed) and not line.has("--format", "--json"):
         separator = printed.get("-K", printed.get("key", "\\t")).replace("%", "%%")
         end = printed.get("line", "\\n").replace("%", "%%")
@@ -49,7 +49,7 @@ def consume(line: Line) -> None:
         line.differences.append("Fill in TOPIC.")
 
 
-def _patterns(line: Line) -> None:
+def _translate_patterns(line: CommandLine) -> None:
     """Translate topic patterns into --pattern options.
 
     kcat and rpk search a pattern anywhere in a name. Ottla and Kafka match the whole name.
@@ -67,14 +67,14 @@ def _patterns(line: Line) -> None:
         line.options.append(("--pattern", pattern))
 
 
-def produce(line: Line) -> None:
+def produce(line: CommandLine) -> None:
     """Complete a translated `produce` line: its key separator and its topic."""
     if line.value("parse.key") == "true":
         line.options.append(("--key-separator", line.value("key", "\\t")))
     line.arguments[:0] = line.values("topic")
 
 
-def kcat_produce(line: Line) -> None:
+def complete_kcat_produce(line: CommandLine) -> None:
     """Complete a line of `kcat -P`.
 
     kcat hashes keys with CRC-32. It sends each file as one record, or with -l each line.
@@ -87,28 +87,28 @@ def kcat_produce(line: Line) -> None:
     line.arguments.clear()
 
 
-def topic_or_all(line: Line) -> None:
+def list_if_no_topic(line: CommandLine) -> None:
     """List the topics if the line names none, since the other tools then describe all."""
     if not line.arguments:
         line.command = ["topic", "list"]
 
 
-def kcat_metadata(line: Line) -> None:
+def status_if_no_topic(line: CommandLine) -> None:
     if not line.arguments:
         line.command = ["status"]
 
 
-def group_first(line: Line) -> None:
+def put_group_first(line: CommandLine) -> None:
     line.arguments = [*line.values("group"), *line.arguments, *line.values("topic")]
 
 
-def literal_topics(line: Line) -> None:
+def warn_of_topic_patterns(line: CommandLine) -> None:
     """Add a caveat if kafka-topics could read a topic name as a regular expression."""
     if not all(re.fullmatch(r"[\w-]+", name) for name in line.arguments):
         line.caveats.append("kafka-topics reads --topic as a pattern, and Ottla as one name.")
 
 
-def topic_as_option(line: Line) -> None:
+def move_topics_to_options(line: CommandLine) -> None:
     """Turn the arguments into --topic options, and the fields into changes of settings."""
     line.options += [("--topic", name) for name in [*line.arguments, *line.values("topic")]]
     line.arguments = line.values("set") or line.values("delete")
@@ -118,18 +118,18 @@ def topic_as_option(line: Line) -> None:
         line.differences.append("To remove settings too, run 'ottla config unset' afterwards.")
 
 
-def name_and_value(line: Line) -> None:
+def join_name_and_value(line: CommandLine) -> None:
     if len(line.arguments) == 2 and "=" not in line.arguments[0]:
         line.arguments = ["=".join(line.arguments)]
 
 
-def entities(line: Line) -> None:
+def entities(line: CommandLine) -> None:
     """Translate the entities of kafka-configs, which pairs types and names in their order."""
     if line.tool and any(re.match(r"[^=]*[+-]=", change) for change in line.arguments):
         line.caveats.append("kafka-configs has no += or -=; in Ottla they change a list's items.")
     names = [None if key == "default" else name for key, name in line.fields if key != "type"]
     for number, kind in enumerate(line.values("type")):
-        option, default = _ENTITIES.get(kind, (None, None))
+        option, default = _ENTITY_OPTIONS.get(kind, (None, None))
         name = names[number] if number < len(names) else ""
         if option is not None and name:
             line.options.append((option, name))

@@ -4,7 +4,7 @@ It is equivalent if a test runs the real tool and Ottla's command, and finds the
 holds for a tool, a command and the options that the tests use.
 
 The cases are in tests/support/client/equivalents.py. A unit test checks that they cover exactly
-`PROVEN`.
+`TESTED_OPTIONS`.
 """
 
 from __future__ import annotations
@@ -12,35 +12,35 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from ottla.cli.habits.rules import Line
+from ottla.cli.habits.rules import CommandLine
 
-_TOOL: Final = r"(?:\S*[/\\])?(kcat|kafka-[a-z-]+)(?:\.sh|\.bat)?"
-_SELECTORS: Final = ("--entity-type", "--resource-pattern-type", "-o")
+_TOOL_PATTERN: Final = r"(?:\S*[/\\])?(kcat|kafka-[a-z-]+)(?:\.sh|\.bat)?"
+_OPTIONS_TESTED_BY_VALUE: Final = ("--entity-type", "--resource-pattern-type", "-o")
 """Each value of these options needs a test of its own."""
 ARGUMENT: Final = "ARGUMENT"
 """The placeholder for a word that belongs to no option."""
 
-_ENTRIES = (
+_ACL_OPTIONS = (
     "--bootstrap-server --allow-principal --allow-principal… --allow-host --operation --operation… "
     "--topic --topic… --group --transactional-id --cluster --producer --consumer "
     "--resource-pattern-type=literal --resource-pattern-type=prefixed"
 )
-_SETTINGS = "--alter --bootstrap-server --entity-type=topics --entity-name"
-PROVEN: Final = {
-    ("kafka-acls", "acl allow"): f"--add {_ENTRIES}",
+_CONFIG_OPTIONS = "--alter --bootstrap-server --entity-type=topics --entity-name"
+TESTED_OPTIONS: Final = {
+    ("kafka-acls", "acl allow"): f"--add {_ACL_OPTIONS}",
     ("kafka-acls", "acl deny"): (
         "--add --bootstrap-server --deny-principal --deny-host --allow-principal --allow-host "
         "--operation --topic"
     ),
-    ("kafka-acls", "acl remove"): f"--remove --force --deny-principal --deny-host {_ENTRIES}",
+    ("kafka-acls", "acl remove"): f"--remove --force --deny-principal --deny-host {_ACL_OPTIONS}",
     ("kafka-topics", "topic create"): (
         "--create --bootstrap-server --topic --partitions --replication-factor --config --config… "
         "--if-not-exists"
     ),
     ("kafka-topics", "topic delete"): "--delete --bootstrap-server --topic --if-exists",
     ("kafka-topics", "topic add-partitions"): "--alter --bootstrap-server --topic --partitions",
-    ("kafka-configs", "config set"): f"{_SETTINGS} --topic --add-config",
-    ("kafka-configs", "config unset"): f"{_SETTINGS} --delete-config",
+    ("kafka-configs", "config set"): f"{_CONFIG_OPTIONS} --topic --add-config",
+    ("kafka-configs", "config unset"): f"{_CONFIG_OPTIONS} --delete-config",
     ("kafka-consumer-groups", "group delete"): "--delete --bootstrap-server --group --group…",
     ("kafka-consumer-groups", "group delete-offsets"): (
         "--delete-offsets --bootstrap-server --group --topic"
@@ -78,25 +78,25 @@ _DIFFERENCES: Final = {
 """What a user of another tool may not expect of an Ottla command."""
 
 
-def tool_named(word: str) -> str:
+def parse_tool_name(word: str) -> str:
     """Return kcat or the name of one of Kafka's scripts, or "" if the word is neither."""
-    match = re.fullmatch(_TOOL, word)
+    match = re.fullmatch(_TOOL_PATTERN, word)
     return match[1] if match else ""
 
 
-def used_options(line: Line) -> set[str]:
-    """Return the options that the user typed, in the notation of `PROVEN`."""
+def used_options(line: CommandLine) -> set[str]:
+    """Return the options that the user typed, in the notation of `TESTED_OPTIONS`."""
     used: set[str] = set()
     for name, value in line.typed:
-        option = f"{name}={value.lower()}" if name in _SELECTORS else name
+        option = f"{name}={value.lower()}" if name in _OPTIONS_TESTED_BY_VALUE else name
         used.add(f"{option}…" if option in used else option)
     return used
 
 
-def caveats(line: Line) -> list[str]:
+def caveats(line: CommandLine) -> list[str]:
     """Return why the translation may have another effect. An equivalent has no such reason."""
     command = " ".join(line.command)
-    proven, used = PROVEN.get((line.tool, command), "").split(), used_options(line)
+    proven, used = TESTED_OPTIONS.get((line.tool, command), "").split(), used_options(line)
     if not proven or proven[0] not in used:
         untested = "No test compares this with the other tool, whose defaults may differ."
     elif others := sorted(used.difference(proven)):

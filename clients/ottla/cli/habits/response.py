@@ -12,15 +12,17 @@ from collections.abc import Sequence
 from typing import Final
 
 from ottla.cli.habits import equivalence
-from ottla.cli.habits.rules import Line
-from ottla.cli.habits.translation import Tree, translate
+from ottla.cli.habits.rules import CommandLine
+from ottla.cli.habits.translation import RootGroupLoader, translate
 from ottla.cli.options.safeguards import confirm_on_terminal
 from ottla.cli.terminal.output import fail, note
 
-_READING: Final = frozenset({"list", "describe", "show", "status", "doctor", "logs", "consume"})
+_READ_ONLY_COMMANDS: Final = frozenset(
+    {"list", "describe", "show", "status", "doctor", "logs", "consume"}
+)
 
 
-def own_arguments(arguments: Sequence[str], tree: Tree) -> list[str] | None:
+def resolve_arguments(arguments: Sequence[str], tree: RootGroupLoader) -> list[str] | None:
     """Return the arguments to run, or None after reporting that the usage is wrong."""
     line = translate(arguments, tree)
     if line is None:
@@ -28,7 +30,7 @@ def own_arguments(arguments: Sequence[str], tree: Tree) -> list[str] | None:
     if line.error and not line.is_translated:
         fail(line.error)
         return None
-    for doubt in line.doubts:
+    for doubt in line.ambiguities:
         note(f"warning: {doubt.warning}.")
         if doubt.question and not line.is_translated:
             confirm_on_terminal(doubt.question)
@@ -38,7 +40,7 @@ def own_arguments(arguments: Sequence[str], tree: Tree) -> list[str] | None:
     indented = [f"  {command}" for command in commands]
     differences = line.differences + ([f"{line.error}."] if line.error else [])
     caveats = [] if not line.command or line.has("--help") else equivalence.caveats(line)
-    if not differences and _only_reads(line):
+    if not differences and _is_read_only(line):
         for caveat in line.caveats:
             note(caveat)
         if caveats:
@@ -56,9 +58,9 @@ def own_arguments(arguments: Sequence[str], tree: Tree) -> list[str] | None:
     return None
 
 
-def _only_reads(line: Line) -> bool:
+def _is_read_only(line: CommandLine) -> bool:
     if not line.command or line.has("--help"):
         return True
     # A member of a group commits offsets.
     is_member = line.command == ["consume"] and line.has("--group", "--share")
-    return line.command[-1] in _READING and not is_member
+    return line.command[-1] in _READ_ONLY_COMMANDS and not is_member

@@ -19,27 +19,30 @@ import re
 from dataclasses import replace
 from typing import Final
 
-from ottla.cli.habits.rules import Line
+from ottla.cli.habits.rules import CommandLine
 
-_ROLES: Final = {"produce": ("topic", "transactional-id"), "consume": ("topic", "group")}
+_RESOURCE_TYPES_BY_ROLE: Final = {
+    "produce": ("topic", "transactional-id"),
+    "consume": ("topic", "group"),
+}
 """The types of resources to which --producer and --consumer apply."""
 
 
-def add(line: Line) -> None:
+def add(line: CommandLine) -> None:
     """Translate a line that adds entries."""
-    grants = _grants(line, default="all" if _is_script(line) else "")
+    grants = _grants(line, default="all" if _is_kafka_acls(line) else "")
     commands = [
-        _command(line, permission, [principal, *grant], _hosts(line, permission))
+        _acl_command(line, permission, [principal, *grant], _host_options(line, permission))
         for permission in ("deny", "allow")
         for principal in _principals(line, permission)
         for grant in grants
     ]
-    _replace(line, commands)
+    _replace_commands(line, commands)
 
 
-def remove(line: Line) -> None:
+def remove(line: CommandLine) -> None:
     """Translate a line that removes entries."""
-    is_script = _is_script(line)
+    is_script = _is_kafka_acls(line)
     chosen = [
         (permission, principal)
         for permission in ("allow", "deny")
@@ -48,27 +51,27 @@ def remove(line: Line) -> None:
     grants = _grants(line, default="all" if is_script and chosen else "any")
     commands = []
     for permission, principal in chosen:
-        hosts = _hosts(line, permission) or ([("--host", "*")] if is_script else [])
+        hosts = _host_options(line, permission) or ([("--host", "*")] if is_script else [])
         options = [(f"--{permission}",), *hosts]
-        commands += [_command(line, "remove", [principal, *grant], options) for grant in grants]
+        commands += [_acl_command(line, "remove", [principal, *grant], options) for grant in grants]
     if not chosen:
         filters = [
             [(f"--{permission}",), *hosts]
             for permission in ("allow", "deny")
-            if (hosts := _hosts(line, permission))
+            if (hosts := _host_options(line, permission))
         ]
         for options in filters or [[]]:
-            commands += [_command(line, "remove", ["any", *grant], options) for grant in grants]
+            commands += [_acl_command(line, "remove", ["any", *grant], options) for grant in grants]
         if is_script and any(grant[0] != "any" for grant in grants):
             line.differences.append("Without a principal, kafka-acls removes every operation.")
     if not line.values("confirmed") and not line.has("--dry-run"):
         line.caveats.append("Ottla removes the entries without asking; --dry-run shows them first.")
     if not is_script and not line.values("literal") and not line.has("--prefix"):
         line.caveats.append("For a named resource, rpk also removes prefixes; these need --prefix.")
-    _replace(line, commands)
+    _replace_commands(line, commands)
 
 
-def show(line: Line) -> None:
+def show(line: CommandLine) -> None:
     """Translate a line that lists entries."""
     permissions = [name for name in ("allow", "deny") if line.values(name)]
     for permission in permissions:
@@ -79,36 +82,36 @@ def show(line: Line) -> None:
         line.caveats.append("Ottla also lists the wildcards and prefixes that match the resource.")
 
 
-def _is_script(line: Line) -> bool:
+def _is_kafka_acls(line: CommandLine) -> bool:
     return bool(line.tool or line.values("script"))
 
 
-def _names(line: Line, field: str) -> list[str]:
+def _field_values(line: CommandLine, field: str) -> list[str]:
     values = line.values(field)
-    if not _is_script(line):
+    if not _is_kafka_acls(line):
         rows = csv.reader(" ".join(value.splitlines()) for value in values)
         # Keep an empty name, since a command without a name would select all resources.
         return [name for row in rows for name in row or [""]]
     return values if field == "transactional-id" else [value.strip() for value in values]
 
 
-def _principals(line: Line, permission: str) -> list[str]:
-    names = _names(line, permission)
-    if _is_script(line) and not all(":" in name for name in names):
+def _principals(line: CommandLine, permission: str) -> list[str]:
+    names = _field_values(line, permission)
+    if _is_kafka_acls(line) and not all(":" in name for name in names):
         line.differences.append("kafka-acls refuses a principal without a type, such as User:.")
     if line.values(f"{permission}-host") and not names:
         line.differences.append(f"--{permission}-host needs --{permission}-principal.")
     return [name if ":" in name else f"User:{name}" for name in names]
 
 
-def _hosts(line: Line, permission: str) -> list[tuple[str, ...]]:
-    return [("--host", host) for host in _names(line, f"{permission}-host")]
+def _host_options(line: CommandLine, permission: str) -> list[tuple[str, ...]]:
+    return [("--host", host) for host in _field_values(line, f"{permission}-host")]
 
 
-def _resources(line: Line) -> list[str]:
+def _resources(line: CommandLine) -> list[str]:
     resources = []
     for kind in ("topic", "group", "transactional-id"):
-        for name in _names(line, kind):
+        for name in _field_values(line, kind):
             if name == "*" and line.has("--prefix"):
                 line.differences.append(
                     "The prefix * matches only names that begin with a star. Fill in PREFIX."
@@ -122,33 +125,39 @@ def _resources(line: Line) -> list[str]:
     return resources
 
 
-def _grants(line: Line, *, default: str) -> list[list[str]]:
+def _grants(line: CommandLine, *, default: str) -> list[list[str]]:
     """Return the operations and resources of each command. `default` is empty if there is none."""
     resources = _resources(line)
     operations = ",".join(
-        re.sub("(?<=[a-z])_?(?=[A-Z])|_", "-", name).lower() for name in _names(line, "operation")
+        re.sub("(?<=[a-z])_?(?=[A-Z])|_", "-", name).lower()
+        for name in _field_values(line, "operation")
     )
     if line.arguments or line.has("--cluster"):
         line.differences.append("Name each resource with an option; --cluster has no value.")
-    if roles := [role for role in _ROLES if line.values(role)]:
+    if roles := [role for role in _RESOURCE_TYPES_BY_ROLE if line.values(role)]:
         if operations or line.values("deny"):
             line.differences.append("--producer and --consumer take no operation, and never deny.")
         return [[role, *_resources_of_role(line, role, resources)] for role in roles]
-    if _is_script(line) and any(
-        re.search(r"(?i)[,_-]|^(any|produce|consume)$", name) for name in _names(line, "operation")
+    if _is_kafka_acls(line) and any(
+        re.search(r"(?i)[,_-]|^(any|produce|consume)$", name)
+        for name in _field_values(line, "operation")
     ):
         line.differences.append("kafka-acls takes one operation per option, such as AlterConfigs.")
     if not (operations := operations or default):
         operations = "OPERATION"
         line.differences.append("Fill in OPERATION.")
-    if not resources and (_is_script(line) or operations != "any" or line.has("--prefix")):
+    if not resources and (_is_kafka_acls(line) or operations != "any" or line.has("--prefix")):
         resources = ["RESOURCE"]
         line.differences.append("Fill in RESOURCE.")
     return [[operations, *resources]]
 
 
-def _resources_of_role(line: Line, role: str, resources: list[str]) -> list[str]:
-    chosen = [resource for resource in resources if resource.partition(":")[0] in _ROLES[role]]
+def _resources_of_role(line: CommandLine, role: str, resources: list[str]) -> list[str]:
+    chosen = [
+        resource
+        for resource in resources
+        if resource.partition(":")[0] in _RESOURCE_TYPES_BY_ROLE[role]
+    ]
     if role == "consume" and line.values("transactional-id") and not line.values("produce"):
         line.differences.append("--transactional-id needs --producer.")
     for kind in ("topic", "group") if role == "consume" else ("topic",):
@@ -158,14 +167,16 @@ def _resources_of_role(line: Line, role: str, resources: list[str]) -> list[str]
     return chosen
 
 
-def _command(line: Line, name: str, arguments: list[str], options: list[tuple[str, ...]]) -> Line:
+def _acl_command(
+    line: CommandLine, name: str, arguments: list[str], options: list[tuple[str, ...]]
+) -> CommandLine:
     options = [*line.options, *options]
     return replace(
         line, command=["acl", name], arguments=arguments, options=options, further_commands=[]
     )
 
 
-def _replace(line: Line, commands: list[Line]) -> None:
+def _replace_commands(line: CommandLine, commands: list[CommandLine]) -> None:
     if not commands:
         line.arguments = []
         return

@@ -19,14 +19,14 @@ from typing import TypeAlias
 
 
 @dataclass(frozen=True, slots=True)
-class Lacking:
+class Unsupported:
     """Marks an option that Ottla does not have. `advice` says what to do instead."""
 
     advice: str
 
 
 @dataclass(frozen=True, slots=True)
-class Doubt:
+class AmbiguousOption:
     """Marks an Ottla option whose value suggests that the user meant another tool's option.
 
     The option keeps Ottla's meaning, and the user gets a warning.
@@ -48,22 +48,22 @@ class Each:
 class Field:
     """Marks an option whose meaning depends on other options.
 
-    Its value is saved in `Line.fields` under `name`.
+    Its value is saved in `CommandLine.fields` under `name`.
     """
 
     name: str
 
 
-Result: TypeAlias = str | Lacking | Doubt | Each | Field
+Result: TypeAlias = str | Unsupported | AmbiguousOption | Each | Field
 Rules: TypeAlias = Mapping[str, Result]
 
 
 @dataclass(slots=True)
-class Line:
+class CommandLine:
     """A command line in Ottla's words."""
 
     command: list[str]
-    front: list[str] = field(default_factory=list)
+    global_options: list[str] = field(default_factory=list)
     """The options of `ottla` itself, which precede the command."""
     arguments: list[str] = field(default_factory=list)
     options: list[tuple[str, ...]] = field(default_factory=list)
@@ -74,13 +74,13 @@ class Line:
     """Sentences about what the line does not do as typed."""
     caveats: list[str] = field(default_factory=list)
     """Sentences about how Ottla's command differs, although every option is translated."""
-    further_commands: list[Line] = field(default_factory=list)
+    further_commands: list[CommandLine] = field(default_factory=list)
     """Further commands, if a single command cannot do all that was typed."""
     tool: str = ""
     """The tool that the user has named, if any: kcat or one of Kafka's scripts."""
     typed: list[tuple[str, str]] = field(default_factory=list)
     """The options as the user typed them, each with the word after it."""
-    doubts: list[Doubt] = field(default_factory=list)
+    ambiguities: list[AmbiguousOption] = field(default_factory=list)
     is_translated: bool = False
     error: str | None = None
     """Why the line must not run, even if it is Ottla's own."""
@@ -89,8 +89,8 @@ class Line:
     def words(self) -> list[str]:
         options = [word for option in self.options for word in option]
         if any(argument.startswith("-") for argument in self.arguments):
-            return [*self.front, *self.command, *options, "--", *self.arguments]
-        return [*self.front, *self.command, *self.arguments, *options]
+            return [*self.global_options, *self.command, *options, "--", *self.arguments]
+        return [*self.global_options, *self.command, *self.arguments, *options]
 
     def has(self, *names: str) -> bool:
         return any(option[0] in names for option in self.options)
@@ -103,7 +103,7 @@ class Line:
 
 
 @dataclass(frozen=True, slots=True)
-class Habit:
+class ForeignCommand:
     """A command of another tool."""
 
     typed: str
@@ -116,7 +116,7 @@ class Habit:
     """Rules that take precedence over the options of Ottla's command."""
     defaults: Mapping[str, str] = field(default_factory=dict)
     """Options that imitate the tool's defaults, each with the options that make it needless."""
-    combine: Callable[[Line], None] | None = None
+    combine: Callable[[CommandLine], None] | None = None
     """A function that completes the line from its fields."""
     difference: str = ""
     """A sentence on how Ottla's command differs. If it is set, the command is only shown."""

@@ -11,9 +11,18 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from ottla.cli.habits import equivalence, table
-from ottla.cli.habits.rules import Doubt, Each, Field, Habit, Lacking, Line, Result, Rules
+from ottla.cli.habits.rules import (
+    AmbiguousOption,
+    CommandLine,
+    Each,
+    Field,
+    ForeignCommand,
+    Result,
+    Rules,
+    Unsupported,
+)
 
-Tree = Callable[[str], Any]
+RootGroupLoader = Callable[[str], Any]
 """Returns the top-level group, with at least the command of this name."""
 
 _HELP: Final = ("-h", "--help")
@@ -22,7 +31,7 @@ _FREE_TEXT: Final = ("TEXT", "KEY", "FORMAT")
 """The values with these placeholders are the user's data, and may look like an option."""
 
 
-def translate(arguments: Sequence[str], tree: Tree) -> Line | None:
+def translate(arguments: Sequence[str], tree: RootGroupLoader) -> CommandLine | None:
     """Translate a command line. Returns None if it has no known command.
 
     Ottla's parser then reports the error.
@@ -30,33 +39,35 @@ def translate(arguments: Sequence[str], tree: Tree) -> Line | None:
     root = tree(arguments[0] if arguments else "")
     words = list(arguments)
     if words and not words[0].startswith("-") and root.get_command(None, words[0]) is None:
-        words = _replace_start(words, table.TOOLS, "")
+        words = _replace_start(words, table.TOOL_NAME_PATTERN, "")
     names_tool = len(words) < len(arguments)
-    front, moved, words = _split_front(words, root)
-    tool = "".join(map(equivalence.tool_named, arguments[:1] if names_tool else words[:1]))
-    if _own_command(words, tree) is None:
+    front, moved, words = _split_leading_options(words, root)
+    tool = "".join(map(equivalence.parse_tool_name, arguments[:1] if names_tool else words[:1]))
+    if _ottla_command(words, tree) is None:
         for pattern, replacement in table.SYNONYMS.items():
             words = _replace_start(words, pattern, replacement)
-            if len(words) > 3 and re.fullmatch(table.BEFORE_SUBCOMMAND, words[1]):
+            if len(words) > 3 and re.fullmatch(table.OPTIONS_BEFORE_SUBCOMMAND, words[1]):
                 moved, words = moved + words[1:3], [words[0], *words[3:]]
-    for foreign_command, rest in _candidates(words, tree, names_tool=names_tool):
-        reader = _Reader(foreign_command, _find(foreign_command.command, tree))
+    for foreign_command, rest in _matching_commands(words, tree, names_tool=names_tool):
+        reader = _LineParser(foreign_command, _find_command(foreign_command.command, tree))
         line = reader.read([*moved, *rest])
         if all(
-            any(re.fullmatch(need, option) for option in reader.seen)
+            any(re.fullmatch(need, option) for option in reader.seen_options)
             for need in foreign_command.required_options.split()
         ):
-            line.front, line.tool = front, tool
+            line.global_options, line.tool = front, tool
             line.is_translated |= [*front, *line.command, *rest] != list(arguments)
             if line.is_translated:
                 reader.complete()
             else:
-                line.doubts += _ignored_values(line.options, reader.ottla_options)
-            line.doubts += _ignored_values(_front_options(front, root), _options_of(root))
+                line.ambiguities += _ignored_values(line.options, reader.ottla_options)
+            line.ambiguities += _ignored_values(
+                _global_option_values(front, root), _options_of(root)
+            )
             return line
     if [*front, *moved, *words] != list(arguments):
         known = words[:1] if words and tree(words[0]).get_command(None, words[0]) else []
-        line = Line(known, options=[("--help",)], is_translated=True)
+        line = CommandLine(known, options=[("--help",)], is_translated=True)
         if moved or set(words[len(known) :]).difference(_HELP):
             line.differences.append("Ottla has no command that corresponds to this one.")
         return line
@@ -76,7 +87,7 @@ def _replace_start(words: list[str], pattern: str, replacement: str) -> list[str
     return [*start.split(), *words[count:]]
 
 
-def _split_front(words: list[str], root: Any) -> tuple[list[str], list[str], list[str]]:
+def _split_leading_options(words: list[str], root: Any) -> tuple[list[str], list[str], list[str]]:
     """Split off the options before the command.
 
     Returns Ottla's own options, other tools' connection options, and the remaining words.
@@ -88,7 +99,7 @@ def _split_front(words: list[str], root: Any) -> tuple[list[str], list[str], lis
         name, has_value, _ = words[0].partition("=")
         if name in root_options:
             count, target = 1 if has_value or root_options[name].is_flag else 2, front
-        elif re.fullmatch(table.BEFORE_COMMAND, name):
+        elif re.fullmatch(table.OPTIONS_BEFORE_COMMAND, name):
             count, target = 1 if has_value else 2, moved
         else:
             break
@@ -97,7 +108,7 @@ def _split_front(words: list[str], root: Any) -> tuple[list[str], list[str], lis
     return front, moved, words
 
 
-def _own_command(words: list[str], tree: Tree) -> str | None:
+def _ottla_command(words: list[str], tree: RootGroupLoader) -> str | None:
     """Return the Ottla command that the first words name, or None. A group does not count."""
     command = tree(words[0]) if words and not words[0].startswith("-") else None
     for count, word in enumerate(words, start=1):
@@ -109,23 +120,23 @@ def _own_command(words: list[str], tree: Tree) -> str | None:
     return None
 
 
-def _candidates(
-    words: list[str], tree: Tree, *, names_tool: bool
-) -> Iterator[tuple[Habit, list[str]]]:
+def _matching_commands(
+    words: list[str], tree: RootGroupLoader, *, names_tool: bool
+) -> Iterator[tuple[ForeignCommand, list[str]]]:
     """Yield the table's commands that begin like `words`, each with the remaining words.
 
     Ottla's own command has precedence, unless the line began with the name of another tool.
     """
-    ottla_command = _own_command(words, tree)
+    ottla_command = _ottla_command(words, tree)
     if (ottla_command is None or names_tool) and set(words).difference(_HELP):
-        for foreign_command in table.HABITS:
+        for foreign_command in table.FOREIGN_COMMANDS:
             if (count := _match_start(words, foreign_command.typed)) is not None:
                 yield foreign_command, words[count:]
     if ottla_command is not None:
-        yield Habit(ottla_command, ottla_command), words[len(ottla_command.split()) :]
+        yield ForeignCommand(ottla_command, ottla_command), words[len(ottla_command.split()) :]
 
 
-def _find(path: str, tree: Tree) -> Any:
+def _find_command(path: str, tree: RootGroupLoader) -> Any:
     command = tree(path.partition(" ")[0])
     for word in path.split():
         command = command.get_command(None, word)
@@ -141,7 +152,7 @@ def _options_of(command: Any) -> dict[str, Any]:
     }
 
 
-def _front_options(front: list[str], root: Any) -> Iterator[tuple[str, ...]]:
+def _global_option_values(front: list[str], root: Any) -> Iterator[tuple[str, ...]]:
     root_options, words = _options_of(root), iter(front)
     for word in words:
         name, has_value, value = word.partition("=")
@@ -151,7 +162,7 @@ def _front_options(front: list[str], root: Any) -> Iterator[tuple[str, ...]]:
 
 def _ignored_values(
     options: Iterable[tuple[str, ...]], known_options: dict[str, Any]
-) -> Iterator[Doubt]:
+) -> Iterator[AmbiguousOption]:
     """Yield a warning for each ignored value of a repeated option that takes one value.
 
     The parser keeps the last value. Scripts override options this way, so a repetition is no error,
@@ -164,25 +175,25 @@ def _ignored_values(
     for name, (*earlier, last) in values.items():
         for ignored in dict.fromkeys(earlier):
             if ignored != last:
-                yield Doubt(
+                yield AmbiguousOption(
                     f"{name} {ignored!r} is ignored: the option takes one value, and the last is "
                     f"{last!r}"
                 )
 
 
-class _Reader:
+class _LineParser:
     """Reads the words after a command as the other tool would."""
 
-    def __init__(self, foreign_command: Habit, command: Any) -> None:
-        self._habit = foreign_command
+    def __init__(self, foreign_command: ForeignCommand, command: Any) -> None:
+        self._foreign_command = foreign_command
         self._command = command
         self.ottla_options = _options_of(command)
-        self._line = Line(foreign_command.command.split())
+        self._line = CommandLine(foreign_command.command.split())
         self._words: list[str] = []
-        self.seen: list[str] = []
+        self.seen_options: list[str] = []
         """Each option as NAME, and also as NAME=VALUE if it has a value."""
 
-    def read(self, words: list[str]) -> Line:
+    def read(self, words: list[str]) -> CommandLine:
         self._words = words
         while words:
             word = words.pop(0)
@@ -192,14 +203,14 @@ class _Reader:
                 break
             if word.startswith("--"):
                 name, has_value, value = word.partition("=")
-                self._option(name, value if has_value else None)
+                self._read_option(name, value if has_value else None)
             elif word.startswith("-") and word != "-":
-                if not self._option(word[:2], word[2:] or None) and word[2:]:
+                if not self._read_option(word[:2], word[2:] or None) and word[2:]:
                     words.insert(0, f"-{word[2:]}")  # several flags in one word
             else:
                 self._line.arguments.append(word)
                 self._line.typed.append((equivalence.ARGUMENT, word))
-        if foreign := table.FOREIGN_ARGUMENTS.get(self._habit.command):
+        if foreign := table.FOREIGN_ARGUMENTS.get(self._foreign_command.command):
             self._line.is_translated |= any(
                 re.match(foreign, argument) for argument in self._line.arguments
             )
@@ -207,13 +218,13 @@ class _Reader:
 
     def complete(self) -> None:
         """Add what follows from the whole line, and report what the command would refuse."""
-        line, foreign_command = self._line, self._habit
+        line, foreign_command = self._line, self._foreign_command
         if line.has(*_HELP):
             line.arguments, line.options, line.differences = [], [("--help",)], []
             return
         for option, others in foreign_command.defaults.items():
             if not line.has(option.split()[0], *others.split()):
-                self._add(option, [])
+                self._add_template(option, [])
         for combine in (foreign_command.combine, table.COMBINATIONS.get(foreign_command.command)):
             if combine is not None:
                 combine(line)
@@ -229,14 +240,14 @@ class _Reader:
         if line.command == foreign_command.command.split() and not line.has(*_HELP):
             self._check_arguments()
         if line.differences and "--dry-run" in self.ottla_options:
-            self._only_preview()
+            self._force_dry_run()
         elif line.differences and line.command == ["down"] and line.has("--delete"):
             # An option that was left out may have limited the deletion.
             line.options.remove(("--delete",))
         if foreign_command.difference:
             line.differences.append(foreign_command.difference)
 
-    def _only_preview(self) -> None:
+    def _force_dry_run(self) -> None:
         """Make the commands change nothing. An option that was left out may have limited them."""
         for line in (self._line, *self._line.further_commands):
             kept = [option for option in line.options if option[0] not in _RUN_MODES]
@@ -263,33 +274,38 @@ class _Reader:
             del line.arguments[len(positionals) :]
             line.differences.append("The command takes fewer arguments than you typed.")
 
-    def _option(self, name: str, attached: str | None) -> bool:
+    def _read_option(self, name: str, attached: str | None) -> bool:
         """Read one option. Return whether it has used `attached`, the rest of its word."""
-        self.seen.append(name)
+        self.seen_options.append(name)
         following = attached if attached is not None else next(iter(self._words), None)
         self._line.typed.append((name, following or ""))
-        rule = _rule(name, following, self._habit.rules, table.OPTIONS.get(self._habit.command, {}))
+        rule = _find_rule(
+            name,
+            following,
+            self._foreign_command.rules,
+            table.RULES_BY_COMMAND.get(self._foreign_command.command, {}),
+        )
         if rule is None and name not in self.ottla_options and name not in _HELP:
-            rule = _rule(name, following, table.COMMON)
+            rule = _find_rule(name, following, table.COMMON_RULES)
             result = rule[0] if rule else None
             if isinstance(result, str) and result and result.split()[0] not in self.ottla_options:
                 rule = None
         if rule is None:
-            return self._keep(name, attached, following)
+            return self._copy_option(name, attached, following)
         result, values = rule
-        if isinstance(result, Doubt):
+        if isinstance(result, AmbiguousOption):
             warning = result.warning.format(*values, name=name)
-            self._line.doubts.append(Doubt(warning, result.question.format(*values)))
-            return self._keep(name, attached, following)
+            self._line.ambiguities.append(AmbiguousOption(warning, result.question.format(*values)))
+            return self._copy_option(name, attached, following)
         if values:
-            self.seen.append(f"{name}={values[0]}")
+            self.seen_options.append(f"{name}={values[0]}")
             if attached is None:
                 del self._words[0]
         self._line.is_translated = True
-        self._apply(name, result, values)
+        self._apply_rule(name, result, values)
         return bool(values)
 
-    def _keep(self, name: str, attached: str | None, following: str | None) -> bool:
+    def _copy_option(self, name: str, attached: str | None, following: str | None) -> bool:
         line, parameter = self._line, self.ottla_options.get(name)
         if parameter is None and name not in _HELP:
             line.differences.append(f"Ottla has no equivalent of {name}.")
@@ -315,12 +331,12 @@ class _Reader:
                     f"{name} needs a value, but the option {following.partition('=')[0]} follows "
                     f"it; if that is the value, write {parameter.opts[0]}={following}"
                 )
-        self.seen.append(f"{name}={following}")
+        self.seen_options.append(f"{name}={following}")
         line.options.append((parameter.opts[0], following))
         return True
 
-    def _apply(self, name: str, result: Result, values: list[str]) -> None:
-        if isinstance(result, Lacking):
+    def _apply_rule(self, name: str, result: Result, values: list[str]) -> None:
+        if isinstance(result, Unsupported):
             # Only the name of a setting is repeated: its value may be a password.
             is_setting = name == "-X" or name.endswith("property")
             setting = re.match(r"[\w.]+(?==)", values[0]) if is_setting else None
@@ -330,11 +346,11 @@ class _Reader:
             self._line.fields.append((result.name, values[-1] if values else "true"))
         elif isinstance(result, Each):
             for item in re.split(r",(?![^\[]*\])", values[0]):  # Kafka's a=[x,y] is one item
-                self._add(result.template, [re.sub(r"=\[(.*)\]$", r"=\1", item.strip())])
+                self._add_template(result.template, [re.sub(r"=\[(.*)\]$", r"=\1", item.strip())])
         elif isinstance(result, str):
-            self._add(result, values)
+            self._add_template(result, values)
 
-    def _add(self, template: str, values: list[str]) -> None:
+    def _add_template(self, template: str, values: list[str]) -> None:
         options: list[tuple[str, ...]] = []
         for word in template.split():
             if word.startswith("--"):
@@ -346,7 +362,7 @@ class _Reader:
         self._line.options += options
 
 
-def _rule(name: str, following: str | None, *tables: Rules) -> tuple[Result, list[str]] | None:
+def _find_rule(name: str, following: str | None, *tables: Rules) -> tuple[Result, list[str]] | None:
     """Return the first rule for an option, with the value and its groups. A flag has no value."""
     for rules in tables:
         for key, result in rules.items():

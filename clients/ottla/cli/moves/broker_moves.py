@@ -41,7 +41,7 @@ def drain(
     dry_run = not is_executed(dry_run, execute, by_default=True)
     rate = parse_throttle(throttle)
     with common.admin(bootstrap) as admin:
-        _move(
+        _move_replicas(
             admin, "drain", broker_id, rate, dry_run=dry_run, detach=detach, json_output=json_output
         )
 
@@ -64,7 +64,7 @@ def fill(
     dry_run = not is_executed(dry_run, execute, by_default=True)
     rate = parse_throttle(throttle)
     with common.admin(bootstrap) as admin:
-        _move(
+        _move_replicas(
             admin, "fill", broker_id, rate, dry_run=dry_run, detach=detach, json_output=json_output
         )
 
@@ -98,7 +98,7 @@ def remove(
                 f"Node {broker_id} is also a controller. If it is to stop for good, also run "
                 f"'ottla quorum remove-voter {broker_id}'."
             )
-        _move(
+        _move_replicas(
             admin,
             "remove",
             broker_id,
@@ -126,12 +126,12 @@ def unregister(
 
       ottla broker unregister 3
     """
-    from ottla.cli.moves.cluster_layout import holdings_of
+    from ottla.cli.moves.cluster_layout import read_holdings
     from ottla.core.health.problems import named
 
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
-        holdings = holdings_of(admin, broker_id)
+        holdings = read_holdings(admin, broker_id)
         if execute:
             admin.unregister_broker(broker_id)
         elif holdings.is_registered and holdings.refusal is not None:
@@ -155,7 +155,7 @@ def unregister(
     _warn_of_deleted_topics(broker_id, holdings)
 
 
-def _move(
+def _move_replicas(
     admin: Admin,
     kind: str,
     broker_id: int,
@@ -165,7 +165,7 @@ def _move(
     detach: bool,
     json_output: bool,
 ) -> None:
-    from ottla.cli.moves.goals import pursue, require_goals
+    from ottla.cli.moves.goals import require_goals, run_goal
     from ottla.protocol.calls.moves import Goal
 
     if detach:
@@ -179,8 +179,8 @@ def _move(
     if kind != "fill":
         holdings = admin.broker_holdings(broker_id)
         _warn_of_deleted_topics(broker_id, holdings)
-        _warn_of_folders(broker_id, holdings)
-    pursue(
+        _warn_of_diverged_folders(broker_id, holdings)
+    run_goal(
         admin, Goal(kind, broker_id), rate, dry_run=dry_run, detach=detach, json_output=json_output
     )
 
@@ -194,7 +194,7 @@ def _move_without_goal(
     dry_run: bool,
     json_output: bool,
 ) -> None:
-    from ottla.cli.moves.cluster_layout import holdings_of
+    from ottla.cli.moves.cluster_layout import read_holdings
     from ottla.cli.moves.move_progress import MoveError
     from ottla.cli.moves.moving import carry_out
     from ottla.cli.moves.own_mover import targets_for_broker
@@ -207,7 +207,7 @@ def _move_without_goal(
     if dry_run:
         return
     moved_bytes = carry_out(admin, targets, rate) if targets else 0
-    if is_drain and (remaining := holdings_of(admin, broker_id).partitions):
+    if is_drain and (remaining := read_holdings(admin, broker_id).partitions):
         raise MoveError(
             f"broker {broker_id} still has replicas of {named('partition', remaining)}: drain it "
             "again"
@@ -216,7 +216,7 @@ def _move_without_goal(
         show_done(len(targets), moved_bytes, json_output=json_output)
 
 
-def _warn_of_folders(broker_id: int, holdings: Holdings) -> None:
+def _warn_of_diverged_folders(broker_id: int, holdings: Holdings) -> None:
     for folder in holdings.set_aside:
         note(visible(f"warning: {folder} may have the only copy of committed records."))
     if holdings.set_aside:

@@ -67,7 +67,7 @@ class ClusterLayout:
             for partition in topic.partitions
         ]
 
-    def planned_for(self, ids: Collection[int]) -> list[Broker]:
+    def planner_brokers(self, ids: Collection[int]) -> list[Broker]:
         """Return the brokers with these ids. Raises ConfigError if one of them is not live."""
         from ottla.core.reassignment.planner import Broker
 
@@ -76,9 +76,9 @@ class ClusterLayout:
         if missing:
             raise ConfigError(f"broker {missing[0]} is not live: start it first, or leave it out")
         closed = self.drained | self.cordoned
-        return [Broker(b, live[b].rack, self._space_of(b), b in closed) for b in sorted(ids)]
+        return [Broker(b, live[b].rack, self._usable_bytes(b), b in closed) for b in sorted(ids)]
 
-    def _space_of(self, broker_id: int) -> int | None:
+    def _usable_bytes(self, broker_id: int) -> int | None:
         from ottla.core.reassignment.progress import bytes_of
 
         if broker_id not in self.free_bytes:
@@ -126,7 +126,7 @@ def layout_of(admin: Admin) -> ClusterLayout:
     return ClusterLayout(
         live,
         topics,
-        _sizes(directories),
+        _log_sizes(directories),
         free_bytes,
         frozenset(brokers_with_flag(admin, live_ids, DRAINED)),
         {(reassignment.topic, reassignment.index): reassignment for reassignment in ongoing},
@@ -139,7 +139,7 @@ def layout_of(admin: Admin) -> ClusterLayout:
     )
 
 
-def holdings_of(admin: Admin, broker_id: int) -> Holdings:
+def read_holdings(admin: Admin, broker_id: int) -> Holdings:
     """Return the replicas of a broker. Before release 0.5.0, only those that the user may see."""
     from ottla.client.errors import UnsupportedApiError
     from ottla.protocol.calls.moves import Holdings
@@ -170,7 +170,7 @@ def check_nothing_is_hidden(
         if broker_id in layout.sizes:
             topics = {topic for topic, _ in layout.sizes[broker_id]}
         else:
-            partitions = holdings_of(admin, broker_id).partitions
+            partitions = read_holdings(admin, broker_id).partitions
             topics = layout.hidden_topics | {name.rpartition("-")[0] for name in partitions}
         if not topics <= visible:
             raise ConfigError(
@@ -181,10 +181,10 @@ def check_nothing_is_hidden(
 
 def sizes_of(admin: Admin, broker_ids: Sequence[int]) -> dict[int, dict[tuple[str, int], int]]:
     """Return the size of each log, by broker."""
-    return _sizes(admin.describe_log_directories(broker_ids))
+    return _log_sizes(admin.describe_log_directories(broker_ids))
 
 
-def _sizes(
+def _log_sizes(
     directories_by_broker: Mapping[int, Sequence[LogDirectoryDescription]],
 ) -> dict[int, dict[tuple[str, int], int]]:
     return {
@@ -224,7 +224,7 @@ def plan_for(
         note(f"Broker {broker_id} receives nothing until 'ottla broker fill {broker_id}'.")
     for broker_id in sorted(places.cordoned.intersection(ids)):
         note(f"Broker {broker_id} receives nothing, because all its log directories are cordoned.")
-    return plan(places.partitions(topics), places.planned_for(ids), wishes)
+    return plan(places.partitions(topics), places.planner_brokers(ids), wishes)
 
 
 def parse_ids(text: str, option: str) -> frozenset[int]:

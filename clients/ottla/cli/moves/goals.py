@@ -27,7 +27,7 @@ def require_goals(admin: Admin, instead: str) -> None:
         )
 
 
-def pursue(
+def run_goal(
     admin: Admin, goal: Goal, rate: int | None, *, dry_run: bool, detach: bool, json_output: bool
 ) -> None:
     """Submit the goal, show its plan and its progress, and print the result."""
@@ -58,7 +58,7 @@ def wait_for(
     """
     total_count, total_bytes = len(changes), sum(change.bytes_to_move for change in changes)
     with move_progress() as display:
-        while active := _active(admin, goals):
+        while active := _active_statuses(admin, goals):
             progresses = [status.progress for status in active if status.progress is not None]
             if len(progresses) == len(active):
                 count = sum(progress.partitions_left for progress in progresses)
@@ -72,7 +72,7 @@ def wait_for(
     return total_count, total_bytes
 
 
-def _active(admin: Admin, goals: Sequence[Goal]) -> list[GoalStatus]:
+def _active_statuses(admin: Admin, goals: Sequence[Goal]) -> list[GoalStatus]:
     statuses = {status.goal: status for status in admin.move_status().goals}
     for goal in goals:
         if goal not in statuses:

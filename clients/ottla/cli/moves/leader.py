@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 app = typer.Typer(no_args_is_help=True)
 
-_FROM_ARCHIVE = (
+_ARCHIVE_NOTE = (
     "Records that are in the archive return with their offsets, before their partition serves. "
     "If the elected log has other records at those offsets, a restore point keeps the archive's."
 )
@@ -71,7 +71,7 @@ def elect(
     if partition and len(topics or ()) != 1:
         raise typer.BadParameter("name the one topic with --topic", param_hint="--partition")
     if not is_executed(dry_run, execute, by_default=True):
-        _dry_run(bootstrap, topics, partition, unclean=unclean, json_output=json_output)
+        _preview_elections(bootstrap, topics, partition, unclean=unclean, json_output=json_output)
         return
     with common.admin(bootstrap) as admin:
         wanted = None
@@ -83,7 +83,9 @@ def elect(
             ]
         results = admin.elect_leaders(wanted, unclean=unclean)
         elected = {topic for (topic, _), error in results.items() if error is None}
-        note = _archived(admin, elected)[1] if unclean and elected and not json_output else ""
+        note = (
+            _archived_topics(admin, elected)[1] if unclean and elected and not json_output else ""
+        )
     _show_results(results, json_output=json_output)
     if note:
         say(note)
@@ -127,7 +129,7 @@ def _show_results(
     )
 
 
-def _dry_run(
+def _preview_elections(
     bootstrap: str | None,
     topics: list[str] | None,
     indexes: list[int] | None,
@@ -170,7 +172,7 @@ def _dry_run(
     if unclean and waiting and not json_output:
         _show_loss(bootstrap, waiting)
     else:
-        _show(waiting, json_output=json_output)
+        _show_pending_elections(waiting, json_output=json_output)
     failing: list[str] = []
     for name, partition, preferred_id in waiting:
         candidates = set(partition.replicas) if unclean else {preferred_id} & set(partition.isr)
@@ -190,7 +192,7 @@ def _show_loss(
             broker.broker_id for broker in admin.describe_cluster().brokers if not broker.fenced
         ]
         by_broker = sizes_of(admin, live)
-        archived, note = _archived(admin, {topic for topic, _, _ in elections})
+        archived, note = _archived_topics(admin, {topic for topic, _, _ in elections})
     rows = []
     for topic, partition, _ in elections:
         sizes = {
@@ -214,7 +216,7 @@ def _show_loss(
     say(f"{lost} that these logs lack are lost, unless their disk returns. Nothing was changed.")
 
 
-def _archived(admin: Admin, topics: set[str]) -> tuple[set[str], str]:
+def _archived_topics(admin: Admin, topics: set[str]) -> tuple[set[str], str]:
     """Return the topics that continue from the archive, and a note about the archive."""
     from ottla.client.configs import ConfigResource, ResourceKind
 
@@ -235,10 +237,12 @@ def _archived(admin: Admin, topics: set[str]) -> tuple[set[str], str]:
             f"The election does not bring back the archive's newer records, since {refusal}. "
             "'ottla backup status' shows what to do."
         )
-    return archived, _FROM_ARCHIVE if archived else ""
+    return archived, _ARCHIVE_NOTE if archived else ""
 
 
-def _show(elections: list[tuple[str, PartitionDescription, int]], *, json_output: bool) -> None:
+def _show_pending_elections(
+    elections: list[tuple[str, PartitionDescription, int]], *, json_output: bool
+) -> None:
     if json_output:
         print_json(
             [

@@ -19,7 +19,7 @@ DELAY_SECONDS: Final = 2.0
 BLOCKED_SECONDS_MAX: Final = 60.0
 """How long all moves may stay blocked before the command fails. A broker can restart in this time.
 """
-CONTINUES: Final = (
+CLUSTER_CONTINUES_NOTE: Final = (
     "The cluster continues by itself; run the same command again to see the progress."
 )
 
@@ -36,7 +36,7 @@ class MoveProgress:
         self._pace = Pace()
         self._unblocked_at = time.monotonic()
         self._delayed_since: dict[str, float] = {}
-        self._shown: set[str] = set()
+        self._shown_delays: set[str] = set()
 
     def show(self, done_bytes: int, total_bytes: int, done_count: int, total_count: int) -> None:
         now = time.monotonic()
@@ -55,17 +55,17 @@ class MoveProgress:
         now = time.monotonic()
         texts = delay_lines(progresses)
         self._delayed_since = {text: self._delayed_since.get(text, now) for text in texts}
-        self._shown.intersection_update(texts)
+        self._shown_delays.intersection_update(texts)
         for text, since in self._delayed_since.items():
-            if text not in self._shown and now - since >= DELAY_SECONDS:
-                self._shown.add(text)
+            if text not in self._shown_delays and now - since >= DELAY_SECONDS:
+                self._shown_delays.add(text)
                 self._line.end()
                 note(text)
         if not all(progress.is_blocked for progress in progresses):
             self._unblocked_at = now
         elif now - self._unblocked_at >= BLOCKED_SECONDS_MAX:
             obstacle = progresses[0].obstacles[0]
-            raise MoveError(visible(f"the moves are blocked: {obstacle}. {CONTINUES}"))
+            raise MoveError(visible(f"the moves are blocked: {obstacle}. {CLUSTER_CONTINUES_NOTE}"))
 
 
 def delay_lines(progresses: Sequence[Progress]) -> list[str]:
@@ -81,7 +81,7 @@ def move_progress() -> Iterator[MoveProgress]:
         yield MoveProgress(line)
     except KeyboardInterrupt:
         line.end()
-        say(CONTINUES)
+        say(CLUSTER_CONTINUES_NOTE)
         raise
     finally:
         line.end()

@@ -36,26 +36,30 @@ class MoveThrottle:
     def __init__(self, admin: Admin, partitions: Collection[tuple[str, int]]) -> None:
         self._admin = admin
         self._partitions = {*partitions}
-        self._entries = entries_of(self._partitions, self._lists({t for t, _ in partitions}))
+        self._entries = entries_of(self._partitions, self._read_lists({t for t, _ in partitions}))
         self._rates: set[tuple[int, str]] = set()
         """The rates to remove at the end, as pairs of broker id and setting name."""
         if self._entries:
-            self._rates = {(b, name) for b in self._live() for name in self._own_rates(b)}
+            self._rates = {
+                (b, name) for b in self._live_broker_ids() for name in self._broker_rates(b)
+            }
 
     def begin(self, copying: Iterable[Copying], rate: int) -> None:
         """Limit the copying to `rate` bytes per second for each broker in each direction."""
         from ottla.client.configs import ConfigChange, ConfigOperation
 
         copying = [move for move in copying if move.adding]
-        is_shared = bool(self._entries) or bool(self._others())
+        is_shared = bool(self._entries) or bool(self._other_entries())
         wanted = wanted_entries(copying)
-        missing = missing_entries(wanted, self._lists({throttled.topic for throttled in wanted}))
+        missing = missing_entries(
+            wanted, self._read_lists({throttled.topic for throttled in wanted})
+        )
         self._change_lists(missing, ConfigOperation.APPEND)
         self._entries += missing
-        live = self._live()
+        live = self._live_broker_ids()
         for broker_id in sorted({b for move in copying for b in (*move.adding, *move.others)}):
             existing_rates = (
-                self._own_rates(broker_id) if broker_id in live and not is_shared else {}
+                self._broker_rates(broker_id) if broker_id in live and not is_shared else {}
             )
             for name, value in existing_rates.items():
                 if value != str(rate):
@@ -64,7 +68,7 @@ class MoveThrottle:
             self._rates |= {(broker_id, name) for name in names}
             if names:
                 self._admin.alter_configs(
-                    _broker(broker_id),
+                    _broker_resource(broker_id),
                     [ConfigChange(name, ConfigOperation.SET, str(rate)) for name in names],
                 )
 
@@ -75,33 +79,34 @@ class MoveThrottle:
         """
         from ottla.client.configs import ConfigChange, ConfigOperation
 
-        if self._rates and not self._others():
+        if self._rates and not self._other_entries():
             for broker_id in sorted({broker_id for broker_id, _ in self._rates}):
                 names = sorted(name for b, name in self._rates if b == broker_id)
                 changes = [ConfigChange(name, ConfigOperation.DELETE) for name in names]
                 try:
-                    self._admin.alter_configs(_broker(broker_id), changes)
+                    self._admin.alter_configs(_broker_resource(broker_id), changes)
                 except ProtocolError as error:
                     if error.code is not ErrorCode.BROKER_ID_NOT_REGISTERED:
                         raise
         self._rates.clear()
         self._change_lists(self._entries, ConfigOperation.SUBTRACT)
         for topic in sorted({throttled.topic for throttled in self._entries}):
-            empty = [name for name, value in self._lists({topic})[topic].items() if not value]
+            empty = [name for name, value in self._read_lists({topic})[topic].items() if not value]
             if empty:
                 self._admin.alter_configs(
-                    _topic(topic), [ConfigChange(name, ConfigOperation.DELETE) for name in empty]
+                    _topic_resource(topic),
+                    [ConfigChange(name, ConfigOperation.DELETE) for name in empty],
                 )
         self._entries = []
 
-    def _others(self) -> list[ListEntries]:
+    def _other_entries(self) -> list[ListEntries]:
         """Return the list entries of other reassignments in progress."""
         ongoing = {
             (reassignment.topic, reassignment.index)
             for reassignment in self._admin.list_reassignments()
         }
         others = ongoing - self._partitions
-        return entries_of(others, self._lists({topic for topic, _ in others}))
+        return entries_of(others, self._read_lists({topic for topic, _ in others}))
 
     def _change_lists(self, changes: Iterable[ListEntries], operation: int) -> None:
         from ottla.client.configs import ConfigChange, ConfigOperation
@@ -110,39 +115,39 @@ class MoveThrottle:
             change = ConfigChange(
                 throttled.name, ConfigOperation(operation), ",".join(throttled.entries)
             )
-            self._admin.alter_configs(_topic(throttled.topic), [change])
+            self._admin.alter_configs(_topic_resource(throttled.topic), [change])
 
-    def _lists(self, topics: Iterable[str]) -> dict[str, dict[str, str]]:
+    def _read_lists(self, topics: Iterable[str]) -> dict[str, dict[str, str]]:
         """Return the lists of throttled replicas that are set for each topic itself."""
         return {
             topic: {
                 entry.name: entry.value or ""
-                for entry in self._admin.describe_configs(_topic(topic))
+                for entry in self._admin.describe_configs(_topic_resource(topic))
                 if entry.name in LISTS and entry.source == "topic"
             }
             for topic in sorted(topics)
         }
 
-    def _own_rates(self, broker_id: int) -> dict[str, str]:
+    def _broker_rates(self, broker_id: int) -> dict[str, str]:
         """Return the throttled rates that are set for this broker itself."""
         return {
             entry.name: entry.value or ""
-            for entry in self._admin.describe_configs(_broker(broker_id))
+            for entry in self._admin.describe_configs(_broker_resource(broker_id))
             if entry.name in RATES and entry.source == "broker (dynamic)"
         }
 
-    def _live(self) -> set[int]:
+    def _live_broker_ids(self) -> set[int]:
         brokers = self._admin.describe_cluster().brokers
         return {broker.broker_id for broker in brokers if not broker.fenced}
 
 
-def _broker(broker_id: int) -> ConfigResource:
+def _broker_resource(broker_id: int) -> ConfigResource:
     from ottla.client.configs import ConfigResource, ResourceKind
 
     return ConfigResource(ResourceKind.BROKER, str(broker_id))
 
 
-def _topic(name: str) -> ConfigResource:
+def _topic_resource(name: str) -> ConfigResource:
     from ottla.client.configs import ConfigResource, ResourceKind
 
     return ConfigResource(ResourceKind.TOPIC, name)

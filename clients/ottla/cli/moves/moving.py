@@ -30,25 +30,25 @@ def carry_out(admin: Admin, targets: Targets, rate: int | None) -> int:
 
     The progress goes to standard error. Raises MoveError if a partition ends up elsewhere.
     """
-    copying = _copying(admin, targets)
+    copying = _pending_moves(admin, targets)
     if admin.has_goals():
         admin.reassign(targets, rate=rate)
-        moved_bytes = _watch(admin, copying, explains=True)
+        moved_bytes = _wait_for_moves(admin, copying, explains=True)
     else:
         with own_mover.moves(admin, targets, copying, rate):
-            moved_bytes = _watch(admin, copying, explains=False)
+            moved_bytes = _wait_for_moves(admin, copying, explains=False)
     _check_replicas(admin, targets)
     return moved_bytes
 
 
-def _copying(admin: Admin, targets: Targets) -> list[Copying]:
+def _pending_moves(admin: Admin, targets: Targets) -> list[Copying]:
     """Return the partitions that are moving, or are not at their targets."""
     ongoing = {
         (reassignment.topic, reassignment.index): reassignment
         for reassignment in admin.list_reassignments()
     }
     copying = []
-    for key, original in _replicas(admin, targets).items():
+    for key, original in _current_replicas(admin, targets).items():
         if (reassignment := ongoing.get(key)) is not None:
             original = tuple(b for b in reassignment.replicas if b not in reassignment.adding)
         elif original == targets[key]:
@@ -58,7 +58,7 @@ def _copying(admin: Admin, targets: Targets) -> list[Copying]:
     return copying
 
 
-def _replicas(admin: Admin, targets: Targets) -> Targets:
+def _current_replicas(admin: Admin, targets: Targets) -> Targets:
     """Return each partition's current replicas. Raises ProtocolError for an unknown topic."""
     topics = admin.describe_topics(sorted({topic for topic, _ in targets}))
     replicas = {(t.name, p.index): p.replicas for t in topics for p in t.partitions}
@@ -71,7 +71,7 @@ def _check_replicas(admin: Admin, targets: Targets) -> None:
     A move also ends if somebody cancels or replaces it (SAFETY.md, rule 51).
     """
     for _ in range(LAST_LOOKS_MAX):
-        replicas = _replicas(admin, targets)
+        replicas = _current_replicas(admin, targets)
         wrong = [f"{key[0]}-{key[1]}" for key in sorted(targets) if replicas[key] != targets[key]]
         if not wrong:
             return
@@ -82,7 +82,7 @@ def _check_replicas(admin: Admin, targets: Targets) -> None:
     )
 
 
-def _watch(admin: Admin, copying: list[Copying], *, explains: bool) -> int:
+def _wait_for_moves(admin: Admin, copying: list[Copying], *, explains: bool) -> int:
     """Show the progress until all moves have ended. Return the number of copied bytes."""
     measures = [Measure(move) for move in copying]
     keys = {move.key for move in copying}

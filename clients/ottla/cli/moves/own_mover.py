@@ -48,7 +48,7 @@ def check_targets(admin: Admin, targets: Targets) -> None:
             raise ConfigError(f"{topic}-{index}: broker {min(unknown)} is not registered")
 
 
-def changes_of(admin: Admin, targets: Targets) -> list[Change]:
+def plan_changes(admin: Admin, targets: Targets) -> list[Change]:
     changes = changes_to(layout_of(admin).partitions({topic for topic, _ in targets}), targets)
     check_targets(admin, targets)
     return changes
@@ -93,12 +93,12 @@ def targets_for_broker(
     """Plan a drain or a fill, and show the plan. The result includes the moves that have begun."""
     layout = layout_of(admin)
     check_nothing_is_hidden(admin, layout, [broker_id] if is_drain else layout.live_ids)
-    changes = _plan(layout, broker_id, is_drain=is_drain)
+    changes = _plan_drain_or_fill(layout, broker_id, is_drain=is_drain)
     if not dry_run and is_drain != (broker_id in layout.drained):
         _set_drained(admin, broker_id, drained=is_drain)
         before, layout = layout, layout_of(admin)
         if (layout.topics, layout.ongoing) != (before.topics, before.ongoing):
-            changes = _plan(layout, broker_id, is_drain=is_drain)
+            changes = _plan_drain_or_fill(layout, broker_id, is_drain=is_drain)
     targets = {
         key: reassignment.target
         for key, reassignment in layout.ongoing.items()
@@ -113,7 +113,7 @@ def targets_for_broker(
     return targets | {(change.topic, change.index): change.after for change in changes}
 
 
-def _plan(layout: ClusterLayout, broker_id: int, *, is_drain: bool) -> list[Change]:
+def _plan_drain_or_fill(layout: ClusterLayout, broker_id: int, *, is_drain: bool) -> list[Change]:
     live, this_broker = frozenset(layout.live_ids), frozenset({broker_id})
     if is_drain:
         return plan_for(layout, (), live - this_broker, Wishes(keep=True))

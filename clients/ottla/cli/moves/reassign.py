@@ -76,14 +76,14 @@ def rebalance(
 
       ottla reassign rebalance --throttle 50MB/s
     """
-    from ottla.cli.moves.goals import pursue, require_goals
+    from ottla.cli.moves.goals import require_goals, run_goal
     from ottla.protocol.calls.moves import Goal
 
     dry_run = not is_executed(dry_run, execute, by_default=True)
     rate = parse_throttle(throttle)
     with common.admin(bootstrap) as admin:
         require_goals(admin, "use 'ottla reassign plan' and 'ottla reassign apply'")
-        pursue(
+        run_goal(
             admin, Goal("rebalance"), rate, dry_run=dry_run, detach=detach, json_output=json_output
         )
 
@@ -194,7 +194,7 @@ def apply(
 
       ottla reassign apply plan.json --throttle 50MB/s
     """
-    from ottla.cli.moves.own_mover import changes_of
+    from ottla.cli.moves.own_mover import plan_changes
     from ottla.core.health.problems import named
     from ottla.core.reassignment.plan_file import parse_plan
     from ottla.core.text.text_files import read_text_file
@@ -206,7 +206,7 @@ def apply(
         if admin.has_goals():
             changes = admin.reassign(targets, rate=rate, validate_only=True)
         else:
-            changes = changes_of(admin, targets)
+            changes = plan_changes(admin, targets)
     if fewer := [
         f"{change.topic}-{change.index}"
         for change in changes
@@ -384,7 +384,7 @@ def cancel(
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
         has_goals = admin.has_goals()
-        if idle := set(topics or ()) - {topic for topic, _ in _moving(admin, topics)}:
+        if idle := set(topics or ()) - {topic for topic, _ in _moving_partitions(admin, topics)}:
             admin.describe_topics(sorted(idle))  # fails for a mistyped name
         if not has_goals:
             goals = []
@@ -392,7 +392,9 @@ def cancel(
             goals = _active_goals(admin)
         else:
             goals = admin.withdraw_goals(topics or (), validate_only=not execute)
-        ongoing = [key for key in _moving(admin, topics) if not indexes or key[1] in indexes]
+        ongoing = [
+            key for key in _moving_partitions(admin, topics) if not indexes or key[1] in indexes
+        ]
         refused = admin.cancel_reassignments(ongoing) if ongoing and execute else {}
         if indexes and goals:
             # The controller has withdrawn the goals that would undo the cancellation.
@@ -432,7 +434,7 @@ def _active_goals(admin: Admin) -> list[Goal]:
     return admin.withdraw_goals((), validate_only=True)
 
 
-def _moving(admin: Admin, topics: Sequence[str] | None) -> list[tuple[str, int]]:
+def _moving_partitions(admin: Admin, topics: Sequence[str] | None) -> list[tuple[str, int]]:
     ongoing = admin.list_reassignments()
     return [(move.topic, move.index) for move in ongoing if not topics or move.topic in topics]
 

@@ -59,7 +59,7 @@ def console(
             ]
     reason = "no broker reports an http.listener; set it, or ask for the right to see settings"
     for address in filter(None, addresses):
-        if (fault := _why_closed(address)) is None:
+        if (fault := _why_unavailable(address)) is None:
             url = f"http://{address}/console/"
             say(json.dumps({"url": url}) if json_output else url)
             if open_browser and not json_output:
@@ -69,7 +69,7 @@ def console(
     raise OttlaError(f"the console is not available: {reason}")
 
 
-def _why_closed(address: str) -> str | None:
+def _why_unavailable(address: str) -> str | None:
     """Return why the broker does not serve the console, or None if it does.
 
     The request uses no proxy, as for /health/ready.

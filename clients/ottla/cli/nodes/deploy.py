@@ -144,7 +144,7 @@ def init(
     cluster_id = uuid_text(random_uuid(random.SystemRandom()))
     counts = _broker_counts(names, brokers, cores)
     plan = Plan(cluster_id, port, days).with_added(names, racks or (), controllers, counts)
-    with _cluster_folder(out) as folder:
+    with _open_cluster_folder(out) as folder:
         if folder.exists():
             with folder.locked() as stored:
                 plan = dataclasses.replace(plan, cluster_id=stored.cluster_id)
@@ -158,10 +158,10 @@ def init(
             summary = f"{out} has this cluster already."
         else:
             folder.create(plan, node_settings, env_file)
-            summary = f"Wrote cluster {cluster_id} to {out}. {_expiry(plan)}"
+            summary = f"Wrote cluster {cluster_id} to {out}. {_expiry_text(plan)}"
     summary += _brokers_and_ports(plan, plan.machines)
     summary += "\nThis folder has all keys of the cluster: keep a copy in a safe place."
-    _show(folder, plan, summary, plan.machines, json_output)
+    _show_result(folder, plan, summary, plan.machines, json_output)
     if URL_SETTING not in node_settings:
         note(f"warning: there is no backup until {out / 'settings.toml'} has {URL_SETTING}.")
     elif env_file is None and archive_folder(node_settings) is None:
@@ -200,7 +200,7 @@ def install(
     from ottla.tools.deploy import installing
     from ottla.tools.deploy.machine_folder import MachineFolder
 
-    with _file_errors():
+    with _translate_file_errors():
         installing.install(MachineFolder.read(folder), ignore or (), wait_ms / 1000, say)
     say(f"Delete the copy in {folder}: it has secrets, and the node does not need it.")
 
@@ -223,7 +223,7 @@ def add(
       ottla deploy add kafka-4
     """
     names = [*map(parse_host, hosts)]
-    with _cluster_folder(out) as folder, folder.locked() as before:
+    with _open_cluster_folder(out) as folder, folder.locked() as before:
         plan = before.with_added(names, racks or (), brokers=_broker_counts(names, brokers, cores))
         folder.check_retention(plan)
         folder.write(plan)
@@ -233,7 +233,7 @@ def add(
         f"{machine.node_id}{' already' if machine in before.machines else ''}."
         for machine in added
     )
-    _show(folder, plan, summary + _brokers_and_ports(plan, added), added, json_output)
+    _show_result(folder, plan, summary + _brokers_and_ports(plan, added), added, json_output)
 
 
 @app.command()
@@ -256,7 +256,7 @@ def resize(
     names = [*map(parse_host, hosts)]
     if not (counts := _broker_counts(names, brokers, cores)):
         raise typer.BadParameter("add --brokers or --cores")
-    with _cluster_folder(out) as folder, folder.locked() as before:
+    with _open_cluster_folder(out) as folder, folder.locked() as before:
         plan = before.with_resized(names, counts)
         folder.check_retention(plan)
         folder.write(plan)
@@ -271,7 +271,7 @@ def resize(
             f"\nFor {_broker_names(removed_ids)}, run 'ottla broker drain ID' before you install, "
             "and 'ottla broker unregister ID' afterwards."
         )
-    _show(folder, plan, summary, resized, json_output)
+    _show_result(folder, plan, summary, resized, json_output)
 
 
 @app.command()
@@ -300,7 +300,7 @@ def replace(
     """
     execute = is_executed(dry_run, execute, by_default=True)
     old, new = parse_host(old), parse_host(new or old)
-    with _cluster_folder(out) as folder, folder.locked() as plan:
+    with _open_cluster_folder(out) as folder, folder.locked() as plan:
         successor, dead = plan.find(new), None
         if plan.find(old) or successor is None or successor.replaces != old:
             dead = plan.machine(old)
@@ -317,7 +317,7 @@ def replace(
         f"{new} is node {successor.node_id}. Each other machine refuses the old certificate once "
         "it has its new folder."
     )
-    _show(
+    _show_result(
         folder,
         plan,
         summary,
@@ -342,7 +342,7 @@ def remove(
       ottla deploy remove kafka-4
     """
     execute = is_executed(dry_run, execute, by_default=True)
-    with _cluster_folder(out) as folder, folder.locked() as plan:
+    with _open_cluster_folder(out) as folder, folder.locked() as plan:
         old = plan.machine(parse_host(host))
         plan = plan.without(old)
         if not force:
@@ -357,7 +357,7 @@ def remove(
     summary = (
         f"Removed {old.host}. Each machine refuses its certificate once it has its new folder."
     )
-    _show(folder, plan, summary, plan.machines, json_output)
+    _show_result(folder, plan, summary, plan.machines, json_output)
 
 
 @app.command()
@@ -369,13 +369,13 @@ def update(
     ] = False,
 ) -> None:
     """Write all folders again, with the present settings.toml and renewed certificates."""
-    with _cluster_folder(out) as folder, folder.locked() as plan:
+    with _open_cluster_folder(out) as folder, folder.locked() as plan:
         if not allow_data_loss:
             folder.check_retention(plan)
         if folder.renew(plan):
             note(f"The authority was renewed too: copy {out / 'clients/ca.pem'} to all clients.")
         folder.write(plan)
-    _show(folder, plan, f"Updated {out}. {_expiry(plan)}", plan.machines, json_output)
+    _show_result(folder, plan, f"Updated {out}. {_expiry_text(plan)}", plan.machines, json_output)
 
 
 @app.command()
@@ -385,7 +385,7 @@ def uninstall(dry_run: DryRunOption = False, execute: ExecuteOption = False) -> 
     require_posix("'ottla deploy'")
     from ottla.tools.deploy import installing
 
-    with _file_errors():
+    with _translate_file_errors():
         installed = installing.uninstall(execute=execute)
     if installed is None:
         say("No node is installed on this machine.")
@@ -395,16 +395,16 @@ def uninstall(dry_run: DryRunOption = False, execute: ExecuteOption = False) -> 
 
 
 @contextlib.contextmanager
-def _cluster_folder(path: Path) -> Iterator[ClusterFolder]:
+def _open_cluster_folder(path: Path) -> Iterator[ClusterFolder]:
     require_cryptography("'ottla deploy'")
     from ottla.tools.deploy.cluster_folder import ClusterFolder
 
-    with _file_errors():
+    with _translate_file_errors():
         yield ClusterFolder(path, datetime.now(UTC))
 
 
 @contextlib.contextmanager
-def _file_errors() -> Iterator[None]:
+def _translate_file_errors() -> Iterator[None]:
     try:
         yield
     except OSError as error:
@@ -456,7 +456,7 @@ def _broker_names(broker_ids: Sequence[int]) -> str:
     return f"broker{'s' * (len(broker_ids) > 1)} {', '.join(map(str, broker_ids))}"
 
 
-def _expiry(plan: Plan) -> str:
+def _expiry_text(plan: Plan) -> str:
     end = datetime.now(UTC) + timedelta(days=plan.certificate_days)
     return f"The certificates expire on {end:%Y-%m-%d}; 'ottla deploy update' renews them."
 
@@ -468,7 +468,7 @@ def _show_dry_run(host: str, action: str, json_output: bool) -> None:
         say(f"Would revoke the certificate of {host}, and {action}.")
 
 
-def _show(
+def _show_result(
     folder: ClusterFolder, plan: Plan, summary: str, machines: Sequence[Machine], json_output: bool
 ) -> None:
     """Print what was done, and how to install `machines`."""

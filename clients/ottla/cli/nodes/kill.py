@@ -63,10 +63,12 @@ def kill(
     else:
         for line in describe_failover(node, before, after):
             say(f"  {line}")
-    say(with_cluster(_next_step(cluster, node)))
+    say(with_cluster(_restart_hint(cluster, node)))
 
 
-def _led_by(node_id: int, before: Leaders | None, after: Leaders) -> list[tuple[str, int]]:
+def _partitions_led_by(
+    node_id: int, before: Leaders | None, after: Leaders
+) -> list[tuple[str, int]]:
     """Return the partitions that the node led, and that still exist."""
     partitions = {} if before is None else before.partitions
     return sorted(
@@ -80,7 +82,7 @@ def describe_failover(node_id: int, before: Leaders | None, after: Leaders) -> I
     """Yield a sentence for the active controller, and one for each broker that took over."""
     is_same = before is not None and before.controller_id == after.controller_id
     yield f"Node {after.controller_id} is {'still' if is_same else 'now'} the active controller."
-    led = _led_by(node_id, before, after)
+    led = _partitions_led_by(node_id, before, after)
     if before is None:
         yield with_cluster("The earlier leaders are unknown. 'ottla status' shows the new ones.")
     elif not led:
@@ -106,7 +108,7 @@ def _why_no_failover(cluster: LocalCluster) -> str:
     return "No node has taken over yet. 'ottla status' shows the leaders."
 
 
-def _next_step(cluster: LocalCluster, node_id: int) -> str:
+def _restart_hint(cluster: LocalCluster, node_id: int) -> str:
     stopped = [node.node_id for node in cluster.plan.nodes if not cluster.process(node.node_id)]
     commands = [f"'ottla restart {stopped_id}'" for stopped_id in stopped]
     if len(stopped) <= 1:
@@ -120,7 +122,7 @@ def _as_json(node_id: int, before: Leaders | None, after: Leaders | None) -> dic
         if after is None
         else [
             {"topic": topic, "partition": index, "leader": after.partitions[topic, index]}
-            for topic, index in _led_by(node_id, before, after)
+            for topic, index in _partitions_led_by(node_id, before, after)
         ]
     )
     return {

@@ -77,15 +77,15 @@ def run_test_cluster(
     )
     try:
         with contextlib.suppress(KeyboardInterrupt, BrokenPipeError):
-            _interrupt_at_end(parent_pid)
+            _interrupt_on_signal_or_parent_exit(parent_pid)
             with cluster:
                 commands = JsonCommands(cluster)
                 ready = f"The cluster is ready at {cluster.bootstrap}. Ctrl-D deletes it."
-                _print(json.dumps(commands.description()) if json_output else ready)
+                _print_unbuffered(json.dumps(commands.description()) if json_output else ready)
                 if not _has_input():
                     threading.Event().wait()
                 for response in commands.responses(sys.stdin.buffer):
-                    _print(json.dumps(response))
+                    _print_unbuffered(json.dumps(response))
             _ignore_signals()
     finally:
         _ignore_signals()
@@ -100,14 +100,14 @@ def _has_input() -> bool:
     return not os.path.samestat(os.fstat(sys.stdin.fileno()), os.stat(os.devnull))
 
 
-def _print(line: str) -> None:
+def _print_unbuffered(line: str) -> None:
     """Write without a buffer, which could not be flushed once the parent has ended."""
     data = f"{line}\n".encode()
     while data:
         data = data[os.write(sys.stdout.fileno(), data) :]
 
 
-def _interrupt_at_end(parent_pid: int) -> None:
+def _interrupt_on_signal_or_parent_exit(parent_pid: int) -> None:
     """Raise KeyboardInterrupt in this thread, once: at a signal, or when the parent has ended."""
     thread_id = threading.get_ident()
 
@@ -120,15 +120,15 @@ def _interrupt_at_end(parent_pid: int) -> None:
             time.sleep(_PARENT_POLL_SECONDS)
         signal.pthread_kill(thread_id, signal.SIGTERM)
 
-    for number in _ending_signals():
+    for number in _stop_signals():
         signal.signal(number, interrupt)
     threading.Thread(target=watch_parent, name="parent", daemon=True).start()
 
 
 def _ignore_signals() -> None:
-    for number in _ending_signals():
+    for number in _stop_signals():
         signal.signal(number, lambda *_: None)
 
 
-def _ending_signals() -> tuple[signal.Signals, ...]:
+def _stop_signals() -> tuple[signal.Signals, ...]:
     return signal.SIGINT, signal.SIGTERM, signal.SIGHUP

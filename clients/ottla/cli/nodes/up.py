@@ -138,7 +138,7 @@ def up(
         if json_output:
             print_json_line(up_json(cluster, seconds))
         else:
-            _say_ready(cluster, seconds, detach=detach)
+            _print_ready(cluster, seconds, detach=detach)
             if archive:
                 _warn_of_archive(cluster)
         if not detach:
@@ -170,7 +170,7 @@ def started_cluster(
     from ottla.tools.local.cluster import locked
     from ottla.tools.local.first_start import left_as_found, missing_folders
 
-    signal.signal(signal.SIGTERM, _interrupt)
+    signal.signal(signal.SIGTERM, _raise_interrupt)
     missing = missing_folders(data)
     with contextlib.ExitStack() as stack:
         with locked(data), left_as_found(data, missing):
@@ -180,7 +180,7 @@ def started_cluster(
             running_before = set(cluster.running())
             started = time.monotonic()
             try:
-                _start(cluster, tied=not detach, quiet=quiet)
+                _start_nodes(cluster, tied=not detach, quiet=quiet)
             except BaseException:
                 _undo_start(cluster, running_before)
                 raise
@@ -204,7 +204,7 @@ def _warn_of_port(port: int | None, brokers: int) -> None:
         )
 
 
-def _interrupt(*_: object) -> NoReturn:
+def _raise_interrupt(*_: object) -> NoReturn:
     """Treat SIGTERM like Ctrl-C, so that no node is left half started."""
     raise KeyboardInterrupt
 
@@ -300,7 +300,7 @@ def _create_administrator(cluster: LocalCluster) -> None:
     if cluster.running():
         raise OttlaError("some nodes of the cluster run; stop them before you make it secure")
     try:
-        _start(cluster, tied=True, quiet=True)
+        _start_nodes(cluster, tied=True, quiet=True)
         with Admin(cluster.plan.bootstrap, timeout_seconds=READY_SECONDS_MAX) as admin:
             admin.set_password(ADMINISTRATOR, administrator_password(cluster.directory))
         cluster.stop_all()
@@ -332,10 +332,10 @@ def _undo_start(cluster: LocalCluster, running_before: set[int]) -> None:
         cluster.kill(node_id)
 
 
-def _start(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
+def _start_nodes(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
     """Start all nodes and wait until every node is a member of the cluster."""
     from ottla.tools.local.health import brokers_seen
-    from ottla.tools.local.leaders import settle_leaders
+    from ottla.tools.local.leaders import rebalance_leaders
     from ottla.tools.local.lost_voters import add_lost_voters, start_lost_voters
 
     node_ids = {node.node_id for node in cluster.plan.nodes}
@@ -357,7 +357,7 @@ def _start(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
         security = cluster.security
         cluster.wait_ready(is_ready, READY_SECONDS_MAX)
         replaced = add_lost_voters(cluster)
-        leaderless = settle_leaders(cluster) if is_full_restart else []
+        leaderless = rebalance_leaders(cluster) if is_full_restart else []
     for node_id in [] if quiet else replaced:
         console().print(f"Node {node_id} had lost its metadata, and has copied it from the others.")
     if leaderless:
@@ -389,7 +389,7 @@ def _warn_of_archive(cluster: LocalCluster) -> None:
     note("warning: the archive has not responded yet; watch it with 'ottla backup status'")
 
 
-def _say_ready(cluster: LocalCluster, seconds: float, *, detach: bool) -> None:
+def _print_ready(cluster: LocalCluster, seconds: float, *, detach: bool) -> None:
     from ottla.tools.local.prometheus import PROMETHEUS_FILE, is_generated
     from ottla.tools.local.secure_files import CLIENTS
 
@@ -413,7 +413,7 @@ def _say_ready(cluster: LocalCluster, seconds: float, *, detach: bool) -> None:
             say(f"  scrape them        prometheus --config.file={shlex.quote(str(config))}")
     steps = shell_setup(cluster.directory)
     if detach:
-        command = shlex.quote(_own_command())
+        command = shlex.quote(_program_command())
         steps += [
             f"{command} topic create greetings --partitions 3",
             f"echo 'hello' | {command} produce greetings",
@@ -432,7 +432,7 @@ def console_url(cluster: LocalCluster) -> str | None:
     return None if address is None or is_off else f"http://{address}/console/"
 
 
-def _own_command() -> str:
+def _program_command() -> str:
     """Return how the user can call this program: by its path if the shell does not find it."""
     program = Path(sys.argv[0])
     is_on_path = any(

@@ -28,7 +28,7 @@ def watch_until_interrupted(cluster: LocalCluster, *, quiet: bool) -> None:
     interrupted = False
     try:
         if quiet or not sys.stdout.isatty():
-            while _goes_on(cluster):
+            while _is_running_or_restarting(cluster):
                 time.sleep(REFRESH_SECONDS)
         else:
             _show_live(cluster)
@@ -37,7 +37,7 @@ def watch_until_interrupted(cluster: LocalCluster, *, quiet: bool) -> None:
     finally:
         signal.signal(signal.SIGINT, signal.SIG_IGN)  # a second Ctrl-C must not leave nodes running
         with spinner("Stopping", quiet=quiet):
-            clean = _stop(cluster)
+            clean = _stop_nodes(cluster)
         signal.signal(signal.SIGINT, signal.default_int_handler)
     if not interrupted and (reason := cluster.why_all_ended()):
         raise OttlaError(reason)
@@ -53,7 +53,7 @@ def watch_until_interrupted(cluster: LocalCluster, *, quiet: bool) -> None:
     console().print(f"{cause}; {data_text}.{note}", soft_wrap=True, markup=False)
 
 
-def _goes_on(cluster: LocalCluster) -> bool:
+def _is_running_or_restarting(cluster: LocalCluster) -> bool:
     """Return whether a node runs, or another command is about to start one again."""
     from ottla.tools.local.cluster import locked
 
@@ -69,7 +69,7 @@ def _goes_on(cluster: LocalCluster) -> bool:
         return cluster.exists_in(cluster.directory)
 
 
-def _stop(cluster: LocalCluster) -> bool:
+def _stop_nodes(cluster: LocalCluster) -> bool:
     """Stop the running nodes. Return whether all stopped cleanly."""
     from ottla.tools.local.cluster import locked
 
@@ -97,7 +97,7 @@ def _show_live(cluster: LocalCluster) -> None:
         Admin(bootstrap, timeout_seconds=5.0, security=security) as admin,
         Live(console=console(), auto_refresh=False, transient=True) as live,
     ):
-        while _goes_on(cluster):
+        while _is_running_or_restarting(cluster):
             try:
                 status = observe(admin, bootstrap, cluster, security=security)
                 problem = None

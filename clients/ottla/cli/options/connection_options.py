@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from ottla.client.settings.cluster_settings import ClusterSettings
 
 PANEL: Final = "Connection"
-_SHOWN: Final = "cluster"
+_OPTION_IN_COMMAND_HELP: Final = "cluster"
 """The option that the help of each command shows. The others are in the help of `ottla`."""
 
 
@@ -82,35 +82,35 @@ def add_to_commands(group: Any) -> None:
     shared = [
         option for option in group.params if getattr(option, "rich_help_panel", None) == PANEL
     ]
-    for command in _commands(group):
+    for command in _leaf_commands(group):
         for parameter in command.params:
             if parameter.name in ("bootstrap", "data"):
                 parameter.callback = next_steps.remember
         if any(parameter.name == "bootstrap" for parameter in command.params):
             taken = {option for parameter in command.params for option in parameter.opts}
             command.params += [
-                _repeated(option) for option in shared if taken.isdisjoint(option.opts)
+                _copy_for_command(option) for option in shared if taken.isdisjoint(option.opts)
             ]
 
 
-def _commands(group: Any) -> Iterator[Any]:
+def _leaf_commands(group: Any) -> Iterator[Any]:
     for command in group.commands.values():
         if hasattr(command, "commands"):
-            yield from _commands(command)
+            yield from _leaf_commands(command)
         else:
             yield command
 
 
-def _repeated(option: Any) -> Any:
+def _copy_for_command(option: Any) -> Any:
     """Return a copy of an option for a command. Its value is stored, not passed as an argument."""
     repeated = copy.copy(option)
     repeated.expose_value = False
-    repeated.hidden = option.name != _SHOWN
-    repeated.callback = _remember_one
+    repeated.hidden = option.name != _OPTION_IN_COMMAND_HELP
+    repeated.callback = _store_option
     return repeated
 
 
-def _remember_one(_: Any, option: Any, value: Any) -> Any:
+def _store_option(_: Any, option: Any, value: Any) -> Any:
     if value:
         target.typed.update(cast("ClusterSettings", {option.name: value}))
     return value

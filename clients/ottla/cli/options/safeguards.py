@@ -37,7 +37,7 @@ def is_executed(dry_run: bool, execute: bool, *, by_default: bool) -> bool:
     return execute or (by_default and not dry_run)
 
 
-def foresee_refusal(reason: str, *, dry_run: bool) -> None:
+def report_expected_refusal(reason: str, *, dry_run: bool) -> None:
     """Report that the cluster would refuse a change. With `--dry-run`, the command fails.
 
     Without it, the preview only warns, since operators look at a group before they stop it.

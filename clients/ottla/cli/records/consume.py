@@ -24,7 +24,7 @@ from ottla.cli.records.consume_partitions import (
     follow_from,
     follow_offsets,
     partitions_of,
-    starts_at,
+    start_offsets,
 )
 from ottla.cli.records.consume_session import Session, until_interrupted
 from ottla.cli.records.record_format import PLACEHOLDERS, RecordFormat
@@ -43,8 +43,8 @@ if TYPE_CHECKING:
     from ottla.client.model import Isolation
     from ottla.tools.search import Decoder, Filter
 
-_RANGE = "Where to start and end"
-_FILTER = "Filter and decoding"
+_RANGE_PANEL = "Where to start and end"
+_FILTER_PANEL = "Filter and decoding"
 
 
 class IsolationChoice(StrEnum):
@@ -92,7 +92,7 @@ def consume(
         typer.Option(
             "--from-beginning",
             help="Start with the oldest record. Default: only new records.",
-            rich_help_panel=_RANGE,
+            rich_help_panel=_RANGE_PANEL,
         ),
     ] = False,
     group: Annotated[
@@ -118,7 +118,7 @@ def consume(
             "-n",
             min=0,
             help="Stop after this number of records.",
-            rich_help_panel=_RANGE,
+            rich_help_panel=_RANGE_PANEL,
         ),
     ] = None,
     timeout: Annotated[
@@ -127,7 +127,7 @@ def consume(
             parser=units.seconds,
             metavar="SECONDS",
             help="Stop if no record arrives for this long, for example 5 or 2m.",
-            rich_help_panel=_RANGE,
+            rich_help_panel=_RANGE_PANEL,
         ),
     ] = None,
     partition: Annotated[
@@ -141,7 +141,7 @@ def consume(
             parser=units.offset,
             metavar="OFFSET",
             help="Start at this offset. Requires --partition.",
-            rich_help_panel=_RANGE,
+            rich_help_panel=_RANGE_PANEL,
         ),
     ] = None,
     isolation: Annotated[
@@ -168,7 +168,7 @@ def consume(
             metavar="PLACE",
             help="Start at a time (-2h, yesterday, '2026-01-31 12:00' in UTC), at an offset, "
             "before each partition's end (-5), or at an offset for each partition (0:17,1:4).",
-            rich_help_panel=_RANGE,
+            rich_help_panel=_RANGE_PANEL,
         ),
     ] = None,
     until: Annotated[
@@ -176,7 +176,7 @@ def consume(
         typer.Option(
             metavar="PLACE",
             help="Like --to-end, but stop before this time or offset.",
-            rich_help_panel=_RANGE,
+            rich_help_panel=_RANGE_PANEL,
         ),
     ] = None,
     to_end: Annotated[
@@ -185,7 +185,7 @@ def consume(
             "--to-end",
             "-e",
             help="Stop at the topic's current end. The default start is then the oldest record.",
-            rich_help_panel=_RANGE,
+            rich_help_panel=_RANGE_PANEL,
         ),
     ] = False,
     last: Annotated[
@@ -194,25 +194,28 @@ def consume(
             min=0,
             metavar="N",
             help="Print the newest N records of each topic, over all its partitions, and stop.",
-            rich_help_panel=_RANGE,
+            rich_help_panel=_RANGE_PANEL,
         ),
     ] = None,
     follow: Annotated[
         bool,
         typer.Option(
-            "--follow", "-f", help="After --last, wait for new records.", rich_help_panel=_RANGE
+            "--follow",
+            "-f",
+            help="After --last, wait for new records.",
+            rich_help_panel=_RANGE_PANEL,
         ),
     ] = False,
     contains: Annotated[
         str | None,
         typer.Option(
-            metavar="TEXT", help="Print only records with this text.", rich_help_panel=_FILTER
+            metavar="TEXT", help="Print only records with this text.", rich_help_panel=_FILTER_PANEL
         ),
     ] = None,
     with_key: Annotated[
         str | None,
         typer.Option(
-            metavar="KEY", help="Print only records with this key.", rich_help_panel=_FILTER
+            metavar="KEY", help="Print only records with this key.", rich_help_panel=_FILTER_PANEL
         ),
     ] = None,
     where: Annotated[
@@ -221,7 +224,7 @@ def consume(
             metavar="PATH=VALUE",
             help="Print only records whose decoded value has this field, for example "
             "customer.id=42. Without =VALUE, the field has to exist. Can be repeated.",
-            rich_help_panel=_FILTER,
+            rich_help_panel=_FILTER_PANEL,
         ),
     ] = None,
     decode: Annotated[
@@ -231,7 +234,7 @@ def consume(
             help="Print keys and values as the console shows them, for example Avro as JSON. "
             "Default: decoded on a terminal, raw in a pipe and with --json or --format.",
             show_default=False,
-            rich_help_panel=_FILTER,
+            rich_help_panel=_FILTER_PANEL,
         ),
     ] = None,
     schema: Annotated[
@@ -239,7 +242,7 @@ def consume(
         typer.Option(
             metavar="FILE",
             help="Decode values with this Avro schema. Default: the schema registry's schemas.",
-            rich_help_panel=_FILTER,
+            rich_help_panel=_FILTER_PANEL,
         ),
     ] = None,
     registry: RegistryOption = None,
@@ -250,7 +253,7 @@ def consume(
             metavar="FILTER",
             help="Print only records that match, for example 'total > 100 and not (city = Oslo or "
             "header(source) contains test)'. Can be repeated.",
-            rich_help_panel=_FILTER,
+            rich_help_panel=_FILTER_PANEL,
         ),
     ] = None,
     patterns: Annotated[
@@ -349,13 +352,15 @@ def consume(
     with until_interrupted() as interrupted, Cluster(target.bootstrap, options) as cluster:
         # A replaced leader would report an early end.
         cluster.confirm(None if compiled else topics, required=False)
-        decoder = _decoders(cluster, target, schema, registry) if decode or has_filter else None
+        decoder = (
+            _decoder_factory(cluster, target, schema, registry) if decode or has_filter else None
+        )
 
         @cache
         def filter_for(topic: str) -> Filter | None:
             if decoder is None or not has_filter:
                 return None
-            return _filter(decoder(topic), with_key, contains, where, filters)
+            return _build_filter(decoder(topic), with_key, contains, where, filters)
 
         selection = TopicSelection(cluster, topics, compiled)
         if decoder is not None:  # report a wrong schema or filter before anything is read
@@ -392,7 +397,10 @@ def consume(
                 )
         has_end = to_end or until is not None or (last is not None and not follow)
         if has_end or start is not None or last is not None or (has_filter and from_beginning):
-            first, stop = _position("--from", start, counts), _position("--until", until, counts)
+            first, stop = (
+                _parse_position_option("--from", start, counts),
+                _parse_position_option("--until", until, counts),
+            )
             starts: dict[TopicPartition, int] = {}
             for name in selection.names:
                 indexes = partitions_of(session, name, partition)
@@ -406,7 +414,7 @@ def consume(
             elif has_filter and not printer.count and not interrupted and session.left != 0:
                 note("No record matches.")
         elif offset is not None:
-            follow_offsets(session, partition, starts_at(session, partition, offset), None)
+            follow_offsets(session, partition, start_offsets(session, partition, offset), None)
         else:
             follow_from(session, partition, from_beginning=from_beginning)
         if decoder is not None:
@@ -414,7 +422,7 @@ def consume(
                 printer.warn(decoder(name).warning)
 
 
-def _decoders(
+def _decoder_factory(
     cluster: Cluster, target: Target, schema: Path | None, registry: str | None
 ) -> Callable[[str], Decoder]:
     """Return a function that returns the decoder of a topic."""
@@ -426,7 +434,7 @@ def _decoders(
     return cache(lambda topic: Decoder(topic, schema_text=text, source=source))
 
 
-def _filter(
+def _build_filter(
     decoder: Decoder, key: str | None, text: str | None, where: list[str], filters: list[str]
 ) -> Filter:
     from ottla.tools.search import Filter
@@ -440,7 +448,7 @@ def _filter(
         return Filter(decoder, key or "", text or "", expressions=filters, where=where)
 
 
-def _position(option: str, text: str | None, counts: list[int]) -> Position | None:
+def _parse_position_option(option: str, text: str | None, counts: list[int]) -> Position | None:
     """Parse the value of --from or --until. `counts` has each topic's number of partitions."""
     if text is None:
         return None

@@ -88,11 +88,11 @@ def follow_from(session: Session, partition: int | None, *, from_beginning: bool
     if not from_beginning and sys.stderr.isatty():
         note("Waiting for new records; --last 10 or --to-end prints stored ones. Ctrl-C ends.")
     start = OffsetSpec.EARLIEST if from_beginning else OffsetSpec.LATEST
-    starts = starts_at(session, partition, start)
+    starts = start_offsets(session, partition, start)
     follow_offsets(session, partition, starts, "earliest" if from_beginning else "latest")
 
 
-def starts_at(session: Session, partition: int | None, start: int) -> dict[TopicPartition, int]:
+def start_offsets(session: Session, partition: int | None, start: int) -> dict[TopicPartition, int]:
     return {
         (topic, index): int(start)
         for topic in session.topics.names
@@ -124,6 +124,6 @@ def follow_offsets(
             flush()
             if session.topics.refresh():
                 known = {**starts, **consumer.positions()}
-                earliest = starts_at(session, partition, OffsetSpec.EARLIEST)
+                earliest = start_offsets(session, partition, OffsetSpec.EARLIEST)
                 starts = {key: known.get(key, first) for key, first in earliest.items()}
                 consumer.assign(starts)

@@ -25,19 +25,23 @@ class Destination:
     def __init__(self, admin: Admin, topic: str) -> None:
         self._admin = admin
         self.topic = topic
-        self._count = self._partition_count(topic)
-        self._is_new = self._count == 0
-        self._created_with = "the cluster's defaults"
+        self._topic_partitions = self._partition_count(topic)
+        self._is_new = self._topic_partitions == 0
+        self._creation_text = "the cluster's defaults"
         self._expired_before_ms = 0
         self._has_begun = False
 
     def require(self, partitions: int) -> None:
         """Raise ConfigError if the topic existed before, with fewer partitions."""
-        if not self._is_new and self._count is not None and partitions > self._count:
+        if (
+            not self._is_new
+            and self._topic_partitions is not None
+            and partitions > self._topic_partitions
+        ):
             add = f"ottla topic add-partitions {self.topic} --total {partitions}"
             raise ConfigError(
                 f"the records need {partitions} partitions to stay in theirs, and topic "
-                f"'{self.topic}' has {self._count}: run '{add}', or add --repartition"
+                f"'{self.topic}' has {self._topic_partitions}: run '{add}', or add --repartition"
             )
 
     def prepare(self, record: NewRecord, producer: Producer, *, is_checked: bool) -> None:
@@ -49,17 +53,17 @@ class Destination:
         if not self._has_begun:
             self._has_begun = True
             if record.source_topic is not None and record.partition is not None:
-                self._match(record.source_topic, is_checked=is_checked)
+                self._match_source_partitions(record.source_topic, is_checked=is_checked)
             count = producer.partition_count(self.topic)
-            self._count = max(self._count or 0, count)
+            self._topic_partitions = max(self._topic_partitions or 0, count)
             if record.timestamp_ms is not None:
                 self._read_settings()
-        if record.partition is not None and record.partition >= (self._count or 0):
+        if record.partition is not None and record.partition >= (self._topic_partitions or 0):
             self.require(record.partition + 1)
-            self._count = record.partition + 1
-            self._admin.create_partitions(self.topic, self._count)
-            producer.partition_count(self.topic, at_least=self._count)
-            self._created_with = f"{self._count} partitions, as the records need"
+            self._topic_partitions = record.partition + 1
+            self._admin.create_partitions(self.topic, self._topic_partitions)
+            producer.partition_count(self.topic, at_least=self._topic_partitions)
+            self._creation_text = f"{self._topic_partitions} partitions, as the records need"
         timestamp_ms = record.timestamp_ms
         if timestamp_ms is not None and 0 <= timestamp_ms < self._expired_before_ms:
             self._expired_before_ms = 0
@@ -72,28 +76,28 @@ class Destination:
     def report(self) -> None:
         """Report on standard error that the topic was created, if it is new."""
         if self._is_new:
-            note(f"Created topic {self.topic} with {self._created_with}.")
+            note(f"Created topic {self.topic} with {self._creation_text}.")
 
-    def _match(self, source: str, *, is_checked: bool) -> None:
+    def _match_source_partitions(self, source: str, *, is_checked: bool) -> None:
         """Create the topic with as many partitions as `source`, if this cluster has that topic.
 
         With another number, producers would send a key to a partition that lacks its older records.
         An existing topic with another number causes a warning or an error.
         """
         count = self._partition_count(source)
-        if not count or self._count in (None, count):
+        if not count or self._topic_partitions in (None, count):
             return
         if self._is_new:
             # Without the right to create topics, the first record fails and reports that.
             with contextlib.suppress(ProtocolError):
                 self._admin.create_topic(self.topic, count)
-                self._created_with = f"as many partitions as {source} ({count})"
+                self._creation_text = f"as many partitions as {source} ({count})"
             return
         if not is_checked:
             self.require(count)  # Fail now, and not after half of the records.
         note(
             f"warning: the records keep their partitions, but topic '{source}' has {count} and "
-            f"'{self.topic}' has {self._count}; --repartition chooses partitions by key"
+            f"'{self.topic}' has {self._topic_partitions}; --repartition chooses partitions by key"
         )
 
     def _read_settings(self) -> None:

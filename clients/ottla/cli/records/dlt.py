@@ -77,7 +77,9 @@ def list_(
     with Reader(target.bootstrap, common.client_options(security=target.security)) as reader:
         for topic in topics:
             try:
-                letters = _letters(reader, topic, None, _retried(reader, topic) or {})
+                letters = _pending_letters(
+                    reader, topic, None, _retry_progress(reader, topic) or {}
+                )
                 summaries.append(dlt_view.summarize(topic, letters))
             except ProtocolError as error:
                 if error.code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
@@ -130,7 +132,7 @@ def show(
         raise typer.BadParameter("an offset belongs to a partition: add --partition")
     target = find_target(bootstrap)
     with Reader(target.bootstrap, common.client_options(security=target.security)) as reader:
-        retried = _retried(reader, topic)
+        retried = _retry_progress(reader, topic)
         if offset is not None:
             ((key, offsets),) = reader.ranges(topic, partition).items()
             letters = reader.read(key, range(offset, min(offset + 1, offsets.stop)))
@@ -139,7 +141,7 @@ def show(
                 raise OttlaError(f"{topic}-{partition} has no committed letter at offset {offset}")
             dlt_view.print_letter(letter, retried, as_json=json_output)
             return
-        letters = _letters(reader, topic, partition, {} if show_all else retried or {})
+        letters = _pending_letters(reader, topic, partition, {} if show_all else retried or {})
         dlt_view.print_letters(islice(letters, max_messages), retried, as_json=json_output)
         if next(letters, None):
             note("There are more letters: raise --max-messages, or choose a --partition.")
@@ -217,7 +219,7 @@ def retry(
         )
 
 
-def _retried(reader: Reader, topic: str) -> dict[TopicPartition, Progress] | None:
+def _retry_progress(reader: Reader, topic: str) -> dict[TopicPartition, Progress] | None:
     """Return how far each partition is retried, or None if the user may not see that."""
     try:
         return reader.progress(topic)
@@ -228,7 +230,7 @@ def _retried(reader: Reader, topic: str) -> dict[TopicPartition, Progress] | Non
         return None
 
 
-def _letters(
+def _pending_letters(
     reader: Reader, topic: str, partition: int | None, retried: dict[TopicPartition, Progress]
 ) -> Iterator[ConsumerRecord]:
     from ottla.dead_letters.progress import Progress

@@ -53,7 +53,9 @@ def summarize(topic: str, letters: Iterator[ConsumerRecord]) -> Summary:
         if letter.timestamp >= latest.timestamp:
             latest = letter
     has_more = next(letters, None) is not None
-    return Summary(topic, count, has_more, oldest.timestamp, _error(read_failure(latest.headers)))
+    return Summary(
+        topic, count, has_more, oldest.timestamp, _error_text(read_failure(latest.headers))
+    )
 
 
 def print_summaries(summaries: list[Summary], *, as_json: bool) -> None:
@@ -80,9 +82,9 @@ def print_letters(letters: Iterable[ConsumerRecord], retried: Retried, *, as_jso
     for letter in letters:
         is_empty = False
         if as_json:
-            say(json.dumps(_json(letter, retried)))
+            say(json.dumps(_letter_json(letter, retried)))
         else:
-            say("\n".join(_lines(letter, retried, _BRIEF_CHARACTERS_MAX)) + "\n")
+            say("\n".join(_letter_lines(letter, retried, _BRIEF_CHARACTERS_MAX)) + "\n")
     if is_empty and not as_json:
         say("No letters wait.")
 
@@ -92,7 +94,7 @@ def print_letter(letter: ConsumerRecord, retried: Retried, *, as_json: bool) -> 
     if as_json:
         print_letters([letter], retried, as_json=True)
         return
-    lines = _lines(letter, retried, None)
+    lines = _letter_lines(letter, retried, None)
     lines += [
         f"  header  {printable(name)}: {printable(value)}"
         for name, value in letter.headers
@@ -151,7 +153,9 @@ def printable(text: str | bytes | None, characters_max: int | None = None) -> st
     )
 
 
-def _lines(letter: ConsumerRecord, retried: Retried, characters_max: int | None) -> list[str]:
+def _letter_lines(
+    letter: ConsumerRecord, retried: Retried, characters_max: int | None
+) -> list[str]:
     failure = read_failure(letter.headers)
     topic, partition, offset, group = (
         "?" if value is None else printable(str(value), characters_max)
@@ -161,13 +165,13 @@ def _lines(letter: ConsumerRecord, retried: Retried, characters_max: int | None)
     return [
         f"Partition {letter.partition}, offset {letter.offset}, {_time(letter.timestamp)}{done}",
         f"  from    {topic}, partition {partition}, offset {offset}, group {group}",
-        f"  error   {printable(_error(failure), characters_max)}",
+        f"  error   {printable(_error_text(failure), characters_max)}",
         f"  key     {printable(letter.key, characters_max)}",
         f"  value   {printable(letter.value, characters_max)}",
     ]
 
 
-def _json(letter: ConsumerRecord, retried: Retried) -> dict[str, Any]:
+def _letter_json(letter: ConsumerRecord, retried: Retried) -> dict[str, Any]:
     failure = read_failure(letter.headers)
     return record_json(letter) | {
         "done": _is_done(letter, retried),
@@ -190,7 +194,7 @@ def _is_done(letter: ConsumerRecord, retried: Retried) -> bool | None:
     return retried.get((letter.topic, letter.partition), Progress()).is_done(letter.offset)
 
 
-def _error(failure: Failure) -> str | None:
+def _error_text(failure: Failure) -> str | None:
     kind = (failure.exception or "").rpartition(".")[2]
     return ": ".join(filter(None, (kind, failure.message))) or None
 

@@ -34,8 +34,8 @@ LINE_BYTES_MAX = 64 * 1024 * 1024
 
 
 BINARY: Final = "binary"
-_SIZE: Final = 64 * 1024
-_CONTROL: Final = re.compile(rb"[\x00-\x08\x0e-\x1f]")
+_SCAN_BYTES: Final = 64 * 1024
+_CONTROL_CHARACTERS: Final = re.compile(rb"[\x00-\x08\x0e-\x1f]")
 """Control characters that text does not contain. Tabs and line ends are not among them."""
 
 
@@ -69,13 +69,13 @@ def read_lines(
             *lines, last = rest.split(b"\n")
             yield from lines
             pieces, pending = [last], len(last)
-        if not _more_waits(stream):
+        if not _is_readable(stream):
             on_idle()
     if pending:
         yield b"".join(pieces)
 
 
-def _more_waits(stream: ByteStream) -> bool:
+def _is_readable(stream: ByteStream) -> bool:
     """Return whether a read would return at once."""
     try:
         descriptor = stream.fileno()
@@ -121,14 +121,14 @@ class Utf8Stream:
         while chunk := self._stream.read1(size):
             if not self._has_begun:
                 self._has_begun = True
-                chunk = self._begin(chunk)
+                chunk = self._detect_encoding(chunk)
             if self._decoder is not None:
                 chunk = self._decoder.decode(chunk).encode()
             if chunk:
                 return chunk.replace(b"\r", b"\n") if self._form.cr_ends else chunk
         return b"" if self._decoder is None else self._decoder.decode(b"", final=True).encode()
 
-    def _begin(self, chunk: bytes) -> bytes:
+    def _detect_encoding(self, chunk: bytes) -> bytes:
         """Choose the encoding, and return the first chunk without its byte-order mark."""
         while len(chunk) < MARK_BYTES_MAX and any(mark.startswith(chunk) for mark, _ in MARKS):
             more = self._stream.read1(MARK_BYTES_MAX - len(chunk))
@@ -156,7 +156,11 @@ def _unmarked_utf16(sample: bytes) -> str | None:
     encoding, _ = encoding_of(sample)
     if encoding == "utf-8" or len(sample) < 4 or len(sample) % 2:
         return None
-    return None if _CONTROL.search(sample.decode(encoding, "replace").encode()) else encoding
+    return (
+        None
+        if _CONTROL_CHARACTERS.search(sample.decode(encoding, "replace").encode())
+        else encoding
+    )
 
 
 def lines_of(
@@ -236,7 +240,7 @@ def examine(
                 raise ConfigError(f"{name}, line {number} {error}; nothing was sent") from None
             if encoding is None and not _is_utf8(line):
                 not_utf8 = not_utf8 or number
-                is_text = is_text and _CONTROL.search(line) is None
+                is_text = is_text and _CONTROL_CHARACTERS.search(line) is None
     except UnicodeError:
         raise ConfigError(
             f"{name}, after line {number}: this is not {encoding or 'UTF-16'} text; nothing was "
@@ -255,7 +259,7 @@ def _has_cr_alone(stream: ByteStream) -> bool:
     """Return whether lines end with CR alone, as on old Macs."""
     has_cr = False
     try:
-        while chunk := stream.read1(_SIZE):
+        while chunk := stream.read1(_SCAN_BYTES):
             if b"\n" in chunk:
                 return False
             has_cr = has_cr or b"\r" in chunk

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from ottla.client.producer import Acks, Producer
     from ottla.record.json_format import NewRecord
 
-_SCHEMAS = "Schemas"
+_SCHEMAS_PANEL = "Schemas"
 TRANSACTION_SECONDS = 900.0
 """The time-out of a transaction. Input may be slow, so it is the maximum that brokers allow by
 default (transaction.max.timeout.ms).
@@ -186,13 +186,13 @@ def produce(
         typer.Option(
             "--encode",
             help="Values are JSON. Send them in the format of the schema of subject TOPIC-value.",
-            rich_help_panel=_SCHEMAS,
+            rich_help_panel=_SCHEMAS_PANEL,
         ),
     ] = False,
     subject: Annotated[
         str | None,
         typer.Option(
-            metavar="NAME", help="Like --encode, with this subject.", rich_help_panel=_SCHEMAS
+            metavar="NAME", help="Like --encode, with this subject.", rich_help_panel=_SCHEMAS_PANEL
         ),
     ] = None,
     schema_version: Annotated[
@@ -201,7 +201,7 @@ def produce(
             min=1,
             metavar="N",
             help="Like --encode, with this version. Default: the latest.",
-            rich_help_panel=_SCHEMAS,
+            rich_help_panel=_SCHEMAS_PANEL,
         ),
     ] = None,
     key_subject: Annotated[
@@ -209,7 +209,7 @@ def produce(
         typer.Option(
             metavar="NAME",
             help="Keys are JSON. Send them with the latest schema of this subject.",
-            rich_help_panel=_SCHEMAS,
+            rich_help_panel=_SCHEMAS_PANEL,
         ),
     ] = None,
     registry: RegistryOption = None,
@@ -263,12 +263,12 @@ def produce(
         has_json_option=json_output,
         separator=os.fsencode(key_separator.replace("\\t", "\t")) if key_separator else None,
         key=None if key is None else os.fsencode(key),
-        headers=tuple(map(_header, header or ())),
+        headers=tuple(map(_parse_header, header or ())),
         partition=partition,
         repartition=repartition,
         tombstone=tombstone,
     )
-    form = Form(_encoding(encoding))
+    form = Form(_parse_encoding(encoding))
     started = time.monotonic()
     target = find_target(bootstrap)
     if subject or key_subject:
@@ -276,7 +276,7 @@ def produce(
         reader.value_encoder = encoder_of(client, subject, schema_version) if subject else None
         reader.key_encoder = encoder_of(client, key_subject, None) if key_subject else None
     with (
-        _input(file) as (source, size),
+        _open_input(file) as (source, size),
         contextlib.nullcontext(source) if deletes_one_key else whole_lines(source) as stream,
         common.admin(target) as admin,
     ):
@@ -286,7 +286,7 @@ def produce(
             single_record = reader.record(None)
         elif whole:
             single_record = reader.record(
-                _whole(stream, name, form.encoding, is_json=bool(subject))
+                _read_whole_input(stream, name, form.encoding, is_json=bool(subject))
             )
         elif is_file(stream):
             form = examine(stream, name, None, form.encoding, reader.read)
@@ -299,8 +299,8 @@ def produce(
         if single_record is None and stream.isatty():
             note(f"Type a {'key' if tombstone else 'record'} in each line; Ctrl-D ends.")
         with (
-            _progress(f"to {topic}", size, is_typed=stream.isatty()) as progress,
-            _producer(
+            _progress_bar(f"to {topic}", size, is_typed=stream.isatty()) as progress,
+            _create_producer(
                 target, acks, compression, transactional_id, _PARTITIONERS[partitioner]
             ) as producer,
         ):
@@ -310,7 +310,7 @@ def produce(
             else:
                 lines = reader.decided(lines_of(stream, form, producer.flush, progress))
                 skipped += _send_lines(producer, destination, lines, reader, stream)
-            _finish(producer)
+            _flush_and_commit(producer)
     if skipped:
         note(f"Skipped {skipped} empty line{'s' if skipped > 1 else ''}.")
     if producer.delivered:
@@ -344,7 +344,9 @@ def _send_lines(
             try:
                 record = reader.read(number, line)
             except ConfigError as error:
-                raise OttlaError(f"line {number} {error}; {_sent(producer)}") from None
+                raise OttlaError(
+                    f"line {number} {error}; {_flush_and_summarize(producer)}"
+                ) from None
             if record is None:
                 skipped += 1
                 continue
@@ -354,14 +356,18 @@ def _send_lines(
             if producer.failed:
                 break  # the rest would fail alike, each after its own deadline
     except CutLineError as error:
-        raise OttlaError(f"{error}; {_sent(producer)}") from None
+        raise OttlaError(f"{error}; {_flush_and_summarize(producer)}") from None
     except ConfigError as error:
-        raise OttlaError(f"line {number}: {error}; {_sent(producer)}") from None
+        raise OttlaError(f"line {number}: {error}; {_flush_and_summarize(producer)}") from None
     except UnicodeError as error:
-        raise OttlaError(f"{_sent(producer)}; the rest cannot be decoded: {error}") from None
+        raise OttlaError(
+            f"{_flush_and_summarize(producer)}; the rest cannot be decoded: {error}"
+        ) from None
     except KeyboardInterrupt:
         if needs_end:
-            raise OttlaError(f"Ctrl-C interrupted the input; {_sent(producer)}") from None
+            raise OttlaError(
+                f"Ctrl-C interrupted the input; {_flush_and_summarize(producer)}"
+            ) from None
     return skipped
 
 
@@ -376,7 +382,7 @@ def _send(producer: Producer, topic: str, record: NewRecord) -> None:
     )
 
 
-def _finish(producer: Producer) -> None:
+def _flush_and_commit(producer: Producer) -> None:
     from ottla.client.transactional_producer import TransactionalProducer
 
     producer.flush()
@@ -384,7 +390,7 @@ def _finish(producer: Producer) -> None:
         producer.commit()
 
 
-def _header(text: str) -> tuple[str, bytes]:
+def _parse_header(text: str) -> tuple[str, bytes]:
     name, separator, value = text.partition("=")
     # A name with ": " is written as for curl, and the "=" then belongs to the value.
     if not separator or not name or ": " in name or not name.isprintable():
@@ -394,7 +400,9 @@ def _header(text: str) -> tuple[str, bytes]:
     return name, os.fsencode(value)
 
 
-def _whole(stream: BufferedReader, name: str, encoding: str | None, *, is_json: bool) -> bytes:
+def _read_whole_input(
+    stream: BufferedReader, name: str, encoding: str | None, *, is_json: bool
+) -> bytes:
     if stream.isatty():
         note("Type the value; Ctrl-D ends.")
     try:
@@ -404,7 +412,9 @@ def _whole(stream: BufferedReader, name: str, encoding: str | None, *, is_json: 
     marked_encoding = next((candidate for mark, candidate in MARKS if value.startswith(mark)), None)
     if encoding is None and marked_encoding is not None:
         if is_json:
-            return _whole(BufferedReader(BytesIO(value)), name, marked_encoding, is_json=True)
+            return _read_whole_input(
+                BufferedReader(BytesIO(value)), name, marked_encoding, is_json=True
+            )
         note(
             f"warning: {name} begins with a byte-order mark, and is sent unchanged; "
             f"--encoding {marked_encoding} sends its text as plain UTF-8"
@@ -412,7 +422,7 @@ def _whole(stream: BufferedReader, name: str, encoding: str | None, *, is_json: 
     return value
 
 
-def _encoding(name: str | None) -> str | None:
+def _parse_encoding(name: str | None) -> str | None:
     """Return Python's name of the encoding, or `BINARY`."""
     if name is None:
         return None
@@ -427,7 +437,7 @@ def _encoding(name: str | None) -> str | None:
         ) from None
 
 
-def _producer(
+def _create_producer(
     target: Target,
     acks: AcksChoice,
     compression: CompressionChoice,
@@ -464,7 +474,7 @@ def _producer(
     return producer
 
 
-def _sent(producer: Producer) -> str:
+def _flush_and_summarize(producer: Producer) -> str:
     """Flush, and return what happened to the lines before a line with a fault."""
     producer.flush()
     if producer.transactional_id is not None:
@@ -475,7 +485,7 @@ def _sent(producer: Producer) -> str:
 
 
 @contextlib.contextmanager
-def _input(file: Path | None) -> Iterator[tuple[BufferedReader, int | None]]:
+def _open_input(file: Path | None) -> Iterator[tuple[BufferedReader, int | None]]:
     """Yield the stream to read, and its size if that is known."""
     if file is None or str(file) == "-":
         yield cast(BufferedReader, sys.stdin.buffer), None
@@ -489,7 +499,7 @@ def _input(file: Path | None) -> Iterator[tuple[BufferedReader, int | None]]:
 
 
 @contextlib.contextmanager
-def _progress(
+def _progress_bar(
     description: str, size: int | None, *, is_typed: bool
 ) -> Iterator[Callable[[int], None]]:
     """Yield a function to call with the number of bytes read.

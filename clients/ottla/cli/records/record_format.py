@@ -29,7 +29,7 @@ def _length(data: bytes | None) -> int:
     return -1 if data is None else len(data)
 
 
-def _headers(record: ConsumerRecord) -> bytes:
+def _format_headers(record: ConsumerRecord) -> bytes:
     return b",".join(
         name.encode(errors="backslashreplace") + b"=" + (b"NULL" if value is None else value)
         for name, value in record.headers
@@ -46,10 +46,10 @@ _FIELDS: Final[dict[str, _Field]] = {
     "K": lambda record: b"%d" % _length(record.key),
     "S": lambda record: b"%d" % _length(record.value),
     "R": lambda record: _length(record.value).to_bytes(4, "big", signed=True),
-    "h": _headers,
+    "h": _format_headers,
     "H": lambda record: b"%d" % len(record.headers),
 }
-_OF_RPK: Final = {"v": "s", "V": "S", "d": "T"}
+_RPK_ALIASES: Final = {"v": "s", "V": "S", "d": "T"}
 _ENCODINGS: Final[dict[str, Callable[[bytes], bytes]]] = {
     "hex": lambda data: data.hex().encode(),
     "base64": base64.b64encode,
@@ -76,7 +76,7 @@ class RecordFormat:
         self._parts: list[bytes | _Field] = []
         for token in _TOKEN.finditer(text):
             if token["letter"] is not None:
-                self._parts.append(_field(token))
+                self._parts.append(_parse_placeholder(token))
                 continue
             literal = os.fsencode(_ESCAPES.get(token[0], token[0]))
             literal = bytes.fromhex(token["byte"]) if token["byte"] else literal
@@ -94,8 +94,8 @@ class RecordFormat:
         )
 
 
-def _field(token: re.Match[str]) -> _Field:
-    letter, modifier = _OF_RPK.get(token["letter"], token["letter"]), token["modifier"]
+def _parse_placeholder(token: re.Match[str]) -> _Field:
+    letter, modifier = _RPK_ALIASES.get(token["letter"], token["letter"]), token["modifier"]
     if letter not in _FIELDS:
         raise ConfigError(f"'%{letter}' is no placeholder; use {PLACEHOLDERS}")
     field = _FIELDS[letter]

@@ -24,12 +24,12 @@ _SPACES: Final = re.compile(rb"(?:\s|\xc2\xa0|\xe2\x80[\x80-\x8b\xaf]|\xe3\x80\x
 """White space, including the no-break and typographic spaces of pasted text."""
 _JSON_START: Final = re.compile(rb'\s*(?:[{\[][\s{\[]*|[{\[][\s{\[]*".*[{\[,]\s*)')
 """The first line of JSON that continues on the next."""
-_LOOKS_LIKE_RECORD: Final = (
+_RECORD_JSON_WARNING: Final = (
     "looks like a record in JSON, but the whole line is sent as a value; add --records to use its "
     "fields, or --lines to confirm"
 )
 _WAITING_LINES_MAX: Final = 100
-_ONLY_IN_RECORDS: Final = frozenset({"key_base64", "value_base64", "value_json", "headers"})
+_RECORD_ONLY_FIELDS: Final = frozenset({"key_base64", "value_base64", "value_json", "headers"})
 
 
 @dataclass(slots=True)
@@ -70,7 +70,7 @@ class RecordReader:
             for number, line in islice(lines, _WAITING_LINES_MAX):
                 first.append((number, line))
                 if not _is_blank(line):
-                    self.reads_records = self._begins_records(number, line)
+                    self.reads_records = self._detect_json_records(number, line)
                     break
         yield from first
         yield from lines
@@ -107,7 +107,7 @@ class RecordReader:
     def _read(self, number: int, line: bytes) -> NewRecord | None:
         is_blank = _is_blank(line)
         if self.reads_records is None and not is_blank:
-            self.reads_records = self._begins_records(number, line)
+            self.reads_records = self._detect_json_records(number, line)
         if self.reads_records:
             return None if is_blank else self._from_json(line)
         if self.separator is not None:
@@ -130,8 +130,8 @@ class RecordReader:
                 "begins JSON that has several lines, and each line becomes a record of its own; "
                 "send one document with --whole, or put each on one line with 'jq -c .'",
             )
-        elif self._expects_records and b'"headers"' in line and _is_record(_fields(line)):
-            self._warn_once(number, _LOOKS_LIKE_RECORD)
+        elif self._expects_records and b'"headers"' in line and _is_record(_json_field_names(line)):
+            self._warn_once(number, _RECORD_JSON_WARNING)
         return self.record(line)
 
     def _from_json(self, line: bytes) -> NewRecord:
@@ -147,15 +147,15 @@ class RecordReader:
             self.partitions_needed = max(self.partitions_needed, record.partition + 1)
         return record
 
-    def _begins_records(self, number: int, line: bytes) -> bool:
+    def _detect_json_records(self, number: int, line: bytes) -> bool:
         if self.separator is not None or self.tombstone:
             return False
-        names = _fields(line)
+        names = _json_field_names(line)
         if _is_record(names) and self.has_json_option:
             return True
         self._expects_records = self.has_json_option
         if _is_record(names) or (self.has_json_option and names and names <= FIELDS):
-            self._warn_once(number, _LOOKS_LIKE_RECORD)
+            self._warn_once(number, _RECORD_JSON_WARNING)
         return False
 
     def _warn_once(self, number: int, text: str) -> None:
@@ -171,7 +171,7 @@ def _encode(encoder: Encoder, text: bytes, part: str) -> bytes:
         raise ConfigError(f"has a {part} that {error}") from None
 
 
-def _fields(line: bytes) -> set[str]:
+def _json_field_names(line: bytes) -> set[str]:
     """Return the field names of a JSON object that has a value, or none for any other line."""
     try:
         document = json.loads(line)
@@ -182,7 +182,7 @@ def _fields(line: bytes) -> set[str]:
 
 
 def _is_record(names: set[str]) -> bool:
-    return not names.isdisjoint(_ONLY_IN_RECORDS) and (names <= FIELDS or names >= PLACE_FIELDS)
+    return not names.isdisjoint(_RECORD_ONLY_FIELDS) and (names <= FIELDS or names >= PLACE_FIELDS)
 
 
 def _is_blank(line: bytes) -> bool:

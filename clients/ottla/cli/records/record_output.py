@@ -40,7 +40,7 @@ class RecordPrinter:
         self._with_key = with_key
         self._as_json = as_json
         self._is_terminal = sys.stdout.isatty()
-        self._notes: set[str] = set()
+        self._reported_reasons: set[str] = set()
         self.count = 0
 
     def __call__(self, record: ConsumerRecord, **more: int) -> None:
@@ -55,8 +55,8 @@ class RecordPrinter:
         key, value = record.key or b"", record.value or b""
         if self._decoder is not None:
             decoder = self._decoder(record.topic)
-            value = _bytes(self._explained(decoder.value(record)))
-            key = _bytes(decoder.key(record)) if self._with_key else b""
+            value = _encode_text(self._warn_if_undecoded(decoder.value(record)))
+            key = _encode_text(decoder.key(record)) if self._with_key else b""
         parts = (key, value) if self._with_key else (value,)
         if self._is_terminal:
             say("\t".join(visible(part.decode(errors="backslashreplace")) for part in parts))
@@ -65,10 +65,10 @@ class RecordPrinter:
 
     def warn(self, reason: str | None, start: str = "") -> None:
         """Report a reason of the decoder once."""
-        if not reason or reason.endswith(tuple(self._notes)):
+        if not reason or reason.endswith(tuple(self._reported_reasons)):
             return
-        if len(self._notes) < _NOTES_MAX + (not start):
-            self._notes.add(reason)
+        if len(self._reported_reasons) < _NOTES_MAX + (not start):
+            self._reported_reasons.add(reason)
             reason = reason.replace("paste a schema", "use --schema FILE or --registry URL")
             note(f"warning: {start}{visible(reason)}")
 
@@ -77,17 +77,19 @@ class RecordPrinter:
             decoder = self._decoder(record.topic)
             record = replace(
                 record,
-                key=record.key and _bytes(decoder.key(record)),
-                value=record.value and _bytes(self._explained(decoder.value(record))),
+                key=record.key and _encode_text(decoder.key(record)),
+                value=record.value and _encode_text(self._warn_if_undecoded(decoder.value(record))),
             )
         if self._is_terminal:
-            text = record_format.apply(record, _escaped).decode(errors="backslashreplace")
+            text = record_format.apply(record, _escape_controls).decode(errors="backslashreplace")
             say(text.removesuffix("\n"))
         else:
             write(record_format.apply(record))
 
-    def _explained(self, value: Shown) -> Shown:
-        if value.note and not any(reported.endswith(value.note) for reported in self._notes):
+    def _warn_if_undecoded(self, value: Shown) -> Shown:
+        if value.note and not any(
+            reported.endswith(value.note) for reported in self._reported_reasons
+        ):
             self.warn(value.note, "a value is not decoded: ")
         return value
 
@@ -99,16 +101,16 @@ class RecordPrinter:
         if self._decoder is None:
             return {}
         decoder = self._decoder(record.topic)
-        key, value = decoder.key(record), self._explained(decoder.value(record))
+        key, value = decoder.key(record), self._warn_if_undecoded(decoder.value(record))
         return {
             "key_decoded": None if record.key is None else key.text,
             "value_decoded": None if record.value is None else value.text,
         }
 
 
-def _escaped(data: bytes) -> bytes:
+def _escape_controls(data: bytes) -> bytes:
     return visible(data.decode(errors="backslashreplace")).encode()
 
 
-def _bytes(shown: Shown) -> bytes:
+def _encode_text(shown: Shown) -> bytes:
     return shown.text.encode(errors="backslashreplace")

@@ -32,13 +32,13 @@ class StoredRecords:
         is_interrupted: Callable[[], bool],
     ) -> None:
         self._log = log
-        self._wanted = wanted
+        self._filter = wanted
         self._is_interrupted = is_interrupted
         self.ranges = dict(ranges)
 
     def narrow(self, start: Position | None, until: Position | None) -> None:
         """Limit the ranges to the offsets from `start` (inclusive) to `until` (exclusive)."""
-        starts, stops = self._offsets(start), self._offsets(until)
+        starts, stops = self._resolve_position(start), self._resolve_position(until)
         for index, offsets in self.ranges.items():
             stop = min(stops.get(index, offsets.stop), offsets.stop)
             self.ranges[index] = range(min(starts.get(index, offsets.start), stop), stop)
@@ -50,7 +50,7 @@ class StoredRecords:
         records are read again later, which bounds the memory.
         """
         newest: dict[int, range] = {}
-        scan = Scan(self._log, self.ranges, self._wanted, newest_first=True)
+        scan = Scan(self._log, self.ranges, self._filter, newest_first=True)
         while count and not scan.is_done:
             # A step that runs out of time may return a match before a newer one is found.
             for record in scan.step(min(count, _STEP_RECORDS), seconds=math.inf):
@@ -64,15 +64,15 @@ class StoredRecords:
         """Yield up to `count` records in batches, oldest first."""
         if not self.ranges:
             return
-        scan = Scan(self._log, self.ranges, self._wanted)
-        yield from self._steps(scan, count)
+        scan = Scan(self._log, self.ranges, self._filter)
+        yield from self._scan_batches(scan, count)
         if self._is_interrupted() and not scan.is_done:
             note(f"Stopped before the end; to continue, use --from {cursor_text(scan.cursor)}")
 
-    def _offsets(self, position: Position | None) -> Mapping[int, int]:
+    def _resolve_position(self, position: Position | None) -> Mapping[int, int]:
         return {} if position is None else self._log.positions(position, self.ranges)
 
-    def _steps(self, scan: Scan, left: int | None) -> Iterator[list[ConsumerRecord]]:
+    def _scan_batches(self, scan: Scan, left: int | None) -> Iterator[list[ConsumerRecord]]:
         shown_at = time.monotonic()
         while not scan.is_done and left != 0 and not self._is_interrupted():
             records = scan.step(min(left or _STEP_RECORDS, _STEP_RECORDS), seconds=_STEP_SECONDS)

@@ -34,10 +34,10 @@ class TopicSelection:
         self, cluster: Cluster, named: Sequence[str], patterns: Sequence[re.Pattern[str]]
     ) -> None:
         self._cluster = cluster
-        self._named = named
+        self._explicit_names = named
         self._patterns = patterns
         self._listed_ms = cluster.now_ms()
-        self.names = self._list()
+        self.names = self._list_topics()
         for pattern in patterns:
             if not any(map(pattern.fullmatch, self.names)):
                 raise ConfigError(
@@ -49,14 +49,14 @@ class TopicSelection:
         """Look for created and deleted topics if that is due. Return whether `names` changed."""
         if not self._patterns or self._cluster.now_ms() - self._listed_ms < REFRESH_MS:
             return False
-        before, self.names = self.names, self._list() or self.names
+        before, self.names = self.names, self._list_topics() or self.names
         self._listed_ms = self._cluster.now_ms()
         return self.names != before
 
-    def _list(self) -> list[str]:
+    def _list_topics(self) -> list[str]:
         cluster, matching = self._cluster, []
         if self._patterns:
             topics = cluster.retry("listing the topics", lambda: cluster.metadata(None).topics)
             names = [topic.name for topic in topics if topic.name and not topic.is_internal]
             matching = [name for name in names if any(p.fullmatch(name) for p in self._patterns)]
-        return list(dict.fromkeys([*self._named, *sorted(matching)]))
+        return list(dict.fromkeys([*self._explicit_names, *sorted(matching)]))

@@ -34,7 +34,7 @@ app = typer.Typer(
 
 RELEASED_AT_ONCE: Final = 100
 """How many topic names fit into the arguments of one call."""
-_REPAIR_IS_FINAL: Final = (
+_REPAIR_WARNING: Final = (
     "A repair cannot be undone, even if the objects return. If a copy or the bucket's earlier "
     "versions have them, bring them back instead."
 )
@@ -230,10 +230,13 @@ def prune(
     executed = is_executed(dry_run, execute, by_default=not now)
     with common.admin(bootstrap) as admin:
         if executed and now and must_ask(yes):
-            confirm([*_kept(admin.backup_status()), "--now ends all delays."], "Delete for good")
+            confirm(
+                [*_retention_notes(admin.backup_status()), "--now ends all delays."],
+                "Delete for good",
+            )
         with spinner("Pruning", quiet=json_output):
             count = admin.prune_archive(now=now, validate_only=not executed)
-        notes = _kept(admin.backup_status())
+        notes = _retention_notes(admin.backup_status())
     if json_output:
         print_json({"deleted_object_count": count, "notes": notes, "executed": executed})
         return
@@ -247,7 +250,7 @@ def prune(
         say("To end all delays and delete for good, add --execute.")
 
 
-def _kept(backup: BackupStatus) -> list[str]:
+def _retention_notes(backup: BackupStatus) -> list[str]:
     expired = counted(len(backup.expired_points), "expired restore point")
     return [f"{expired} can still be undeleted."] * bool(backup.expired_points) + [*backup.notes]
 
@@ -399,12 +402,12 @@ def repair(
     executed = is_executed(dry_run, execute, by_default=False)
     with common.admin(bootstrap) as admin:
         if executed and must_ask(yes) and (changes := admin.repair_archive(validate_only=True)):
-            confirm([*changes, _REPAIR_IS_FINAL], "Repair the archive")
+            confirm([*changes, _REPAIR_WARNING], "Repair the archive")
         with spinner("Reading the archive", quiet=json_output):
             changes = admin.repair_archive(validate_only=not executed)
     _print_changes(changes, "Nothing is damaged or missing.", executed, json_output)
     if changes and not executed and not json_output:
-        say(_REPAIR_IS_FINAL)
+        say(_REPAIR_WARNING)
     if changes and executed and not json_output:
         suggest("The archive is repaired; 'ottla backup status' shows the uploads.")
 

@@ -21,7 +21,7 @@ from ottla.cli.recovery.mirror_patterns import (
     ExcludedTopics,
     Groups,
     Topics,
-    listed,
+    non_empty_patterns,
     topic_patterns,
 )
 from ottla.cli.recovery.mirror_switch import Name, OnlyTopics
@@ -110,7 +110,7 @@ def create(
       ottla mirror create old --from kafka-1:9093 --from-config client.properties --topic 'shop.*'
     """
     executed = is_executed(dry_run, execute, by_default=True)
-    if topic_patterns(topics) == () or listed(groups) == ():
+    if topic_patterns(topics) == () or non_empty_patterns(groups) == ():
         raise typer.BadParameter("a pattern is empty; leave its option out to copy everything")
     target = find_target(bootstrap)
     options = mirror_source.given(
@@ -131,9 +131,9 @@ def create(
         security=security,
         topics=topic_patterns(topics),
         excluded_topics=topic_patterns(excluded_topics),
-        groups=listed(groups),
-        excluded_groups=listed(excluded_groups),
-        bytes_per_second=_rate(throttle),
+        groups=non_empty_patterns(groups),
+        excluded_groups=non_empty_patterns(excluded_groups),
+        bytes_per_second=_parse_throttle(throttle),
         syncs_groups=syncs_groups,
         syncs_rights=syncs_rights,
         syncs_schemas=syncs_schemas,
@@ -193,9 +193,9 @@ def update(
         bootstrap=mirror_source.plain_address(address) if address else None,
         topics=topic_patterns(topics),
         excluded_topics=topic_patterns(excluded_topics),
-        groups=listed(groups),
-        excluded_groups=listed(excluded_groups),
-        bytes_per_second=_rate(throttle),
+        groups=non_empty_patterns(groups),
+        excluded_groups=non_empty_patterns(excluded_groups),
+        bytes_per_second=_parse_throttle(throttle),
         syncs_groups=syncs_groups,
         syncs_rights=syncs_rights,
         syncs_schemas=syncs_schemas,
@@ -286,10 +286,10 @@ def status(
         raise typer.BadParameter("name the link of these topics", param_hint="--topic")
     lag_ms_max = round(lag_max * 1000)
     with common.admin(bootstrap) as admin:
-        read = partial(_statuses, admin, name, topics or ())
+        read = partial(_read_statuses, admin, name, topics or ())
         if watch:
             mirror_view.watch(read, json_output)
-        statuses = _wait(read, lag_ms_max, timeout) if wait else read()
+        statuses = _wait_until_caught_up(read, lag_ms_max, timeout) if wait else read()
     if json_output:
         print_json(mirror_view.as_json(statuses))
     else:
@@ -351,7 +351,7 @@ def pause(
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
         link = admin.pause_mirror(name, validate_only=not executed)
-    _report(link, "pause", executed, json_output)
+    _report_link(link, "pause", executed, json_output)
 
 
 @app.command()
@@ -383,7 +383,7 @@ def resume(
         link = admin.resume_mirror(
             name, topics or (), copy_anew=copy_anew, validate_only=not executed
         )
-    _report(link, "resume", executed, json_output)
+    _report_link(link, "resume", executed, json_output)
     for topic in former if executed and not json_output else ():
         say(
             f"The old copy stays as '{stopped_name(topic.name, topic.topic_id)}' until you delete "
@@ -411,12 +411,12 @@ def delete(
         with contextlib.suppress(OttlaError):  # a broken link must be deletable
             problems = admin.mirror_status(name).problems
         link = admin.delete_mirror(name, validate_only=not executed)
-    _report(link, "delete", executed, json_output)
+    _report_link(link, "delete", executed, json_output)
     for sentence in problems:
         note(visible(f"warning: {sentence}"))
 
 
-def _rate(text: str | None) -> int | None:
+def _parse_throttle(text: str | None) -> int | None:
     if text is None:
         return None
     if text == "0":
@@ -429,14 +429,14 @@ def _rate(text: str | None) -> int | None:
     return rate
 
 
-def _statuses(admin: Admin, name: str | None, topics: Sequence[str]) -> list[LinkStatus]:
+def _read_statuses(admin: Admin, name: str | None, topics: Sequence[str]) -> list[LinkStatus]:
     names = [link.name for link in admin.list_mirrors()] if name is None else [name]
     if not names:
         raise OttlaError("this cluster has no link; connect to the cluster that receives the copy")
     return [admin.mirror_status(link_name, topics) for link_name in names]
 
 
-def _wait(
+def _wait_until_caught_up(
     read: Callable[[], list[LinkStatus]], lag_ms_max: int, timeout: float | None
 ) -> list[LinkStatus]:
     """Wait until the links have caught up, and return their last status.
@@ -473,7 +473,7 @@ def _wait(
         line.end()
 
 
-def _report(link: Link, verb: str, executed: bool, json_output: bool) -> None:
+def _report_link(link: Link, verb: str, executed: bool, json_output: bool) -> None:
     if json_output:
         print_json({"link": asdict(link), "executed": executed})
     else:
@@ -485,7 +485,7 @@ def _report_plan(plan: LinkPlan, verb: str, executed: bool, json_output: bool) -
     if json_output:
         print_json({**asdict(plan), "executed": executed})
         return
-    _report(plan.link, verb, executed, json_output=False)
+    _report_link(plan.link, verb, executed, json_output=False)
     mirror_view.print_patterns(plan.link)
     if plan.topics:
         say(visible(f"It selects {named('topic', plan.topics)}, and new ones that match."))

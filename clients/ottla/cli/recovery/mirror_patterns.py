@@ -10,17 +10,23 @@ import typer
 from ottla.cli.terminal.output import visible
 
 
-def _patterns(name: str, meaning: str) -> Any:
+def _pattern_option(name: str, meaning: str) -> Any:
     return typer.Option(name, metavar="PATTERN", help=f"{meaning} Repeatable.")
 
 
-Topics = Annotated[list[str] | None, _patterns("--topic", "Topics to copy, such as 'shop.*'.")]
-ExcludedTopics = Annotated[list[str] | None, _patterns("--exclude-topic", "Topics to leave out.")]
-Groups = Annotated[list[str] | None, _patterns("--group", "Groups whose offsets are copied.")]
-ExcludedGroups = Annotated[list[str] | None, _patterns("--exclude-group", "Groups to leave out.")]
+Topics = Annotated[
+    list[str] | None, _pattern_option("--topic", "Topics to copy, such as 'shop.*'.")
+]
+ExcludedTopics = Annotated[
+    list[str] | None, _pattern_option("--exclude-topic", "Topics to leave out.")
+]
+Groups = Annotated[list[str] | None, _pattern_option("--group", "Groups whose offsets are copied.")]
+ExcludedGroups = Annotated[
+    list[str] | None, _pattern_option("--exclude-group", "Groups to leave out.")
+]
 
 
-def listed(patterns: Sequence[str] | None) -> tuple[str, ...] | None:
+def non_empty_patterns(patterns: Sequence[str] | None) -> tuple[str, ...] | None:
     return tuple(filter(None, patterns)) if patterns else None
 
 
@@ -33,4 +39,4 @@ def topic_patterns(given: Sequence[str] | None) -> tuple[str, ...] | None:
                 f"'{visible(pattern)}' looks like a regular expression; a pattern has * for any "
                 "text and ? for one character, as in 'shop-*'"
             )
-    return listed(patterns)
+    return non_empty_patterns(patterns)

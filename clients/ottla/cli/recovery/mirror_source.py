@@ -86,7 +86,7 @@ def source_of(
     elif "cluster" in options:
         named = named_cluster(options["cluster"])
         described_address, options = named["bootstrap"], merged(options, named)
-    if _addresses(described_address) & _addresses(target):
+    if _normalized_addresses(described_address) & _normalized_addresses(target):
         raise ConfigError(
             f"{config or options['cluster']} describes the cluster that gets the link, not its "
             "source; choose the target with --bootstrap or --cluster, and the source with --from"
@@ -110,7 +110,7 @@ def plain_address(text: str) -> str:
     return ",".join(map(str, parse_bootstrap(_SCHEME.sub("", text))))
 
 
-def _addresses(text: str) -> set[str]:
+def _normalized_addresses(text: str) -> set[str]:
     plain = _SCHEME.sub("", text).lower().replace("localhost", "127.0.0.1")
     return set(plain.replace(",", " ").split())
 
@@ -125,10 +125,10 @@ def security_from(settings: ClusterSettings, base: SourceSecurity | None = None)
     if settings.get("tls"):
         security = replace(security, tls=True)
     if path := settings.get("tls_ca"):
-        security = replace(security, tls=True, tls_ca=_certificates(path))
+        security = replace(security, tls=True, tls_ca=_read_certificates(path))
     if path := settings.get("tls_cert"):
         key = read_store(settings.get("tls_key", path), key_password="").key
-        security = replace(security, tls=True, tls_cert=_certificates(path), tls_key=key)
+        security = replace(security, tls=True, tls_cert=_read_certificates(path), tls_key=key)
     if bool(security.tls_cert) != bool(security.tls_key):
         raise ConfigError("the link's certificate and its key belong together; one is missing")
     if path := settings.get("token_file"):
@@ -148,7 +148,7 @@ def security_from(settings: ClusterSettings, base: SourceSecurity | None = None)
     return replace(security, mechanism=mechanism, user=user, secret=secret)
 
 
-def _certificates(path: str) -> str:
+def _read_certificates(path: str) -> str:
     from ottla.client.settings.key_stores import read_store
 
     if certificates := read_store(path).certificates:

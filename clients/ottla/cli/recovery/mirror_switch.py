@@ -81,13 +81,15 @@ def promote(
         confirm([f"The link '{name}' will stop copying {subject} for good."], "Promote")
     with common.admin(bootstrap) as admin:
         call = partial(admin.promote_mirror, name, topics or (), allow_members=allow_members)
-        report = _result(partial(call, keep_offsets=keep_offsets, validate_only=not executed))
+        report = _call_for_report(
+            partial(call, keep_offsets=keep_offsets, validate_only=not executed)
+        )
     earlier = {*report.earlier}
     new = tuple(topic for topic in report.topics if topic.name not in earlier)
     if report.obstacles and not new and not json_output:
         note("Nothing was promoted, and the link continues as before.")
     shown = replace(report, topics=new) if new or report.obstacles else report
-    _end(report, _switch_lines(shown, executed), executed, json_output)
+    _print_report_or_fail(report, _switch_lines(shown, executed), executed, json_output)
 
 
 def failover(
@@ -114,11 +116,11 @@ def failover(
     with common.admin(bootstrap) as admin:
         call = partial(admin.fail_over_mirror, name, topics or ())
         if executed and must_ask(yes):
-            plan = _result(partial(call, validate_only=True))
+            plan = _call_for_report(partial(call, validate_only=True))
             lines = [*_switch_lines(plan, False), *plan.notes, *plan.obstacles]
             confirm(map(with_cluster, lines), "Fail over")
-        report = _result(partial(call, validate_only=not executed))
-    _end(report, _switch_lines(report, executed), executed, json_output)
+        report = _call_for_report(partial(call, validate_only=not executed))
+    _print_report_or_fail(report, _switch_lines(report, executed), executed, json_output)
 
 
 def reverse(
@@ -180,18 +182,20 @@ def reverse(
         if executed and must_ask(yes):
             plan = admin.reverse_mirror(request, validate_only=True)
             confirm(map(with_cluster, [*_reverse_lines(plan, False), *plan.notes]), "Reverse")
-        report = _result(partial(admin.reverse_mirror, request, validate_only=not executed))
-    _end(report, _reverse_lines(report, executed), executed, json_output)
+        report = _call_for_report(
+            partial(admin.reverse_mirror, request, validate_only=not executed)
+        )
+    _print_report_or_fail(report, _reverse_lines(report, executed), executed, json_output)
 
 
-def _result(call: Callable[[], Report]) -> Report:
+def _call_for_report(call: Callable[[], Report]) -> Report:
     try:
         return call()
     except SwitchError as error:
         return cast(Report, error.report)
 
 
-def _end(
+def _print_report_or_fail(
     report: SwitchReport | ReverseReport, lines: Iterator[str], executed: bool, json_output: bool
 ) -> None:
     if json_output:

@@ -86,13 +86,13 @@ def print_statuses(found: Sequence[LinkStatus], rows_max: int | None = None) -> 
             status.topics, key=lambda topic: (not topic.reason, -(topic.lag_records or 0))
         )
         columns = ["topic", "state", "#partitions", "#lag in records", "#lag in time"]
-        _print_rows(columns, [_row(topic, link) for topic in topics], rows_max)
+        _print_rows(columns, [_topic_row(topic, link) for topic in topics], rows_max)
         for finding in status.findings[:rows_max]:
             suggest(visible(f"{finding.severity}: {finding}"))
         _print_clients(status, rows_max)
 
 
-def _row(topic: TopicStatus, link: Link) -> list[str]:
+def _topic_row(topic: TopicStatus, link: Link) -> list[str]:
     lag = [
         "unknown" if topic.lag_records is None else f"{topic.lag_records:,}",
         "unknown" if topic.lag_ms is None else time_text(topic.lag_ms / 1000),

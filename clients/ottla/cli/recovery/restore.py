@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from ottla.client.admin import Admin
 
 POLL_SECONDS_MAX: Final = 0.5
-_NEW: Final = "A new cluster on this machine"
+_NEW_CLUSTER_PANEL: Final = "A new cluster on this machine"
 
 
 def restore(
@@ -106,27 +106,40 @@ def restore(
             "--archive",
             metavar="DIR-OR-URL",
             help="First start a cluster with this archive in the folder of --data.",
-            rich_help_panel=_NEW,
+            rich_help_panel=_NEW_CLUSTER_PANEL,
         ),
     ] = None,
     brokers: Annotated[
         int | None,
         typer.Option(
-            "--brokers", "-n", min=1, max=99, help="Number of brokers (3).", rich_help_panel=_NEW
+            "--brokers",
+            "-n",
+            min=1,
+            max=99,
+            help="Number of brokers (3).",
+            rich_help_panel=_NEW_CLUSTER_PANEL,
         ),
     ] = None,
     port: Annotated[
         int | None,
         typer.Option(
-            "--port", "-p", min=1, max=65535, help="Port of the first (9092).", rich_help_panel=_NEW
+            "--port",
+            "-p",
+            min=1,
+            max=65535,
+            help="Port of the first (9092).",
+            rich_help_panel=_NEW_CLUSTER_PANEL,
         ),
     ] = None,
     settings: Annotated[
         list[str] | None,
-        typer.Option("--set", help="A setting, KEY=VALUE. Repeatable.", rich_help_panel=_NEW),
+        typer.Option(
+            "--set", help="A setting, KEY=VALUE. Repeatable.", rich_help_panel=_NEW_CLUSTER_PANEL
+        ),
     ] = None,
     secure: Annotated[
-        bool, typer.Option("--secure", help="As for 'ottla up'.", rich_help_panel=_NEW)
+        bool,
+        typer.Option("--secure", help="As for 'ottla up'.", rich_help_panel=_NEW_CLUSTER_PANEL),
     ] = False,
     data: DataOption = DEFAULT_DATA,
     dry_run: DryRunOption = False,
@@ -151,7 +164,7 @@ def restore(
     request = RestoreRequest(
         cluster_id=cluster_id,
         point_name=point,
-        timestamp_ms=None if at is None else _timestamp_ms(at),
+        timestamp_ms=None if at is None else _parse_time_ms(at),
         topic=topic,
         new_name=new_name,
         is_download=download,
@@ -179,7 +192,9 @@ def restore(
         url = readable_archive(archive, None)
     is_new = archive is not None and _is_new_cluster(data, url)
     if directories:
-        request = _convert(directories, url, request, is_new=is_new, json_output=json_output)
+        request = _convert_kafka_logs(
+            directories, url, request, is_new=is_new, json_output=json_output
+        )
         if not executed:
             return
     if is_new or (archive is not None and not executed):
@@ -203,7 +218,7 @@ def restore(
         note(f"The cluster in {data} runs at {cluster.bootstrap}.")
     with common.admin(cluster) as admin:
         with spinner("Reading the restore point", quiet=json_output):
-            plan = _begin(admin, request)
+            plan = _start_restore(admin, request)
         if topic is not None and point is None and at is None:
             _warn_of_newer_copy(admin, topic, plan)
         if not executed:
@@ -212,14 +227,14 @@ def restore(
         if not json_output:
             print_plan(plan)
         topic_ids = _topic_ids(admin)
-        _check_released(admin, _wait(admin, plan), topic_ids)
+        _check_released(admin, _wait_for_restore(admin, plan), topic_ids)
     if json_output:
         print_json({**asdict(plan), "bootstrap": cluster.bootstrap, "executed": True})
     else:
-        _print_next(plan, cluster.bootstrap, None if archive is None else data)
+        _print_next_steps(plan, cluster.bootstrap, None if archive is None else data)
 
 
-def _timestamp_ms(text: str) -> int:
+def _parse_time_ms(text: str) -> int:
     moment = units.moment(text, "--time")
     if (local := units.as_local_time(text)) is not None:
         fault = (
@@ -293,7 +308,7 @@ def _is_new_cluster(data: Path, url: str) -> bool:
     return existing is None
 
 
-def _convert(
+def _convert_kafka_logs(
     directories: list[Path], url: str, request: RestoreRequest, *, is_new: bool, json_output: bool
 ) -> RestoreRequest:
     """Write Kafka's directories to the archive, and return the request that restores them."""
@@ -319,7 +334,7 @@ def _convert(
     return replace(request, cluster_id=result.cluster_id, is_download=True, is_joining=True)
 
 
-def _begin(admin: Admin, request: RestoreRequest) -> RestorePlan:
+def _start_restore(admin: Admin, request: RestoreRequest) -> RestorePlan:
     try:
         return admin.restore(request)
     except KeyboardInterrupt:
@@ -354,7 +369,7 @@ def _warn_of_newer_copy(admin: Admin, name: str, plan: RestorePlan) -> None:
             )
 
 
-def _wait(admin: Admin, plan: RestorePlan) -> set[str]:
+def _wait_for_restore(admin: Admin, plan: RestorePlan) -> set[str]:
     """Show the progress until all topics of the plan are restored.
 
     Returns the topics that the brokers have stopped reporting, because somebody released or deleted
@@ -416,7 +431,7 @@ def _print_dry_run(plan: RestorePlan, json_output: bool) -> None:
         say("Nothing was changed.")
 
 
-def _print_next(plan: RestorePlan, bootstrap: str, data: Path | None) -> None:
+def _print_next_steps(plan: RestorePlan, bootstrap: str, data: Path | None) -> None:
     say(f"Restored {counted(len(plan.topics), 'topic')} at {bootstrap}. Next:")
     if data is not None:
         next_steps.own_options.pop("data", None)  # these lines choose the folder

@@ -141,11 +141,11 @@ def apply(
                 plan = applier.plan(declaration, options)
                 if not (plan.refusals or check) and (wait or not execute):
                     _validate(applier, plan)
-                _show(plan, target, consents, quiet=json_output)
+                _show_plan(plan, target, consents, quiet=json_output)
                 is_refused = bool(plan.obstacles(consents) if execute else plan.refusals)
                 if execute and not is_refused:
                     if must_ask(yes):
-                        confirm(_removals(plan), "Apply")
+                        confirm(_removal_lines(plan), "Apply")
                     applier.execute(plan, consents)
                     if plan.goals:
                         wait_for(admin, plan.goals)
@@ -159,7 +159,7 @@ def apply(
         if json_output:
             _print_json(plan, executed=execute and not is_refused)
         elif not is_refused:
-            say(_summary(plan, executed=execute))
+            say(_summary_text(plan, executed=execute))
     if is_refused:
         reasons = plan.obstacles(consents) if execute else plan.refusals
         fail("\n  ".join(["nothing was changed:", *map(visible, reasons)]))
@@ -199,14 +199,14 @@ def apply_at_start(wanted: Declaration, target: Target, *, quiet: bool) -> bool:
             # OTTLA_SCHEMA_REGISTRY may name the registry of another cluster.
             applier = Applier(admin, lambda: registry_of(target, find_registry(admin.cluster).url))
             plan = applier.plan(wanted, Options(development=True))
-            _show(plan, target, (), quiet=quiet)
+            _show_plan(plan, target, (), quiet=quiet)
             applier.execute(plan)
     except OttlaError as error:
         fail(str(error))
         note("The cluster runs. Finish with 'ottla apply FILE --development --execute'.")
         return False
     if not quiet:
-        say(_summary(plan, executed=True))
+        say(_summary_text(plan, executed=True))
     return True
 
 
@@ -234,7 +234,7 @@ def _is_starting(error: BaseException | None) -> bool:
     return isinstance(error, NoClusterError | ConnectionLostError | DeadlineError)
 
 
-def _show(plan: Plan, target: Target, consents: Collection[Consent], *, quiet: bool) -> None:
+def _show_plan(plan: Plan, target: Target, consents: Collection[Consent], *, quiet: bool) -> None:
     for warning in plan.warnings:
         note(visible(f"warning: {warning}"))
     if quiet:
@@ -250,12 +250,12 @@ def _show(plan: Plan, target: Target, consents: Collection[Consent], *, quiet: b
         say("\n".join(map(visible, lines)))
 
 
-def _removals(plan: Plan) -> list[str]:
+def _removal_lines(plan: Plan) -> list[str]:
     removed = [line for line in map(str, plan.steps) if line.startswith("-")]
     return removed + [risk.reason for risk in plan.risks]
 
 
-def _summary(plan: Plan, *, executed: bool) -> str:
+def _summary_text(plan: Plan, *, executed: bool) -> str:
     if not plan.steps:
         return "Nothing to change."
     count = f"{len(plan.steps):,} change{'s' * (len(plan.steps) > 1)}"

@@ -74,12 +74,12 @@ def describe(
 
       ottla config describe --all-brokers --json
     """
-    resource = _resource(topic, broker, all_brokers, group, client_metrics)
+    resource = _selected_resource(topic, broker, all_brokers, group, client_metrics)
     with common.admin(bootstrap) as admin:
         entries = admin.describe_configs(resource)
     shown = [entry for entry in entries if everything or not entry.is_default]
     if json_output:
-        print_json([_json(entry) for entry in shown])
+        print_json([_entry_json(entry) for entry in shown])
     elif shown:
         print_table(
             ["Setting", "Value", "From", "Can be changed"],
@@ -137,10 +137,10 @@ def set_(
 
       ottla config set metrics=org.apache.kafka.producer. interval.ms=60000 --client-metrics all
     """
-    resource = _resource(topic, broker, all_brokers, group, client_metrics)
-    config_changes = [_change(text) for text in changes]
+    resource = _selected_resource(topic, broker, all_brokers, group, client_metrics)
+    config_changes = [_parse_change(text) for text in changes]
     executed = is_executed(dry_run, execute, by_default=True)
-    _alter(resource, config_changes, not executed, bootstrap, json_output, yes)
+    _alter_configs(resource, config_changes, not executed, bootstrap, json_output, yes)
 
 
 @app.command()
@@ -165,13 +165,13 @@ def unset(
     """
     from ottla.client.configs import ConfigChange, ConfigOperation
 
-    resource = _resource(topic, broker, all_brokers, group, client_metrics)
+    resource = _selected_resource(topic, broker, all_brokers, group, client_metrics)
     config_changes = [ConfigChange(key, ConfigOperation.DELETE) for key in keys]
     executed = is_executed(dry_run, execute, by_default=True)
-    _alter(resource, config_changes, not executed, bootstrap, json_output, yes)
+    _alter_configs(resource, config_changes, not executed, bootstrap, json_output, yes)
 
 
-def _alter(
+def _alter_configs(
     resource: ConfigResource,
     changes: list[ConfigChange],
     dry_run: bool,
@@ -180,7 +180,7 @@ def _alter(
     yes: bool,
 ) -> None:
     with common.admin(bootstrap) as admin:
-        if not dry_run and must_ask(yes) and any(map(_can_remove, changes)):
+        if not dry_run and must_ask(yes) and any(map(_can_remove_records, changes)):
             admin.alter_configs(resource, changes, validate_only=True)
             confirm(removals(admin.describe_configs(resource), changes), f"Change {resource}")
         admin.alter_configs(resource, changes, validate_only=dry_run)
@@ -200,7 +200,7 @@ def _alter(
         say(visible(f"Changed {names} for {resource}."))
 
 
-def _can_remove(change: ConfigChange) -> bool:
+def _can_remove_records(change: ConfigChange) -> bool:
     return change.key.removeprefix("log.") in ("retention.ms", "retention.bytes", "cleanup.policy")
 
 
@@ -208,7 +208,7 @@ def removals(entries: Sequence[ConfigEntry], changes: Sequence[ConfigChange]) ->
     """Yield a sentence for each valid change that removes records which are kept now."""
     from ottla.client.configs import ConfigOperation
 
-    for change in filter(_can_remove, changes):
+    for change in filter(_can_remove_records, changes):
         entry = next((entry for entry in entries if entry.name == change.key), None)
         old = entry.value if entry else None
         new = change.value
@@ -227,7 +227,7 @@ def removals(entries: Sequence[ConfigEntry], changes: Sequence[ConfigChange]) ->
             yield f"Records beyond a retention of {int(new):,} {unit} are removed for good."
 
 
-def _resource(
+def _selected_resource(
     topic: str | None,
     broker: int | None,
     all_brokers: bool,
@@ -255,7 +255,7 @@ def _resource(
     return resources[0]
 
 
-def _change(text: str) -> ConfigChange:
+def _parse_change(text: str) -> ConfigChange:
     from ottla.client.configs import ConfigChange, ConfigOperation
 
     key, separator, value = text.partition("=")
@@ -270,7 +270,7 @@ def _change(text: str) -> ConfigChange:
     return ConfigChange(key, operation, setting_value(key, value.strip()))
 
 
-def _json(entry: ConfigEntry) -> dict[str, Any]:
+def _entry_json(entry: ConfigEntry) -> dict[str, Any]:
     return {
         "name": entry.name,
         "value": entry.value,

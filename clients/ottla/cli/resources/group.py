@@ -11,8 +11,13 @@ import typer
 from ottla.cli.options import common
 from ottla.cli.options.common import BootstrapOption, JsonOption
 from ottla.cli.options.names import NamesOption, print_names
-from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, foresee_refusal, is_executed
-from ottla.cli.resources.group_offsets import delete_offsets, in_use, offsets_of, reset_offsets
+from ottla.cli.options.safeguards import (
+    DryRunOption,
+    ExecuteOption,
+    is_executed,
+    report_expected_refusal,
+)
+from ottla.cli.resources.group_offsets import delete_offsets, offsets_of, reset_offsets, why_in_use
 from ottla.cli.resources.group_view import describe, lag_text
 from ottla.cli.terminal.output import print_json, print_table, say
 
@@ -92,7 +97,7 @@ def list_(
     """
     from ottla.client.inspection.group_progress import lags_of, positions_of_all, total_lag
 
-    states = _states(state or [])
+    states = _parse_states(state or [])
     kinds = set(kind or ())
     with common.admin(bootstrap) as admin:
         groups = [
@@ -142,7 +147,7 @@ def list_(
     print_table(columns, table)
 
 
-def _states(given: list[str]) -> set[str]:
+def _parse_states(given: list[str]) -> set[str]:
     """Return the given states in Kafka's spelling. Letter case does not matter."""
     known = {state.lower(): state for state in STATES}
     names = [name.strip() for text in given for name in text.split(",")]
@@ -180,8 +185,8 @@ def delete(
     with common.admin(bootstrap) as admin:
         for group_id in group_ids:
             description = admin.describe_group(group_id)
-            if not execute and (reason := in_use(description)):
-                foresee_refusal(reason, dry_run=dry_run)
+            if not execute and (reason := why_in_use(description)):
+                report_expected_refusal(reason, dry_run=dry_run)
             offsets = offsets_of(admin, group_id, is_share=description.type == "share")
             rows.append((group_id, description.state, len(description.members), len(offsets)))
         if execute:

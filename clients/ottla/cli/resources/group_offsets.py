@@ -10,7 +10,12 @@ import typer
 
 from ottla.cli.options import common, units
 from ottla.cli.options.common import BootstrapOption, JsonOption
-from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, foresee_refusal, is_executed
+from ottla.cli.options.safeguards import (
+    DryRunOption,
+    ExecuteOption,
+    is_executed,
+    report_expected_refusal,
+)
 from ottla.cli.terminal import next_steps
 from ottla.cli.terminal.output import note, print_json, print_table, say, visible
 from ottla.client.inspection.group_lag import ResetTarget, existing, logs_of, plan_reset
@@ -99,10 +104,10 @@ def reset_offsets(
         )
     if bool(topic) == all_topics:
         raise typer.BadParameter("choose the partitions with --topic or --all-topics")
-    moment_ms = None if to_datetime is None else _moment_ms(to_datetime, execute=execute)
+    moment_ms = None if to_datetime is None else _parse_datetime_ms(to_datetime, execute=execute)
     with common.admin(bootstrap) as admin:
         admin.cluster.confirm(required=execute)
-        group = _described(admin, group_id)
+        group = _describe_if_exists(admin, group_id)
         # Before version 4, Kafka describes an unknown group as Dead.
         is_new = group is None or group.state == "Dead"
         is_share = share if group is None else group.type == "share"
@@ -122,16 +127,16 @@ def reset_offsets(
         partitions = (
             existing(admin, sorted({*committed, *share_offsets}))
             if all_topics
-            else _partitions(admin, topic or [])
+            else _resolve_partitions(admin, topic or [])
         )
         if not partitions:
             raise typer.BadParameter(
-                f"{_unknown_group(admin, group_id)} To create it, name the topics with --topic"
+                f"{_unknown_group_text(admin, group_id)} To create it, name the topics with --topic"
                 if is_new
                 else f"group {group_id} has committed no offsets; name the topics with --topic"
             )
         if is_new:
-            note(f"warning: {_unknown_group(admin, group_id)}")
+            note(f"warning: {_unknown_group_text(admin, group_id)}")
         logs = logs_of(admin, partitions)
         if to_offset is not None and to_offset > (end := max(logs.ends.values(), default=0)):
             with units.usage_errors("--to-offset"):
@@ -139,10 +144,10 @@ def reset_offsets(
             note(f"warning: offset {to_offset} is beyond the log, so the group skips all records.")
         reset_target = ResetTarget(to_earliest, moment_ms, shift_by, to_offset)
         plan = plan_reset(admin, logs, committed, reset_target)
-        if group is not None and (reason := in_use(group)):
+        if group is not None and (reason := why_in_use(group)):
             if execute:
                 raise typer.BadParameter(reason)
-            foresee_refusal(reason, dry_run=dry_run)
+            report_expected_refusal(reason, dry_run=dry_run)
         if execute and plan:
             (admin.set_share_offsets if is_share else admin.set_offsets)(group_id, plan)
     # A share group may have finished records above its start offset.
@@ -162,7 +167,7 @@ def reset_offsets(
                         "partition": index,
                         "current": committed.get((name, index)),
                         "new": plan[name, index],
-                        "difference": _difference(plan, committed, (name, index)),
+                        "difference": _offset_difference(plan, committed, (name, index)),
                         "lag_before": lags[name, index],
                         "lag": logs.lag((name, index), plan[name, index]),
                     }
@@ -180,7 +185,7 @@ def reset_offsets(
                 number(committed.get((name, index))),
                 number(lags[name, index]),
                 str(new),
-                _signed(_difference(plan, committed, (name, index))),
+                _signed_text(_offset_difference(plan, committed, (name, index))),
                 number(logs.lag((name, index), new)),
             ]
             for (name, index), new in plan.items()
@@ -227,13 +232,13 @@ def delete_offsets(
                 "a share group deletes the offsets of whole topics; leave out the partitions"
             )
         committed = offsets_of(admin, group_id, is_share=is_share)
-        chosen = _committed_in(committed, group_id, topics)
+        chosen = _select_committed(committed, group_id, topics)
         if execute and is_share:
             admin.delete_share_offsets(group_id, sorted(set(topics)))
         elif execute:
             admin.delete_offsets(group_id, chosen)
-        elif reason := _reads_any(admin, group_id, {topic for topic, _ in chosen}):
-            foresee_refusal(reason, dry_run=dry_run)
+        elif reason := _why_offsets_in_use(admin, group_id, {topic for topic, _ in chosen}):
+            report_expected_refusal(reason, dry_run=dry_run)
     if json_output:
         print_json(
             {
@@ -268,7 +273,7 @@ def offsets_of(
 # ---- refusals
 
 
-def in_use(group: GroupDescription) -> str | None:
+def why_in_use(group: GroupDescription) -> str | None:
     """Return why the group can be neither reset nor deleted, or None."""
     if group.is_idle:
         return None
@@ -278,7 +283,7 @@ def in_use(group: GroupDescription) -> str | None:
     )
 
 
-def _reads_any(admin: Admin, group_id: str, topics: set[str]) -> str | None:
+def _why_offsets_in_use(admin: Admin, group_id: str, topics: set[str]) -> str | None:
     """Return why these topics' offsets cannot be deleted, as far as the user sees the members."""
     from ottla.core.errors import ProtocolError
 
@@ -286,7 +291,7 @@ def _reads_any(admin: Admin, group_id: str, topics: set[str]) -> str | None:
         group = admin.describe_group(group_id)
         read = {topic for member in group.members for topic, _ in member.partitions}
         if group.type == "share" or read & topics:
-            return in_use(group)
+            return why_in_use(group)
     return None
 
 
@@ -309,7 +314,7 @@ def _is_share_group(admin: Admin, group_id: str) -> bool:
     from ottla.core.errors import ErrorCode, ProtocolError
 
     try:
-        group = _described(admin, group_id)
+        group = _describe_if_exists(admin, group_id)
     except ProtocolError as error:
         if error.code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
             raise
@@ -318,7 +323,7 @@ def _is_share_group(admin: Admin, group_id: str) -> bool:
     return group is not None and group.type == "share"
 
 
-def _described(admin: Admin, group_id: str) -> GroupDescription | None:
+def _describe_if_exists(admin: Admin, group_id: str) -> GroupDescription | None:
     """Describe a group. Returns None if it does not exist yet."""
     from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -331,18 +336,18 @@ def _described(admin: Admin, group_id: str) -> GroupDescription | None:
     return group
 
 
-def _partitions(admin: Admin, topics: list[str]) -> list[TopicPartition]:
+def _resolve_partitions(admin: Admin, topics: list[str]) -> list[TopicPartition]:
     """Return the partitions that arguments such as ``TOPIC`` or ``TOPIC:0,1`` name."""
     partitions: list[TopicPartition] = []
     for text in topics:
-        name, indexes = _topic_and_partitions(text)
+        name, indexes = _parse_topic_partitions(text)
         if indexes is None:
             indexes = [p.index for p in admin.describe_topic(name).partitions]
         partitions += [(name, index) for index in indexes]
     return sorted(set(partitions))
 
 
-def _topic_and_partitions(text: str) -> tuple[str, list[int] | None]:
+def _parse_topic_partitions(text: str) -> tuple[str, list[int] | None]:
     """Parse ``TOPIC`` or ``TOPIC:0,1``. The partitions are None if all are meant."""
     name, colon, listed = text.partition(":")
     if not colon:
@@ -353,7 +358,7 @@ def _topic_and_partitions(text: str) -> tuple[str, list[int] | None]:
     raise typer.BadParameter(f"'{text}': expected TOPIC:0,1 or TOPIC:0-9 with partition numbers")
 
 
-def _committed_in(
+def _select_committed(
     committed: Mapping[TopicPartition, int | None], group_id: str, topics: list[str]
 ) -> list[TopicPartition]:
     """Return the committed partitions that `topics` names.
@@ -364,7 +369,7 @@ def _committed_in(
 
     chosen: set[TopicPartition] = set()
     for text in topics:
-        name, indexes = _topic_and_partitions(text)
+        name, indexes = _parse_topic_partitions(text)
         if indexes is None:
             indexes = [index for topic, index in committed if topic == name]
         partitions = [(name, index) for index in indexes]
@@ -379,7 +384,7 @@ def _committed_in(
     return sorted(chosen)
 
 
-def _moment_ms(text: str, *, execute: bool) -> int:
+def _parse_datetime_ms(text: str, *, execute: bool) -> int:
     moment = units.moment(text, "--to-datetime")
     units.note_reading(text, moment)
     local = units.as_local_time(text)
@@ -401,7 +406,7 @@ def _moment_ms(text: str, *, execute: bool) -> int:
     return moment.timestamp_ms
 
 
-def _unknown_group(admin: Admin, group_id: str) -> str:
+def _unknown_group_text(admin: Admin, group_id: str) -> str:
     from difflib import get_close_matches
 
     from ottla.core.errors import OttlaError
@@ -417,7 +422,7 @@ def _unknown_group(admin: Admin, group_id: str) -> str:
 # ---- output
 
 
-def _difference(
+def _offset_difference(
     plan: Mapping[TopicPartition, int],
     committed: Mapping[TopicPartition, int],
     partition: TopicPartition,
@@ -426,7 +431,7 @@ def _difference(
     return plan[partition] - committed[partition] if partition in committed else None
 
 
-def _signed(value: int | None) -> str:
+def _signed_text(value: int | None) -> str:
     return "-" if value is None else f"{value:+d}"
 
 

@@ -96,7 +96,7 @@ def describe(
         _print_share_rows(rows)
     elif rows:
         _print_committed_rows(rows)
-    _explain(progress)
+    _explain_lag(progress)
     for stall in stalled:
         note(visible(f"The {stall}; {REMEDY}."))
 
@@ -105,7 +105,7 @@ def lag_text(total: int | None, *, is_partial: bool) -> str:
     return f"at least {total}" if is_partial and total is not None else number(total)
 
 
-def _explain(progress: Sequence[Progress]) -> None:
+def _explain_lag(progress: Sequence[Progress]) -> None:
     from ottla.client.inspection.group_progress import CAUSES
 
     for cause, meaning in CAUSES.items():
@@ -214,7 +214,7 @@ def _print_share_rows(rows: list[Row]) -> None:
             [
                 row["topic"],
                 *(number(row[key]) for key in numbers.values()),
-                _deliveries(row["delivery_counts"]),
+                _delivery_counts_text(row["delivery_counts"]),
             ]
             for row in rows
         ],
@@ -222,7 +222,7 @@ def _print_share_rows(rows: list[Row]) -> None:
     )
 
 
-def _deliveries(counts: Mapping[int, int] | None) -> str:
+def _delivery_counts_text(counts: Mapping[int, int] | None) -> str:
     if counts is None:
         return "-"
     return " ".join(f"{times}x:{records}" for times, records in sorted(counts.items()))
@@ -236,13 +236,13 @@ def _print_members(group: GroupDescription) -> None:
     print_table(
         ["Member", "Instance", "Client", "Host", *last],
         [
-            [m.member_id, m.instance_id or "", m.client_id, m.client_host, *_assigned(m)]
+            [m.member_id, m.instance_id or "", m.client_id, m.client_host, *_assignment_cells(m)]
             for m in group.members
         ],
     )
 
 
-def _assigned(member: GroupMember) -> list[str]:
+def _assignment_cells(member: GroupMember) -> list[str]:
     tasks = member.tasks
     if tasks is None:
         return [str(len(member.partitions))]

@@ -43,7 +43,7 @@ app = typer.Typer(help="List, show, register, check and delete schemas.", no_arg
 
 REFUSED = 3
 """The exit code of `check` for a schema that the registry would refuse."""
-_SOFT_DELETED = (40404, 40406)
+_SOFT_DELETED_CODES = (40404, 40406)
 """The registry's error codes for a subject and for a version that is soft-deleted already."""
 _MISSING_REFERENCE = re.compile(
     r"add (?:it as )?a reference|Undefined (?:name|schema)|Unknown type"
@@ -59,7 +59,7 @@ class KindChoice(StrEnum):
     PROTOBUF = "protobuf"
 
 
-def _named(subject: str | None) -> str | None:
+def _require_non_empty(subject: str | None) -> str | None:
     if subject is not None and not subject.strip():  # an unset shell variable
         raise typer.BadParameter("it cannot be empty")
     return subject
@@ -68,7 +68,8 @@ def _named(subject: str | None) -> str | None:
 SubjectArgument = Annotated[
     str,
     typer.Argument(
-        callback=_named, help="Name of the subject. The values of a topic use TOPIC-value."
+        callback=_require_non_empty,
+        help="Name of the subject. The values of a topic use TOPIC-value.",
     ),
 ]
 FileArgument = Annotated[
@@ -95,7 +96,7 @@ NormalizeOption = Annotated[
 ]
 
 
-def _reached(subject: str, resolved: str) -> str:
+def _report_alias(subject: str, resolved: str) -> str:
     """Return the subject that the registry has used, and report if an alias led to it."""
     if resolved != subject.removeprefix(":.:"):
         note(visible(f"Subject {subject} is an alias of {resolved}."))
@@ -105,7 +106,8 @@ def _reached(subject: str, resolved: str) -> str:
 @app.command("list")
 def list_schemas(
     subject: Annotated[
-        str | None, typer.Argument(callback=_named, help="List the versions of this subject.")
+        str | None,
+        typer.Argument(callback=_require_non_empty, help="List the versions of this subject."),
     ] = None,
     registry: RegistryOption = None,
     bootstrap: BootstrapOption = None,
@@ -117,7 +119,7 @@ def list_schemas(
     if subject is None:
         versions = [*client.schemas(latestOnly=True, aliases=True)]
     else:
-        name = _reached(subject, client.version(subject).subject)
+        name = _report_alias(subject, client.version(subject).subject)
         versions = [entry for entry in client.schemas(subjectPrefix=name) if entry.subject == name]
     versions.sort(key=lambda entry: (entry.subject, entry.version))
     if names_only:
@@ -160,7 +162,7 @@ def list_schemas(
 @app.command()
 def show(
     subject: Annotated[
-        str | None, typer.Argument(callback=_named, help="Name of the subject.")
+        str | None, typer.Argument(callback=_require_non_empty, help="Name of the subject.")
     ] = None,
     version: Annotated[int | None, typer.Option(min=1, help="Default: the latest.")] = None,
     schema_id: Annotated[
@@ -189,7 +191,7 @@ def show(
         label = f"Id {schema_id}"
     else:
         entry = client.version(subject or "", version)
-        _reached(subject or "", entry.subject)
+        _report_alias(subject or "", entry.subject)
         fields, label = (
             {**entry.fields},
             f"Version {entry.version} of {entry.subject}, id {entry.id}",
@@ -239,7 +241,9 @@ def register(
     client = registry_of(find_target(bootstrap), registry)
     body = read_schema(client, file, kind and kind.name, reference or [], subject)
     if not executed:
-        if not _check(client, subject, body, None, normalize=normalize, json_output=json_output):
+        if not _check_compatibility(
+            client, subject, body, None, normalize=normalize, json_output=json_output
+        ):
             raise typer.Exit(1)
         note("Nothing was changed.")
         return
@@ -247,10 +251,10 @@ def register(
     try:
         response = client.object("POST", *path, body=body, normalize=normalize)
     except RegistryError as error:
-        raise RegistryError(_with_option(str(error)), error.status, error.code) from None
+        raise RegistryError(_add_reference_hint(str(error)), error.status, error.code) from None
     if not response.get("version"):  # older registries return only the id
         response = client.object("POST", "subjects", subject, body=body, normalize=normalize)
-    subject = _reached(subject, str(response.get("subject") or subject.removeprefix(":.:")))
+    subject = _report_alias(subject, str(response.get("subject") or subject.removeprefix(":.:")))
     if json_output:
         print_json(
             {"subject": subject, "version": response.get("version"), "id": response.get("id")}
@@ -290,11 +294,13 @@ def check(
 
     client = registry_of(find_target(bootstrap), registry)
     body = read_schema(client, file, kind and kind.name, reference or [], subject)
-    if not _check(client, subject, body, version, normalize=normalize, json_output=json_output):
+    if not _check_compatibility(
+        client, subject, body, version, normalize=normalize, json_output=json_output
+    ):
         raise typer.Exit(REFUSED)
 
 
-def _check(
+def _check_compatibility(
     client: RegistryClient,
     subject: str,
     body: dict[str, Any],
@@ -307,7 +313,7 @@ def _check(
 
     is_new = False
     try:
-        _reached(subject, client.version(subject, version).subject)
+        _report_alias(subject, client.version(subject, version).subject)
     except RegistryError as error:
         if error.code != SUBJECT_NOT_FOUND or version is not None:
             raise
@@ -320,7 +326,7 @@ def _check(
             raise
         response = {"messages": [str(error)]}
     is_compatible = response.get("is_compatible") is True
-    reasons = [_with_option(str(message)) for message in response.get("messages") or ()]
+    reasons = [_add_reference_hint(str(message)) for message in response.get("messages") or ()]
     if json_output:
         print_json(
             {"subject": subject, "compatible": is_compatible, "new": is_new, "reasons": reasons}
@@ -338,7 +344,7 @@ def _check(
     return is_compatible
 
 
-def _with_option(refusal: str) -> str:
+def _add_reference_hint(refusal: str) -> str:
     """Add the option --reference to an error about a missing reference."""
     is_missing = _MISSING_REFERENCE.search(refusal)
     return f"{refusal} (use --reference NAME=SUBJECT[:VERSION])" if is_missing else refusal
@@ -384,7 +390,7 @@ def delete(
         try:
             client.call("DELETE", *path)  # a registry demands this before a permanent deletion
         except RegistryError as error:
-            if not permanent or error.code not in _SOFT_DELETED:
+            if not permanent or error.code not in _SOFT_DELETED_CODES:
                 raise
         if permanent:
             client.call("DELETE", *path, permanent=True)

@@ -35,27 +35,29 @@ def read_schema(
     kind = kind or kind_of(text, name)
     if kind is None:
         raise ConfigError(f"{name} can be Avro or JSON Schema; add --type avro or --type json")
-    resolved = [_reference(registry, reference, parent) for reference in references]
+    resolved = [_parse_reference(registry, reference, parent) for reference in references]
     for path in sorted(imports_of(kind, text) - {reference["name"] for reference in resolved}):
         try:
-            resolved.append(_latest(registry, path, path, parent))
+            resolved.append(_latest_reference(registry, path, path, parent))
         except RegistryError as error:
             if error.code != SUBJECT_NOT_FOUND and error.status != 403:
                 raise
     return {"schema": text, "schemaType": kind, "references": resolved}
 
 
-def _reference(registry: RegistryClient, text: str, parent: str) -> dict[str, Any]:
+def _parse_reference(registry: RegistryClient, text: str, parent: str) -> dict[str, Any]:
     match = re.fullmatch(r"(.+?)=(.+?)(?::([0-9]{1,9}))?", text, re.S)
     if match is None:
         raise typer.BadParameter(
             f"{text!r} is not NAME=SUBJECT or NAME=SUBJECT:VERSION", param_hint="--reference"
         )
     if match[3] is None:
-        return _latest(registry, match[1], match[2], parent)
+        return _latest_reference(registry, match[1], match[2], parent)
     return {"name": match[1], "subject": match[2], "version": int(match[3])}
 
 
-def _latest(registry: RegistryClient, name: str, subject: str, parent: str) -> dict[str, Any]:
+def _latest_reference(
+    registry: RegistryClient, name: str, subject: str, parent: str
+) -> dict[str, Any]:
     latest = registry.version(full_name(subject, parent))
     return {"name": name, "subject": subject, "version": latest.version}

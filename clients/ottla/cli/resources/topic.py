@@ -82,7 +82,7 @@ def create(
     from ottla.core.identifiers import NIL_UUID, topic_name_fault, uuid_text
 
     execute = is_executed(dry_run, execute, by_default=True)
-    configs = dict(_config(text) for text in config or [])
+    configs = dict(_parse_config(text) for text in config or [])
     for name in names:
         fault = topic_name_fault(name)
         if fault is not None:
@@ -97,7 +97,7 @@ def create(
                 (created,) = admin.create_topics([new], validate_only=not execute)
                 # After a lost response, the client accepts "exists already", which has no numbers.
                 is_assumed = created.partitions < 0 and created.topic_id == NIL_UUID
-                if execute and is_assumed and not _exists_as(admin, new):
+                if execute and is_assumed and not _matches_existing_topic(admin, new):
                     raise ProtocolError(
                         ErrorCode.TOPIC_ALREADY_EXISTS, f"topic '{name}' exists already"
                     )
@@ -121,7 +121,7 @@ def create(
             )
             if not json_output:
                 summary = f"Created topic {name}" if execute else f"Topic {name} could be created"
-                say(f"{summary}{_numbers(created)}.")
+                say(f"{summary}{_partitions_text(created)}.")
     if json_output:
         print_json(results)
     if failure is not None:
@@ -173,7 +173,7 @@ def list_topics(
                     topic.name,
                     str(len(topic.partitions)),
                     str(topic.replication_factor),
-                    _health(topic),
+                    _health_text(topic),
                 ]
                 for topic in topics
             ],
@@ -200,7 +200,10 @@ def describe(
 
     with common.admin(bootstrap) as admin:
         topics = with_known_moves(admin, admin.describe_topics(names))
-        details = [(topic, _ends(admin, topic), _own_configs(admin, topic)) for topic in topics]
+        details = [
+            (topic, _offset_bounds(admin, topic), _topic_overrides(admin, topic))
+            for topic in topics
+        ]
         mirrors = {
             topic.name: topic_mirror
             for topic in topics
@@ -223,7 +226,7 @@ def describe(
         )
         return
     for topic, ends, configs in details:
-        say(f"Topic {topic.name}: {_health(topic)}")
+        say(f"Topic {topic.name}: {_health_text(topic)}")
         if mirror := mirrors.get(topic.name):
             say(visible(f"  A read-only copy by the link '{mirror.link}': {mirror.state}"))
         for entry in configs:
@@ -234,8 +237,8 @@ def describe(
                 [
                     str(partition.index),
                     "none" if partition.leader_id is None else str(partition.leader_id),
-                    _ids(partition.replicas),
-                    _ids(partition.isr),
+                    _broker_ids_text(partition.replicas),
+                    _broker_ids_text(partition.isr),
                     *(str(end) for end in ends.get(partition.index, ("?", "?"))),
                 ]
                 for partition in topic.partitions
@@ -313,7 +316,7 @@ delete_records = app.command(name="delete-records")(topic_deletion.delete_record
 app.command()(topic_deletion.undelete)
 
 
-def _config(text: str) -> tuple[str, str]:
+def _parse_config(text: str) -> tuple[str, str]:
     name, separator, value = text.partition("=")
     if not separator or not name.strip():
         raise typer.BadParameter(f"expected KEY=VALUE, not '{text}'", param_hint="--config")
@@ -321,10 +324,10 @@ def _config(text: str) -> tuple[str, str]:
     return name, setting_value(name, value.strip())
 
 
-def _exists_as(admin: Admin, new: NewTopic) -> bool:
+def _matches_existing_topic(admin: Admin, new: NewTopic) -> bool:
     topic = admin.describe_topic(new.name)
     settings = (
-        {entry.name: entry.value for entry in _own_configs(admin, topic)} if new.configs else {}
+        {entry.name: entry.value for entry in _topic_overrides(admin, topic)} if new.configs else {}
     )
     return (
         new.partitions in (-1, len(topic.partitions))
@@ -333,18 +336,18 @@ def _exists_as(admin: Admin, new: NewTopic) -> bool:
     )
 
 
-def _numbers(created: CreatedTopic) -> str:
+def _partitions_text(created: CreatedTopic) -> str:
     if created.partitions < 0:
         return ""  # an old broker does not report them
     noun = "partition" if created.partitions == 1 else "partitions"
     return f": {created.partitions} {noun}, replication factor {created.replication_factor}"
 
 
-def _ids(brokers: tuple[int, ...]) -> str:
+def _broker_ids_text(brokers: tuple[int, ...]) -> str:
     return ", ".join(str(broker) for broker in brokers) or "none"
 
 
-def _health(topic: TopicDescription) -> str:
+def _health_text(topic: TopicDescription) -> str:
     leaderless = sum(partition.leader_id is None for partition in topic.partitions)
     behind = sum(partition.under_replicated for partition in topic.partitions)
     if leaderless:
@@ -354,7 +357,9 @@ def _health(topic: TopicDescription) -> str:
     return "in sync"
 
 
-def _ends(admin: Admin, topic: TopicDescription) -> dict[int, tuple[int | None, int | None]]:
+def _offset_bounds(
+    admin: Admin, topic: TopicDescription
+) -> dict[int, tuple[int | None, int | None]]:
     """Return the first and the next offset of each partition that has a leader."""
     from ottla.client.model import OffsetSpec
 
@@ -368,7 +373,7 @@ def _ends(admin: Admin, topic: TopicDescription) -> dict[int, tuple[int | None, 
     }
 
 
-def _own_configs(admin: Admin, topic: TopicDescription) -> list[ConfigEntry]:
+def _topic_overrides(admin: Admin, topic: TopicDescription) -> list[ConfigEntry]:
     """Return the settings that are set for this topic itself."""
     from ottla.client.configs import ConfigResource, ResourceKind
 

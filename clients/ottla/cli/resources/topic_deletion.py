@@ -35,7 +35,7 @@ _INTERNAL_TOPICS: Final = {
     "__transaction_state": "the state of all transactions",
     "__share_group_state": "the progress of all share groups",
 }
-_SCHEMAS: Final = "the schema registry, whose ids the records of other topics need"
+_SCHEMAS_CONTENT: Final = "the schema registry, whose ids the records of other topics need"
 
 IdOption = Annotated[
     str | None,
@@ -92,11 +92,13 @@ def delete(
             _refuse_internal(bootstrap, names)
         # The controller decides on a deletion, but a purge depends on this broker's list of topics.
         admin.cluster.confirm(None if purge else [], required=execute and purge)
-        deleted = _deleted_already(admin, names, topic_id) if purge else {}
+        deleted = _topics_to_purge(admin, names, topic_id) if purge else {}
         if not execute or must_ask(yes):
             _note_stopped_copies(bootstrap, names)
         if execute and must_ask(yes):
-            confirm(_topics_to_go(admin, bootstrap, names, deleted), "Purge" if purge else "Delete")
+            confirm(
+                _deletion_lines(admin, bootstrap, names, deleted), "Purge" if purge else "Delete"
+            )
         for name in names:
             try:
                 if not execute:
@@ -142,7 +144,7 @@ def _delete(admin: Admin, name: str, *, purge: bool) -> None:
             admin.purge_topic(topic)
 
 
-def _deleted_already(
+def _topics_to_purge(
     admin: Admin, names: Sequence[str], topic_id: str | None
 ) -> dict[str, UndeletableTopic]:
     """Return the deleted topics that --purge refers to.
@@ -151,14 +153,16 @@ def _deleted_already(
     """
     deleted = admin.list_deleted_topics()
     if topic_id is not None:
-        return {names[0]: _chosen(deleted, names[0], topic_id)}
+        return {names[0]: _select_deleted_topic(deleted, names[0], topic_id)}
     only_deleted = {topic.name for topic in deleted} - {
         t.name for t in admin.list_topics(internal=True)
     }
-    return {name: _chosen(deleted, name, None) for name in names if name in only_deleted}
+    return {
+        name: _select_deleted_topic(deleted, name, None) for name in names if name in only_deleted
+    }
 
 
-def _topics_to_go(
+def _deletion_lines(
     admin: Admin,
     bootstrap: str | None,
     names: Sequence[str],
@@ -167,10 +171,10 @@ def _topics_to_go(
     existing = {topic.name: topic for topic in admin.list_topics(internal=True)}
     for name in names:
         if name in deleted:
-            yield f"Topic {name}, deleted at {_time(deleted[name].deleted_timestamp_ms)}"
+            yield f"Topic {name}, deleted at {_time_text(deleted[name].deleted_timestamp_ms)}"
         elif name in existing:
             count, size = len(existing[name].partitions), "an unknown number of records"
-            with _looking(bootstrap) as optional_admin:
+            with _best_effort_admin(bootstrap) as optional_admin:
                 size = f"up to {_counted(_record_count(optional_admin, name, count), 'record')}"
             yield f"Topic {name}: {_counted(count, 'partition')}, {size}, and the groups' offsets"
 
@@ -179,16 +183,16 @@ def _note_stopped_copies(bootstrap: str | None, names: Sequence[str]) -> None:
     from ottla.protocol.calls.mirror import STOPPED
 
     for name in names:
-        with _looking(bootstrap) as admin:
+        with _best_effort_admin(bootstrap) as admin:
             if (mirror := admin.mirror_of(name)) and mirror.state == STOPPED:
                 note(f"Topic {name} is a stopped copy. Its source may no longer have its records.")
 
 
 def _note_undeletable(bootstrap: str | None, names: set[str]) -> None:
-    with _looking(bootstrap) as admin:
+    with _best_effort_admin(bootstrap) as admin:
         for name, topic in {topic.name: topic for topic in admin.list_deleted_topics()}.items():
             if name in names:
-                until = _time(topic.until_timestamp_ms)
+                until = _time_text(topic.until_timestamp_ms)
                 note(
                     f"'ottla topic undelete {name}' brings it back until {until}, unless a disk "
                     "is full or becomes full."
@@ -259,7 +263,7 @@ def delete_records(
         if execute and not is_explicit and name not in _INTERNAL_TOPICS:  # brokers refuse those
             _refuse_internal(bootstrap, [name])
         if execute and must_ask(yes):
-            ranges = _ranges(admin, before_offsets)
+            ranges = _deletable_ranges(admin, before_offsets)
             lines = (
                 f"Partition {index} of {name}: offsets {offsets.start} to {offsets.stop - 1}"
                 for (_, index), offsets in sorted(ranges.items())
@@ -272,7 +276,8 @@ def delete_records(
             start_offsets = admin.delete_records(before_offsets)
         else:
             start_offsets = {
-                key: offsets.stop for key, offsets in _ranges(admin, before_offsets).items()
+                key: offsets.stop
+                for key, offsets in _deletable_ranges(admin, before_offsets).items()
             }
             _check_policy(bootstrap, name, only_records=True)
             if beyond := [
@@ -304,7 +309,7 @@ def _check_policy(bootstrap: str | None, name: str, *, only_records: bool) -> No
     from ottla.protocol.extensions.archive_names import MIRROR_SETTING
 
     values = None
-    with _looking(bootstrap) as admin:
+    with _best_effort_admin(bootstrap) as admin:
         keys = [DELETION_PROTECTION, "cleanup.policy", MIRROR_SETTING]
         entries = admin.describe_configs(ConfigResource(ResourceKind.TOPIC, name), keys)
         values = {entry.name: (entry.value or "").strip().lower() for entry in entries}
@@ -321,7 +326,9 @@ def _check_policy(bootstrap: str | None, name: str, *, only_records: bool) -> No
         raise ProtocolError(ErrorCode.POLICY_VIOLATION, f"topic '{name}' {reason}")
 
 
-def _ranges(admin: Admin, before: Mapping[TopicPartition, int]) -> dict[TopicPartition, range]:
+def _deletable_ranges(
+    admin: Admin, before: Mapping[TopicPartition, int]
+) -> dict[TopicPartition, range]:
     """Return the offsets that each partition has below those in `before`."""
     from ottla.client.model import OffsetSpec
 
@@ -340,7 +347,7 @@ def _record_count(admin: Admin, name: str, partition_count: int) -> int:
     from ottla.client.model import OffsetSpec
 
     everything = {(name, index): OffsetSpec.LATEST for index in range(partition_count)}
-    return sum(map(len, _ranges(admin, everything).values()))
+    return sum(map(len, _deletable_ranges(admin, everything).values()))
 
 
 def undelete(
@@ -370,7 +377,7 @@ def undelete(
 
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
-        topic = _chosen(admin.list_deleted_topics(), name, topic_id)
+        topic = _select_deleted_topic(admin.list_deleted_topics(), name, topic_id)
         name = new_name or name
         created = admin.undelete_topic(topic, name, validate_only=not execute)
         # After a lost response, the client accepts "exists already", also for another topic.
@@ -391,7 +398,7 @@ def undelete(
 
 def _check_undeleted(admin: Admin, bootstrap: str | None, name: str, count: int) -> str | None:
     """Wait until the partitions can be read. Returns why some cannot, or None."""
-    with _looking(bootstrap, LEADERS_SECONDS) as waiting_admin:
+    with _best_effort_admin(bootstrap, LEADERS_SECONDS) as waiting_admin:
         _record_count(waiting_admin, name, count)
         _note_open_transactions(bootstrap, name, count)
         return None
@@ -411,7 +418,7 @@ def _check_undeleted(admin: Admin, bootstrap: str | None, name: str, count: int)
 
 
 def _note_open_transactions(bootstrap: str | None, name: str, count: int) -> None:
-    with _looking(bootstrap) as admin:
+    with _best_effort_admin(bootstrap) as admin:
         producers = admin.describe_producers([(name, index) for index in range(count)])
         if admin.find_hanging_transactions(producers, 0):
             note(
@@ -435,8 +442,8 @@ def list_deleted(admin: Admin, *, json_output: bool) -> None:
                     topic.name,
                     uuid_text(topic.topic_id),
                     str(topic.partition_count),
-                    _time(topic.deleted_timestamp_ms),
-                    _time(topic.until_timestamp_ms),
+                    _time_text(topic.deleted_timestamp_ms),
+                    _time_text(topic.until_timestamp_ms),
                 ]
                 for topic in topics
             ],
@@ -445,7 +452,7 @@ def list_deleted(admin: Admin, *, json_output: bool) -> None:
         say("No topic can be undeleted.")
 
 
-def _chosen(
+def _select_deleted_topic(
     deleted: Iterable[UndeletableTopic], name: str, topic_id: str | None
 ) -> UndeletableTopic:
     from ottla.core.errors import ErrorCode, ProtocolError
@@ -462,7 +469,7 @@ def _chosen(
             "controllers' setting ottla.topic.undelete.ms, and only if it is not purged",
         )
     choices = ", ".join(
-        f"--id {text} (deleted at {_time(topic.deleted_timestamp_ms)})"
+        f"--id {text} (deleted at {_time_text(topic.deleted_timestamp_ms)})"
         for text, topic in by_id.items()
     )
     raise ProtocolError(ErrorCode.INVALID_REQUEST, f"choose a deleted topic '{name}': {choices}")
@@ -471,8 +478,8 @@ def _chosen(
 def _refuse_internal(bootstrap: str | None, names: Sequence[str]) -> None:
     from ottla.client.configs import ConfigResource, ResourceKind
 
-    contents = {**_INTERNAL_TOPICS, "_schemas": _SCHEMAS}
-    with _looking(bootstrap) as admin:
+    contents = {**_INTERNAL_TOPICS, "_schemas": _SCHEMAS_CONTENT}
+    with _best_effort_admin(bootstrap) as admin:
         for broker in admin.describe_cluster().brokers[:1]:
             for entry in admin.describe_configs(
                 ConfigResource(ResourceKind.BROKER, str(broker.broker_id))
@@ -480,7 +487,7 @@ def _refuse_internal(bootstrap: str | None, names: Sequence[str]) -> None:
                 if entry.name == "audit.log.topic" and entry.value:
                     contents[entry.value] = "the audit log"
                 elif entry.name == "http.schemas.topic" and entry.value:
-                    contents[entry.value] = _SCHEMAS
+                    contents[entry.value] = _SCHEMAS_CONTENT
     for name in names:
         if name in contents:
             fail(f"topic '{name}' contains {contents[name]}: nothing is deleted without --execute")
@@ -488,7 +495,7 @@ def _refuse_internal(bootstrap: str | None, names: Sequence[str]) -> None:
 
 
 @contextlib.contextmanager
-def _looking(bootstrap: str | None, seconds: float = LOOK_SECONDS) -> Iterator[Admin]:
+def _best_effort_admin(bootstrap: str | None, seconds: float = LOOK_SECONDS) -> Iterator[Admin]:
     """Yield an admin client for optional requests. If one fails, the block ends silently."""
     from ottla.core.errors import OttlaError
 
@@ -500,7 +507,7 @@ def _counted(count: int, noun: str) -> str:
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
-def _time(timestamp_ms: int) -> str:
+def _time_text(timestamp_ms: int) -> str:
     return time_text(timestamp_ms // 1000 * 1000)
 
 

@@ -132,7 +132,7 @@ def describe(
     since = (
         ""
         if transaction.start_timestamp_ms is None
-        else f" since {_time(transaction.start_timestamp_ms)}"
+        else f" since {_time_text(transaction.start_timestamp_ms)}"
     )
     say(
         f"{visible(transactional_id)} is {transaction.state}{since}; producer "
@@ -159,7 +159,7 @@ def producers(
       ottla txn producers --topic orders --partition 0
     """
     with common.admin(bootstrap) as admin:
-        active = _producers(admin, topic, partition)
+        active = _describe_producers(admin, topic, partition)
     _print_producers(active, json_output=json_output)
 
 
@@ -191,7 +191,7 @@ def find_hanging(
       ottla txn find-hanging --topic orders
     """
     with common.admin(bootstrap) as admin:
-        active = _producers(admin, topic, partition)
+        active = _describe_producers(admin, topic, partition)
         hanging = admin.find_hanging_transactions(active, round(older_than * 1000))
     _print_producers(hanging, json_output=json_output)
     if not json_output:
@@ -235,7 +235,7 @@ def abort(
         admin.cluster.confirm(required=execute)
         matches = [
             producer
-            for producer in _producers(admin, topic, partition)
+            for producer in _describe_producers(admin, topic, partition)
             if producer.transaction_start_offset == start_offset
         ]
         if not matches:
@@ -268,7 +268,9 @@ def abort(
         say("Aborted." if execute else "Nothing is changed yet: add --execute to abort it.")
 
 
-def _producers(admin: Admin, topic: str | None, partition: int | None) -> list[ActiveProducer]:
+def _describe_producers(
+    admin: Admin, topic: str | None, partition: int | None
+) -> list[ActiveProducer]:
     if partition is not None and topic is None:
         raise typer.BadParameter("a partition belongs to a topic: name it with --topic")
     topics = admin.list_topics(internal=True) if topic is None else [admin.describe_topic(topic)]
@@ -283,7 +285,7 @@ def _producers(admin: Admin, topic: str | None, partition: int | None) -> list[A
 
 def _print_producers(active: list[ActiveProducer], *, json_output: bool) -> None:
     if json_output:
-        print_json([_json(producer) for producer in active])
+        print_json([_producer_json(producer) for producer in active])
         return
     print_table(
         ["Topic", "#Partition", "#Producer id", "#Epoch", "#Open since offset", "Last record"],
@@ -296,14 +298,14 @@ def _print_producers(active: list[ActiveProducer], *, json_output: bool) -> None
                 "-"
                 if producer.transaction_start_offset is None
                 else str(producer.transaction_start_offset),
-                _time(producer.last_timestamp_ms),
+                _time_text(producer.last_timestamp_ms),
             ]
             for producer in active
         ],
     )
 
 
-def _json(producer: ActiveProducer) -> dict[str, Any]:
+def _producer_json(producer: ActiveProducer) -> dict[str, Any]:
     return {
         "topic": producer.topic,
         "partition": producer.partition,
@@ -315,7 +317,7 @@ def _json(producer: ActiveProducer) -> dict[str, Any]:
     }
 
 
-def _time(timestamp_ms: int) -> str:
+def _time_text(timestamp_ms: int) -> str:
     if timestamp_ms < 0:
         return "-"
     return datetime.fromtimestamp(timestamp_ms / 1000, UTC).isoformat(timespec="seconds")

@@ -102,8 +102,10 @@ def allow(
     from ottla.core.security.acls import AclPermission
 
     execute = is_executed(dry_run, execute, by_default=True)
-    added = _entries(AclPermission.ALLOW, principal, operations, resources, host, prefix=prefix)
-    _add(added, execute, bootstrap, json_output)
+    added = _parse_entries(
+        AclPermission.ALLOW, principal, operations, resources, host, prefix=prefix
+    )
+    _add_acls(added, execute, bootstrap, json_output)
 
 
 @app.command()
@@ -130,8 +132,10 @@ def deny(
     execute = is_executed(dry_run, execute, by_default=True)
     if operations in (PRODUCE, CONSUME):
         raise typer.BadParameter("deny single operations, such as write or read")
-    added = _entries(AclPermission.DENY, principal, operations, resources, host, prefix=prefix)
-    _add(added, execute, bootstrap, json_output)
+    added = _parse_entries(
+        AclPermission.DENY, principal, operations, resources, host, prefix=prefix
+    )
+    _add_acls(added, execute, bootstrap, json_output)
 
 
 @app.command(name="list")
@@ -175,7 +179,7 @@ def list_acls(
         )
     with common.admin(bootstrap) as admin:
         entries = admin.describe_acls(
-            replace(acl_filter, permission=_permission(allowing, denying))
+            replace(acl_filter, permission=_selected_permission(allowing, denying))
         )
     if json_output:
         print_json([as_json(entry) for entry in entries])
@@ -250,7 +254,7 @@ def remove(
         acl_filters = filters(principal, operations, parsed_resources, host or [], prefix=prefix)
     except ValueError as error:
         raise typer.BadParameter(str(error)) from None
-    permission = _permission(allowing, denying)
+    permission = _selected_permission(allowing, denying)
     acl_filters = [replace(selection, permission=permission) for selection in acl_filters]
     with common.admin(bootstrap) as admin:
         if execute:
@@ -313,10 +317,10 @@ def decide(
     from ottla.core.security.authorization import Decision, Rule
 
     requests = each_operation(
-        _entries(AclPermission.ALLOW, principal, operations, resources, [host], prefix=False)
+        _parse_entries(AclPermission.ALLOW, principal, operations, resources, [host], prefix=False)
     )
     with common.admin(bootstrap) as admin:
-        rules = _rules(admin)
+        rules = _read_access_rules(admin)
         kind, _, name = requests[0].principal.partition(":")
         accounts = admin.describe_accounts([name]) if kind == "User" else []
     groups = {group.removeprefix(GROUP_PREFIX) for group in token_groups or ()}
@@ -349,7 +353,7 @@ def decide(
         raise typer.Exit(DENIED)
 
 
-def _permission(allowing: bool, denying: bool) -> AclPermission:
+def _selected_permission(allowing: bool, denying: bool) -> AclPermission:
     """Return the permission that --allow and --deny select. Both, or neither, select any."""
     from ottla.core.security.acls import AclPermission
 
@@ -389,7 +393,7 @@ def _note_other_groups(
             )
 
 
-def _rules(admin: Admin) -> AccessRules | None:
+def _read_access_rules(admin: Admin) -> AccessRules | None:
     """Return the rules by which the brokers decide, or None if they have no authorizer."""
     from ottla.client.configs import ConfigResource, ResourceKind
     from ottla.core.security.authorization import AccessRules
@@ -429,7 +433,7 @@ def _decide(rules: AccessRules | None, request: Acl, groups: Collection[str]) ->
     return client.decide(request.operation, request.resource, request.name)
 
 
-def _entries(
+def _parse_entries(
     permission: AclPermission,
     principal: str,
     operations: str,
@@ -458,7 +462,7 @@ def _entries(
         raise typer.BadParameter(str(error)) from None
 
 
-def _add(acls: list[Acl], execute: bool, bootstrap: str | None, json_output: bool) -> None:
+def _add_acls(acls: list[Acl], execute: bool, bootstrap: str | None, json_output: bool) -> None:
     from ottla.core.security.acl_words import as_json, command, never_matches
 
     for reason in dict.fromkeys(filter(None, map(never_matches, acls))):

@@ -89,11 +89,11 @@ def create(
       ottla certs create --node 3=kafka-c.example.com,10.0.0.3
     """
     execute = is_executed(dry_run, execute, by_default=True)
-    nodes = [_parse(parse_node, text, "--node") for text in node or ()]
-    clients = [_parse(parse_client, text, "--client") for text in client or ()]
+    nodes = [_parse_option(parse_node, text, "--node") for text in node or ()]
+    clients = [_parse_option(parse_client, text, "--client") for text in client or ()]
     if name := first_duplicate([*(names.names[0] for names in nodes), *clients]):
         raise typer.BadParameter(f"the name {name} is given twice")
-    folder = _folder(out)
+    folder = _open_folder(out)
     from ottla.core.certificates.issuing import create as create_certificates
     from ottla.core.certificates.issuing import would_create
 
@@ -118,7 +118,7 @@ def create(
         print_json({"created": created, "nodes": settings, "clients": properties})
     elif created:
         say(f"Created in {folder.path}: {', '.join(created)}")
-        _say_settings(settings, properties)
+        _print_settings(settings, properties)
     else:
         say("The authority exists already; --node and --client add certificates.")
 
@@ -152,7 +152,7 @@ def renew(
       ottla certs renew --all --days 90
     """
     execute = is_executed(dry_run, execute, by_default=True)
-    folder = _folder(out)
+    folder = _open_folder(out)
     from ottla.core.certificates.issuing import renew as renew_certificates
 
     renewed = renew_certificates(
@@ -197,7 +197,7 @@ def revoke(
       ottla certs revoke alice --execute
     """
     execute = is_executed(dry_run, execute, by_default=False)
-    folder = _folder(out)
+    folder = _open_folder(out)
     from ottla.core.certificates.issuing import revoke as revoke_certificates
 
     revoke_certificates(folder, names, datetime.now(UTC), execute=execute)
@@ -220,7 +220,7 @@ def list_(
     names_only: NamesOption = False,
 ) -> None:
     """List all certificates with their end and their names."""
-    folder = _folder(out)
+    folder = _open_folder(out)
     from ottla.core.certificates.issuing import certificates
 
     entries = certificates(folder)
@@ -284,7 +284,7 @@ def client_properties(folder: Path, name: str) -> dict[str, str]:
     }
 
 
-def _say_settings(nodes: dict[str, dict[str, Any]], clients: dict[str, dict[str, str]]) -> None:
+def _print_settings(nodes: dict[str, dict[str, Any]], clients: dict[str, dict[str, str]]) -> None:
     from ottla.tools.local.plan import to_toml
 
     for name, settings in nodes.items():
@@ -299,7 +299,7 @@ def _say_settings(nodes: dict[str, dict[str, Any]], clients: dict[str, dict[str,
         )
 
 
-def _folder(path: Path) -> CertificateFolder:
+def _open_folder(path: Path) -> CertificateFolder:
     require_cryptography("'ottla certs'")
     from ottla.core.certificates.folder import CertificateFolder
 
@@ -318,7 +318,7 @@ def require_cryptography(command: str) -> None:
         ) from None
 
 
-def _parse(parse: Callable[[str], Parsed], text: str, option: str) -> Parsed:
+def _parse_option(parse: Callable[[str], Parsed], text: str, option: str) -> Parsed:
     try:
         return parse(text)
     except ValueError as error:

@@ -70,7 +70,7 @@ def describe(
 
       ottla quota describe --client reports --json
     """
-    entity = _entity(user, any_user, client, any_client, ip, any_ip)
+    entity = _selected_entity(user, any_user, client, any_client, ip, any_ip)
     with common.admin(bootstrap) as admin:
         quotas = admin.describe_quotas(entity)
     if json_output:
@@ -81,11 +81,11 @@ def describe(
             ]
         )
     elif quotas:
-        columns = _columns([quota_entity for quota_entity, _ in quotas])
+        columns = _entity_columns([quota_entity for quota_entity, _ in quotas])
         print_table(
             [*columns.values(), "Quota", "#Limit"],
             [
-                [*(_name(quota_entity, kind) for kind in columns), key, f"{value:.15g}"]
+                [*(_entity_name_cell(quota_entity, kind) for kind in columns), key, f"{value:.15g}"]
                 for quota_entity, values in quotas
                 for key, value in values.items()
             ],
@@ -118,10 +118,10 @@ def set_(
 
       ottla quota set connection_creation_rate=20 --any-ip
     """
-    limits = dict(_change(text) for text in changes)
-    entity = _entity(user, any_user, client, any_client, ip, any_ip)
+    limits = dict(_parse_change(text) for text in changes)
+    entity = _selected_entity(user, any_user, client, any_client, ip, any_ip)
     execute = is_executed(dry_run, execute, by_default=True)
-    _alter(entity, limits, execute, bootstrap, json_output)
+    _alter_quotas(entity, limits, execute, bootstrap, json_output)
 
 
 @app.command()
@@ -145,12 +145,12 @@ def unset(
       ottla quota unset producer_byte_rate --client reports
     """
     limits: dict[str, float | None] = dict.fromkeys(keys)
-    entity = _entity(user, any_user, client, any_client, ip, any_ip)
+    entity = _selected_entity(user, any_user, client, any_client, ip, any_ip)
     execute = is_executed(dry_run, execute, by_default=True)
-    _alter(entity, limits, execute, bootstrap, json_output)
+    _alter_quotas(entity, limits, execute, bootstrap, json_output)
 
 
-def _alter(
+def _alter_quotas(
     entity: QuotaEntity,
     changes: Mapping[str, float | None],
     execute: bool,
@@ -172,7 +172,7 @@ def _alter(
         say(visible(f"{', '.join(changes)} could be changed for {entity}."))
 
 
-def _entity(
+def _selected_entity(
     user: str | None,
     any_user: bool,
     client: str | None,
@@ -197,7 +197,7 @@ def _entity(
     return QuotaEntity(names)
 
 
-def _change(text: str) -> tuple[str, float | None]:
+def _parse_change(text: str) -> tuple[str, float | None]:
     key, separator, value = text.partition("=")
     key = key.strip()
     try:
@@ -209,7 +209,7 @@ def _change(text: str) -> tuple[str, float | None]:
     return key, number
 
 
-def _columns(entities: Sequence[QuotaEntity]) -> dict[str, str]:
+def _entity_columns(entities: Sequence[QuotaEntity]) -> dict[str, str]:
     """Return the column of each entity type. Addresses get one only if an entity is one."""
     from ottla.client.quotas import CLIENT_ID, IP, USER
 
@@ -219,6 +219,6 @@ def _columns(entities: Sequence[QuotaEntity]) -> dict[str, str]:
     return columns
 
 
-def _name(entity: QuotaEntity, kind: str) -> str:
+def _entity_name_cell(entity: QuotaEntity, kind: str) -> str:
     name = entity.names.get(kind, "")
     return "(any)" if name is None else name

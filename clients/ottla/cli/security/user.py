@@ -105,7 +105,7 @@ def add(
             "your own password before 'user'"
         )
     execute = is_executed(dry_run, execute, by_default=True)
-    mechanisms = [_mechanism(text) for text in mechanism or ()] or list(ScramMechanism)
+    mechanisms = [_parse_mechanism(text) for text in mechanism or ()] or list(ScramMechanism)
     if generate and new_password_file is not None:
         raise typer.BadParameter("--generate and --new-password-file exclude each other")
     password = _new_password(name, new_password_file, generate=generate) if execute else None
@@ -126,7 +126,7 @@ def add(
         note(f"{name} {'loses' if execute else 'would lose'} the password for {old.sasl_name}.")
     for account in accounts:
         if account.is_cut_off:
-            note(f"{name} is cut off, and cannot log in before {_hint('readmit', name)}.")
+            note(f"{name} is cut off, and cannot log in before {_command_hint('readmit', name)}.")
         if account.groups and not exists:
             note(f"{name} is in groups already: {', '.join(account.groups)}.")
     if json_output:
@@ -231,15 +231,15 @@ def remove(
     execute = is_executed(dry_run, execute, by_default=True)
     target = find_target(bootstrap)
     with common.admin(target) as admin:
-        names = [_user_name(admin, name) for name in names]
+        names = [_resolve_user_name(admin, name) for name in names]
         known = {user.name for user in admin.describe_users(names)}
         if missing := [name for name in names if name not in known]:
             raise ConfigError(f"there is no user '{missing[0]}'; 'ottla user list' shows all")
         for account in admin.describe_accounts(names):
             if account.groups:
-                hint = _hint("leave", account.name, *account.groups)
+                hint = _command_hint("leave", account.name, *account.groups)
                 note(f"{account.name} stays in its groups; {hint} takes it out.")
-        risks = _lockout(admin, removed=names)
+        risks = _lockout_warnings(admin, removed=names)
         if target.security and target.security.user in names:
             risks.append(f"You are logged in as {target.security.user}, and lose your password.")
         _warn_or_ask(risks, f"Remove {', '.join(names)}", asks=execute and must_ask(yes))
@@ -357,11 +357,11 @@ def _alter_groups(
 
     group_names = {group.removeprefix("Group:") for group in groups}
     with common.admin(bootstrap) as admin:
-        account = _account(admin, name)
+        account = _describe_account(admin, name)
         name = account.name
         _warn_if_unknown(admin, account)
         if not joins:
-            risks = _lockout(admin, leaver=name, left=group_names)
+            risks = _lockout_warnings(admin, leaver=name, left=group_names)
             _warn_or_ask(risks, f"Take {name} out", asks=execute and must_ask(yes))
         if not joins and (unknown := sorted(group_names.difference(account.groups))):
             note(f"warning: {name} was not in {', '.join(unknown)}.")
@@ -398,7 +398,7 @@ def cut_off(
     """
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
-        account = _account(admin, name)
+        account = _describe_account(admin, name)
         name = account.name
         unconfirmed = admin.cut_off_user(name) if execute else []
         effect = admin.describe_cut_off(name) if execute and not unconfirmed else None
@@ -419,7 +419,7 @@ def cut_off(
     elif not execute:
         say(f"Would cut off {name}.")
     elif not unconfirmed:
-        say(f"Cut off {name} on all brokers.{_ended(effect)}")
+        say(f"Cut off {name} on all brokers.{_ended_sessions_text(effect)}")
     if unconfirmed:
         note(
             f"{name} is cut off, but these brokers have not confirmed it: "
@@ -449,7 +449,7 @@ def readmit(
 
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
-        name = _user_name(admin, name)
+        name = _resolve_user_name(admin, name)
         was_cut_off = any(account.is_cut_off for account in admin.describe_accounts([name]))
         if execute:
             _check_confirmed(admin, set_cut_off(admin.cluster, name, is_cut_off=False))
@@ -472,7 +472,7 @@ def _check_confirmed(admin: Admin, unconfirmed: list[int]) -> None:
     note(f"warning: {sentence}. They are stopped or fenced, and apply it when they return.")
 
 
-def _user_name(admin: Admin, text: str) -> str:
+def _resolve_user_name(admin: Admin, text: str) -> str:
     """Return the name without the prefix User:, unless a user has the whole name."""
     short = text.removeprefix("User:")
     if short == text:
@@ -485,8 +485,8 @@ def _user_name(admin: Admin, text: str) -> str:
     return short
 
 
-def _account(admin: Admin, text: str) -> Account:
-    accounts = admin.describe_accounts([_user_name(admin, text)])
+def _describe_account(admin: Admin, text: str) -> Account:
+    accounts = admin.describe_accounts([_resolve_user_name(admin, text)])
     if not accounts:
         raise ConfigError("groups of users and cut-offs need Ottla 0.3 or later")
     return accounts[0]
@@ -515,7 +515,7 @@ def _warn_if_unknown(admin: Admin, account: Account) -> None:
     note(f"warning: {name} has no password here. {advice}")
 
 
-def _ended(effect: CutOffEffect | None) -> str:
+def _ended_sessions_text(effect: CutOffEffect | None) -> str:
     if effect is None:
         return ""
     if not (effect.connections or effect.sessions):
@@ -537,7 +537,7 @@ def _broker_settings(admin: Admin) -> dict[str, str]:
     return {entry.name: entry.value or "" for entry in entries}
 
 
-def _lockout(
+def _lockout_warnings(
     admin: Admin, *, removed: Collection[str] = (), leaver: str = "", left: Collection[str] = ()
 ) -> list[str]:
     """Return a warning if the change leaves no super user who can log in with a password."""
@@ -579,7 +579,7 @@ def _warn_or_ask(risks: list[str], action: str, *, asks: bool) -> None:
         note(f"warning: {risk}")
 
 
-def _hint(verb: str, *names: str) -> str:
+def _command_hint(verb: str, *names: str) -> str:
     """Return a command to suggest, in single quotes. Names in it therefore get double quotes."""
     words = [name if shlex.quote(name) == name else f'"{name}"' for name in names]
     if any(name.startswith("-") or not set(name).isdisjoint("'\"$`\\!\n") for name in names):
@@ -587,7 +587,7 @@ def _hint(verb: str, *names: str) -> str:
     return f"'ottla user {verb} {' '.join(words)}'"
 
 
-def _mechanism(text: str) -> ScramMechanism:
+def _parse_mechanism(text: str) -> ScramMechanism:
     from ottla.core.security.scram import ScramMechanism
 
     for mechanism in ScramMechanism:

@@ -39,15 +39,15 @@ def print_status(status: BackupStatus, restores: Sequence[TopicProgress]) -> Non
     latest = "none yet"
     if (point := status.latest_point) is not None:
         age_ms = max(status.timestamp_ms - point.timestamp_ms, 0)
-        latest = f"{moment(point.timestamp_ms)}, {_duration(age_ms)} ago"
+        latest = f"{moment(point.timestamp_ms)}, {_duration_text(age_ms)} ago"
     points_text = f"{status.point_count:,}"
     if status.oldest_point is not None:
         points_text += f", since {moment(status.oldest_point.timestamp_ms)}"
     if status.retention_ms >= 0:
-        points_text += f"; those without a name expire after {_duration(status.retention_ms)}"
+        points_text += f"; those without a name expire after {_duration_text(status.retention_ms)}"
     say(f"archive         {status.url}")
     say(f"cluster         {status.cluster_id}")
-    say(f"latest point    {latest} (ottla.archive.lag.max.ms: {_duration(status.lag_ms_max)})")
+    say(f"latest point    {latest} (ottla.archive.lag.max.ms: {_duration_text(status.lag_ms_max)})")
     say(f"restore points  {points_text}")
     if status.expired_points:
         say(f"expired points  {len(status.expired_points):,} can still be undeleted")
@@ -61,14 +61,15 @@ def print_status(status: BackupStatus, restores: Sequence[TopicProgress]) -> Non
         say(sentence)
     if restores:
         print_table(
-            ("restored topic", "state"), [(restore.name, _state(restore)) for restore in restores]
+            ("restored topic", "state"),
+            [(restore.name, _restore_state_text(restore)) for restore in restores],
         )
         suggest("Their retention is suspended until you run 'ottla backup release'.")
     for problem in status.problems:
         say(f"problem: {problem}")
 
 
-def _state(topic: TopicProgress) -> str:
+def _restore_state_text(topic: TopicProgress) -> str:
     if topic.is_finished:
         return "serves"
     progress = f"{bytes_text(topic.downloaded_bytes)} of {bytes_text(topic.total_bytes)} downloaded"
@@ -87,7 +88,7 @@ def expiry_text(expired: Expired | None) -> str:
     return f"{text} ({', '.join(expired.settings) or 'no limit'})"
 
 
-def _duration(duration_ms: int) -> str:
+def _duration_text(duration_ms: int) -> str:
     if duration_ms >= 2 * _DAY_MS:
         return f"{duration_ms / _DAY_MS:.0f} days"
     return f"{duration_ms} ms" if duration_ms < 1000 else time_text(duration_ms / 1000)

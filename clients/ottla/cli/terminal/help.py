@@ -25,7 +25,7 @@ class Command(TyperCommand):
         arguments = [
             parameter for parameter in self.params if parameter.param_type_name == "argument"
         ]
-        return ["[OPTIONS]", *(_argument(self, argument) for argument in arguments)]
+        return ["[OPTIONS]", *(_argument_usage(self, argument) for argument in arguments)]
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         _print_help(self, ctx)
@@ -62,7 +62,7 @@ def value_name(command: Any, parameter: Any) -> str:
     return "N" if is_number else str(parameter.name.upper())
 
 
-def meaning(parameter: Any) -> str:
+def help_text(parameter: Any) -> str:
     """Return the help of an argument or an option, with its default."""
     text, default = parameter.help or "", parameter.default
     if parameter.param_type_name == "argument":
@@ -74,7 +74,7 @@ def meaning(parameter: Any) -> str:
     return text
 
 
-def _argument(command: Any, parameter: Any) -> str:
+def _argument_usage(command: Any, parameter: Any) -> str:
     name = value_name(command, parameter)
     if parameter.nargs != 1 and "…" not in name and "..." not in name:
         name += "…"
@@ -92,7 +92,7 @@ def _print_help(command: Any, context: Any) -> None:
             lines.append(paragraph)
         else:
             lines += ["", textwrap.fill(" ".join(paragraph.split()), width, break_on_hyphens=False)]
-    sections = _sections(command, context)
+    sections = _help_sections(command, context)
     lengths = [len(name) for rows in sections.values() for name, _ in rows]
     indent = " " * (
         max((length for length in lengths if length <= _NAMES_WIDTH_MAX), default=0) + 4
@@ -107,7 +107,7 @@ def _print_help(command: Any, context: Any) -> None:
     say("\n".join(lines))
 
 
-def _sections(command: Any, context: Any) -> dict[str, list[tuple[str, str]]]:
+def _help_sections(command: Any, context: Any) -> dict[str, list[tuple[str, str]]]:
     """Return the rows of each help section.
 
     Commands come first, in the order of their panels. Commands of plugins have no panel.
@@ -116,7 +116,9 @@ def _sections(command: Any, context: Any) -> dict[str, list[tuple[str, str]]]:
     for name in command.list_commands(context) if isinstance(command, TyperGroup) else []:
         subcommand = command.get_command(context, name)
         if not subcommand.hidden:
-            title = _panel(subcommand, "Further commands" if context.parent is None else "Commands")
+            title = _panel_title(
+                subcommand, "Further commands" if context.parent is None else "Commands"
+            )
             summary = (subcommand.help or "").strip().partition("\n\n")[0]
             sections[title].append((name, " ".join(summary.split())))
     visible = [
@@ -126,17 +128,19 @@ def _sections(command: Any, context: Any) -> dict[str, list[tuple[str, str]]]:
     ]
     for parameter in visible:
         if parameter.param_type_name == "argument":
-            sections["Arguments"].append((_argument(command, parameter), meaning(parameter)))
-    for parameter in sorted(visible, key=lambda parameter: _panel(parameter, "") != ""):
+            sections["Arguments"].append(
+                (_argument_usage(command, parameter), help_text(parameter))
+            )
+    for parameter in sorted(visible, key=lambda parameter: _panel_title(parameter, "") != ""):
         if parameter.param_type_name == "option":
             names = ", ".join([*parameter.opts, *parameter.secondary_opts])
             value = "" if parameter.is_flag else f" {value_name(command, parameter)}"
-            sections[_panel(parameter, "Options")].append(
-                (names + value, meaning(parameter).replace("`", ""))
+            sections[_panel_title(parameter, "Options")].append(
+                (names + value, help_text(parameter).replace("`", ""))
             )
     return sections
 
 
-def _panel(item: Any, default: str) -> str:
+def _panel_title(item: Any, default: str) -> str:
     panel = getattr(item, "rich_help_panel", None)
     return panel if isinstance(panel, str) else default

@@ -19,14 +19,14 @@ from ottla.client.settings import target
 if TYPE_CHECKING:
     from ottla.core.health.steps import Step
 
-_OF_FOLDER: Final = frozenset({"up", "down", "logs", "kill", "restart"})
-_OF_BOTH: Final = frozenset({"status", "doctor", "console", "restore"})
-_OF_CONNECTION: Final = frozenset(
+_LOCAL_COMMANDS: Final = frozenset({"up", "down", "logs", "kill", "restart"})
+_LOCAL_OR_REMOTE_COMMANDS: Final = frozenset({"status", "doctor", "console", "restore"})
+_CONNECTING_COMMANDS: Final = frozenset(
     {"topic", "group", "txn", "produce", "consume", "dlt", "backup", "config", "quota", "user"}
     | {"acl", "broker", "reassign", "leader", "quorum", "upgrade", "scrub", "clock", "healing"}
     | {"mirror"}
 )
-_HINT: Final = re.compile(r"(?<=')ottla [a-z][^'\n]*(?=')")
+_QUOTED_COMMAND: Final = re.compile(r"(?<=')ottla [a-z][^'\n]*(?=')")
 
 own_options: dict[str, str] = {}
 """The command's own --bootstrap and --data, if they were typed. One process runs one command."""
@@ -41,12 +41,12 @@ def remember(context: Any, option: Any, value: Any) -> Any:
 
 def command(*words: str) -> str:
     """Return a command for the cluster in use, quoted for a shell."""
-    return _with_cluster(f"ottla {shlex.join(words)}")
+    return _add_cluster_options(f"ottla {shlex.join(words)}")
 
 
 def with_cluster(text: str) -> str:
     """Add the options that chose the cluster to each 'ottla …' in a sentence."""
-    return _HINT.sub(lambda match: _with_cluster(match[0]), text)
+    return _QUOTED_COMMAND.sub(lambda match: _add_cluster_options(match[0]), text)
 
 
 def shell_setup(data: Path) -> list[str]:
@@ -68,7 +68,7 @@ def step_with_cluster(step: Step) -> Step:
     """
     if not step.command:
         return replace(step, text=with_cluster(step.text))
-    choice = _choice(step.command)
+    choice = _cluster_arguments(step.command)
     line = shlex.join(step.command)
     # The arguments can contain quotes, so `with_cluster` would not find the end of the command.
     around = map(with_cluster, step.text.split(f"'{line}'"))
@@ -78,11 +78,11 @@ def step_with_cluster(step: Step) -> Step:
 
 def step_environment(step: Step) -> dict[str, str]:
     """Return the variables that lead a step's command to the cluster, if no option can."""
-    return _choice(step.command).environment if step.command else {}
+    return _cluster_arguments(step.command).environment if step.command else {}
 
 
 @dataclass(frozen=True, slots=True)
-class _Choice:
+class _ClusterArguments:
     """What a command needs to reach the cluster in use."""
 
     environment: dict[str, str] = field(default_factory=dict)
@@ -98,23 +98,23 @@ class _Choice:
         return " ".join([*variables, "ottla", *leading, line.removeprefix("ottla "), *trailing])
 
 
-def _with_cluster(line: str) -> str:
-    return _choice(line.split()).applied_to(line)
+def _add_cluster_options(line: str) -> str:
+    return _cluster_arguments(line.split()).applied_to(line)
 
 
-def _choice(words: Sequence[str]) -> _Choice:
-    name, choice = words[1], _Choice()
+def _cluster_arguments(words: Sequence[str]) -> _ClusterArguments:
+    name, choice = words[1], _ClusterArguments()
     if not {"--bootstrap", "--cluster", "--data"}.isdisjoint(words):
         return choice
     options: dict[str, object] = {**target.typed, **own_options}
     data = options.pop("data", None)
-    if name in _OF_FOLDER:
+    if name in _LOCAL_COMMANDS:
         options = {}
-    elif name not in _OF_BOTH | _OF_CONNECTION:
+    elif name not in _LOCAL_OR_REMOTE_COMMANDS | _CONNECTING_COMMANDS:
         return choice
     if user := options.pop("user", None):  # after `quota` or `acl`, --user has another meaning
         choice.leading.extend(["--user", str(user)])
-    if data and name in _OF_CONNECTION:
+    if data and name in _CONNECTING_COMMANDS:
         choice.environment.update(dict.fromkeys(_overriding_variables(), ""), OTTLA_DATA=str(data))
     elif data:
         options["data"] = data

@@ -24,11 +24,11 @@ from ottla.cli.terminal.next_steps import with_cluster
 from ottla.core.text.redaction import without_secrets
 
 _WIDTH_MAX = 10_000
-_COLUMN_EDGE = 3
+_COLUMN_PADDING = 3
 """Maximum width of the blanks and lines beside a column."""
 _REPORT_AFTER_SECONDS = 1.0
 _REPORT_EVERY_SECONDS = 5.0
-_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
+_CONTROL_CHARACTERS = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 """Control characters, line separators, overrides of the writing direction, and surrogates."""
 
 
@@ -48,7 +48,7 @@ def visible(text: str, keep: str = "") -> str:
             else f"\\u{ord(character):04x}"
         )
 
-    return _CONTROL.sub(escaped, text)
+    return _CONTROL_CHARACTERS.sub(escaped, text)
 
 
 def fail(message: str) -> None:
@@ -58,18 +58,18 @@ def fail(message: str) -> None:
 
 def write(data: bytes) -> None:
     """Write bytes to standard output unchanged, without a flush."""
-    with _reader_may_leave():
+    with _exit_on_broken_pipe():
         sys.stdout.buffer.write(data)
 
 
 def flush() -> None:
-    with _reader_may_leave():
+    with _exit_on_broken_pipe():
         sys.stdout.flush()
 
 
 def say(text: str) -> None:
     """Print plain text to standard output. Line ends stay, so pass names through `visible`."""
-    with _reader_may_leave():
+    with _exit_on_broken_pipe():
         sys.stdout.write(visible(text, keep="\n\t") + "\n")
         sys.stdout.flush()
 
@@ -113,7 +113,7 @@ def print_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
             no_wrap=is_numeric,
             min_width=longest,
         )
-        min_width += longest + _COLUMN_EDGE
+        min_width += longest + _COLUMN_PADDING
     for row in rows:
         # Cells are data: brackets in them are not markup.
         table.add_row(*(Text(cell) for cell in row))
@@ -125,12 +125,12 @@ def print_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
     else:
         # A pipe has no width: cutting cells to 80 columns would lose what a script looks for.
         console = Console(width=Console(width=_WIDTH_MAX).measure(table).maximum)
-    with _reader_may_leave():
+    with _exit_on_broken_pipe():
         console.print(table)
 
 
 @contextlib.contextmanager
-def _reader_may_leave() -> Iterator[None]:
+def _exit_on_broken_pipe() -> Iterator[None]:
     try:
         yield
     except BrokenPipeError:

@@ -13,13 +13,13 @@ from ottla.core.text.units import bytes_text
 
 LINE_EVERY_SECONDS: Final = 5.0
 """Interval of the progress lines if standard error is not a terminal."""
-_BAR: Final = 30
+_BAR_WIDTH: Final = 30
 
 
 def bar(share: float) -> str:
     """Return a progress bar for a share from 0 to 1."""
-    filled = round(share * _BAR)
-    return f"[{'#' * filled}{'.' * (_BAR - filled)}] {share:4.0%}"
+    filled = round(share * _BAR_WIDTH)
+    return f"[{'#' * filled}{'.' * (_BAR_WIDTH - filled)}] {share:4.0%}"
 
 
 def bytes_bar(done_bytes: int, total_bytes: int) -> str:
@@ -33,18 +33,18 @@ class ProgressLine:
     def __init__(self) -> None:
         self._is_terminal = sys.stderr.isatty()
         self._width = 0
-        self._next = 0.0
-        self._last = ""
+        self._next_print_s = 0.0
+        self._last_line = ""
 
     def __call__(self, line: str) -> None:
-        self._last = line = visible(line)
+        self._last_line = line = visible(line)
         if self._is_terminal:
             sys.stderr.write("\r" + line.ljust(self._width))
             self._width = len(line)
-        elif time.monotonic() >= self._next:
-            self._next = time.monotonic() + LINE_EVERY_SECONDS
+        elif time.monotonic() >= self._next_print_s:
+            self._next_print_s = time.monotonic() + LINE_EVERY_SECONDS
             sys.stderr.write(line + "\n")
-            self._last = ""
+            self._last_line = ""
         sys.stderr.flush()
 
     def end(self) -> None:
@@ -52,11 +52,11 @@ class ProgressLine:
         ending = ""
         if self._width:
             ending = "\n"
-        elif self._last:
-            ending = f"{self._last}\n"
+        elif self._last_line:
+            ending = f"{self._last_line}\n"
         sys.stderr.write(ending)
         sys.stderr.flush()
-        self._width, self._last = 0, ""
+        self._width, self._last_line = 0, ""
 
 
 @contextlib.contextmanager

@@ -57,7 +57,7 @@ def status_view(
     return Group(*lines)
 
 
-class _Fitting:
+class _AdaptiveTable:
     """A table that leaves out columns, the least important first, until it fits the terminal.
 
     A name or an address that is still too long is folded. Nothing is cut off, so that an address
@@ -71,7 +71,7 @@ class _Fitting:
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         wide = options.update(max_width=_WIDTH_MAX)
         table = self._table(0)
-        for level in range(1, 1 + max(column.left_out for column in self._columns)):
+        for level in range(1, 1 + max(column.drop_order for column in self._columns)):
             if console.measure(table, options=wide).maximum <= options.max_width:
                 break
             table = self._table(level)
@@ -83,14 +83,16 @@ class _Fitting:
         from rich.table import Table
 
         shown = [
-            index for index, column in enumerate(self._columns) if not 0 < column.left_out <= level
+            index
+            for index, column in enumerate(self._columns)
+            if not 0 < column.drop_order <= level
         ]
         table = Table(box=box.SIMPLE_HEAD, pad_edge=False, padding=(0, 1, 0, 0))
         for column in (self._columns[index] for index in shown):
             table.add_column(
                 column.name,
                 justify="right" if column.right else "left",
-                no_wrap=not column.folds,
+                no_wrap=not column.can_wrap,
                 overflow="fold",
             )
         for row in self._rows:
@@ -101,20 +103,20 @@ class _Fitting:
 class _Column(NamedTuple):
     name: str
     right: bool = False
-    folds: bool = False
-    left_out: int = 0
+    can_wrap: bool = False
+    drop_order: int = 0
     """The order in which columns are left out of a narrow table. A column with 0 always stays."""
 
 
-def _brokers_table(status: ClusterStatus) -> _Fitting:
+def _brokers_table(status: ClusterStatus) -> _AdaptiveTable:
     columns = (
         _Column("id", right=True),
-        _Column("broker", folds=True),
-        _Column("metrics", left_out=1),
+        _Column("broker", can_wrap=True),
+        _Column("metrics", drop_order=1),
         _Column("state"),
-        _Column("leads", right=True, left_out=3),
-        _Column("replicas", right=True, left_out=2),
-        _Column("behind", right=True, left_out=4),
+        _Column("leads", right=True, drop_order=3),
+        _Column("replicas", right=True, drop_order=2),
+        _Column("behind", right=True, drop_order=4),
     )
     rows = []
     for row in status.brokers:
@@ -132,15 +134,15 @@ def _brokers_table(status: ClusterStatus) -> _Fitting:
                 f"[red]{row.out_of_sync}[/red]" if row.out_of_sync else "0",
             )
         )
-    return _Fitting(columns, rows)
+    return _AdaptiveTable(columns, rows)
 
 
-def _topics_table(status: ClusterStatus, rates: Mapping[str, float]) -> _Fitting:
+def _topics_table(status: ClusterStatus, rates: Mapping[str, float]) -> _AdaptiveTable:
     columns = (
-        _Column("topic", folds=True),
-        _Column("partitions", right=True, left_out=2),
-        _Column("leaders", left_out=1),
-        _Column("in sync", right=True, left_out=3),
+        _Column("topic", can_wrap=True),
+        _Column("partitions", right=True, drop_order=2),
+        _Column("leaders", drop_order=1),
+        _Column("in sync", right=True, drop_order=3),
         # Not "records": transaction markers and compacted records have offsets too.
         _Column("offsets", right=True),
         *([_Column("records/s", right=True)] if rates else []),
@@ -174,7 +176,7 @@ def _topics_table(status: ClusterStatus, rates: Mapping[str, float]) -> _Fitting
         )
     if len(status.topics) > _TOPICS_SHOWN:
         rows.append((f"… and {len(status.topics) - _TOPICS_SHOWN} more ('ottla topic list')",))
-    return _Fitting(columns, rows)
+    return _AdaptiveTable(columns, rows)
 
 
 def _partitions_view(status: ClusterStatus) -> list[RenderableType]:
@@ -193,23 +195,23 @@ def _partitions_view(status: ClusterStatus) -> list[RenderableType]:
     if not listed:
         return []
     columns = (
-        _Column("partition", folds=True),
+        _Column("partition", can_wrap=True),
         _Column("leader", right=True),
-        _Column("replicas", left_out=1),
+        _Column("replicas", drop_order=1),
         _Column("in sync (ISR)"),
-        _Column("out of sync", left_out=2),
+        _Column("out of sync", drop_order=2),
     )
     rows = [
         (
             escape(f"{name}-{partition.index}"),
             "[red]none[/red]" if partition.leader_id is None else str(partition.leader_id),
-            _broker_ids(partition.replicas),
-            _broker_ids(partition.isr) or "[red]none[/red]",
-            f"[red]{_broker_ids(lagging_replicas(partition))}[/red]",
+            _broker_ids_text(partition.replicas),
+            _broker_ids_text(partition.isr) or "[red]none[/red]",
+            f"[red]{_broker_ids_text(lagging_replicas(partition))}[/red]",
         )
         for name, partition in listed[:_PARTITIONS_SHOWN]
     ]
-    view: list[RenderableType] = [_Fitting(columns, rows)]
+    view: list[RenderableType] = [_AdaptiveTable(columns, rows)]
     if is_large:
         note = (
             f"Only partitions that lack a leader or a replica are listed ({len(rows)} of "
@@ -219,7 +221,7 @@ def _partitions_view(status: ClusterStatus) -> list[RenderableType]:
     return view
 
 
-def _broker_ids(broker_ids: Iterable[int]) -> str:
+def _broker_ids_text(broker_ids: Iterable[int]) -> str:
     return ",".join(map(str, sorted(broker_ids)))
 
 
@@ -270,14 +272,14 @@ def finding_json(finding: Finding) -> dict[str, Any]:
     return {
         "kind": finding.kind,
         "problem": finding.problem,
-        "remedy": _remedy(finding),
+        "remedy": _remedy_with_cluster(finding),
         "steps": steps,
         **check,
         **procedure,
     }
 
 
-def _remedy(finding: Finding) -> str:
+def _remedy_with_cluster(finding: Finding) -> str:
     """Return the remedy, with commands that lead to the cluster in use."""
     if not finding.steps:
         return with_cluster(finding.remedy)
@@ -288,7 +290,9 @@ def finding_markup(finding: Finding) -> str:
     """Return the finding as a sentence for `Console.print`."""
     from rich import markup
 
-    return markup.escape(visible(f"{with_cluster(finding.problem)}; {_remedy(finding)}."))
+    return markup.escape(
+        visible(f"{with_cluster(finding.problem)}; {_remedy_with_cluster(finding)}.")
+    )
 
 
 def print_findings(out: Console, findings: Sequence[Finding]) -> None:

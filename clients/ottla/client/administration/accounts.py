@@ -27,7 +27,9 @@ from ottla.protocol.calls.user import (
     UserStatus,
 )
 
-_UNSUPPORTED = "groups of users, cut-offs and changing one's own password need Ottla 0.3 or later"
+_UNSUPPORTED_MESSAGE = (
+    "groups of users, cut-offs and changing one's own password need Ottla 0.3 or later"
+)
 
 
 def describe_accounts(cluster: Cluster, names: Sequence[str] | None) -> list[Account]:
@@ -35,11 +37,13 @@ def describe_accounts(cluster: Cluster, names: Sequence[str] | None) -> list[Acc
     if names is not None and not names:
         return []
     selection = UserSelection(tuple(dict.fromkeys(names or ())))
-    statuses = cluster.retry("describing users", lambda: _statuses(cluster.control(), selection))
+    statuses = cluster.retry(
+        "describing users", lambda: _fetch_statuses(cluster.control(), selection)
+    )
     return sorted((status.account() for status in statuses), key=lambda account: account.name)
 
 
-def _statuses(connection: Connection, selection: UserSelection) -> tuple[UserStatus, ...]:
+def _fetch_statuses(connection: Connection, selection: UserSelection) -> tuple[UserStatus, ...]:
     try:
         return send_call(connection, table.USER_DESCRIBE, selection, subject="users")
     except UnsupportedApiError:
@@ -72,7 +76,7 @@ def describe_cut_off(cluster: Cluster, name: str) -> CutOffEffect | None:
     effects = []
     try:
         for broker in cluster.metadata([]).brokers:
-            statuses = _statuses(cluster.connection(broker.node_id), UserSelection((name,)))
+            statuses = _fetch_statuses(cluster.connection(broker.node_id), UserSelection((name,)))
             if not statuses or (effect := statuses[0].effect) is None:
                 return None
             effects.append(effect)
@@ -92,7 +96,7 @@ def change_password(cluster: Cluster, name: str, current: str, new: str) -> None
     # This also keeps the current password from a broker that would mistake it for a setting.
     accounts = describe_accounts(cluster, [name])
     if not accounts:
-        raise UnsupportedApiError(_UNSUPPORTED)
+        raise UnsupportedApiError(_UNSUPPORTED_MESSAGE)
     passwords = []
     for mechanism, iterations in accounts[0].iterations.items():
         salt = new_salt()
@@ -107,6 +111,8 @@ def _alter(
 ) -> list[int]:
     def attempt() -> list[int]:
         connection, subject = cluster.control(), f"user '{name}'"
-        return [*send_call(connection, call, change, if_unknown=_UNSUPPORTED, subject=subject)]
+        return [
+            *send_call(connection, call, change, if_unknown=_UNSUPPORTED_MESSAGE, subject=subject)
+        ]
 
     return cluster.retry("changing a user", attempt)

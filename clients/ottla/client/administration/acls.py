@@ -46,7 +46,9 @@ def describe_acls(cluster: Cluster, wanted: AclFilter) -> list[Acl]:
     def attempt() -> list[Acl]:
         response = cluster.ask(ApiKey.DESCRIBE_ACLS, request, DescribeAclsResponse)
         check_code(response.error_code, _SUBJECT, response.error_message)
-        return [_acl(resource, entry) for resource in response.resources for entry in resource.acls]
+        return [
+            _to_acl(resource, entry) for resource in response.resources for entry in resource.acls
+        ]
 
     return cluster.retry(f"describing {_SUBJECT}", attempt)
 
@@ -106,13 +108,13 @@ def delete_acls(cluster: Cluster, filters: Sequence[AclFilter]) -> list[Acl]:
             check_code(result.error_code, _SUBJECT, result.error_message)
             for entry in result.matching_acls:
                 check_code(entry.error_code, _SUBJECT, entry.error_message)
-                removed[_acl(entry, entry)] = None
+                removed[_to_acl(entry, entry)] = None
         return list(removed)
 
     return cluster.retry(f"removing {_SUBJECT}", attempt)
 
 
-def _acl(resource: Any, entry: Any) -> Acl:
+def _to_acl(resource: Any, entry: Any) -> Acl:
     try:
         return Acl(
             ResourceType(resource.resource_type),

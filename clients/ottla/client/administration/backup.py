@@ -132,7 +132,7 @@ def restore_progress(cluster: Cluster) -> list[TopicProgress]:
         cluster.metadata([])
         if not cluster.brokers:
             raise ConnectionLostError("no broker is in the cluster at the moment")
-        return _sums(
+        return _sum_progress(
             topic
             for broker_id in sorted(cluster.brokers)
             for topic in _call(cluster, table.ARCHIVE_PROGRESS, Selection(), broker_id=broker_id)
@@ -141,7 +141,7 @@ def restore_progress(cluster: Cluster) -> list[TopicProgress]:
     return cluster.retry("reading the progress of restores", attempt)
 
 
-def _sums(reports: Iterable[TopicProgress]) -> list[TopicProgress]:
+def _sum_progress(reports: Iterable[TopicProgress]) -> list[TopicProgress]:
     sums: dict[str, TopicProgress] = {}
     for report in reports:
         known = sums.get(report.name)
@@ -154,13 +154,13 @@ def _sums(reports: Iterable[TopicProgress]) -> list[TopicProgress]:
                 downloaded_bytes=known.downloaded_bytes + report.downloaded_bytes,
                 total_bytes=known.total_bytes + report.total_bytes,
                 error=known.error or report.error,
-                expired=_both(known.expired, report.expired),
+                expired=_merge_expired(known.expired, report.expired),
             )
         )
     return [sums[name] for name in sorted(sums)]
 
 
-def _both(first: Expired | None, second: Expired | None) -> Expired | None:
+def _merge_expired(first: Expired | None, second: Expired | None) -> Expired | None:
     if first is None or second is None:
         return first or second
     return replace(

@@ -56,7 +56,7 @@ def describe_levels(cluster: Cluster) -> Mapping[int, BrokerLevels]:
         # metadata.
         cluster.metadata([])
         return {
-            broker_id: _levels_of(cluster.connection(broker_id), broker_id)
+            broker_id: _fetch_broker_levels(cluster.connection(broker_id), broker_id)
             for broker_id in sorted(cluster.brokers)
         }
 
@@ -74,21 +74,21 @@ def finalized_level(cluster: Cluster) -> int:
     return finalized.get(METADATA_VERSION, 0)
 
 
-def _levels_of(connection: Connection, broker_id: int) -> BrokerLevels:
+def _fetch_broker_levels(connection: Connection, broker_id: int) -> BrokerLevels:
     request = ApiVersionsRequest(SOFTWARE_NAME, SOFTWARE_VERSION)
     response = connection.request(ApiKey.API_VERSIONS, request, ApiVersionsResponse)
     check_code(response.error_code, f"the features of broker {broker_id}")
     supported = {feature.name: feature for feature in response.supported_features}[METADATA_VERSION]
     finalized = {feature.name: feature.max_version_level for feature in response.finalized_features}
     return BrokerLevels(
-        _version_of(connection, broker_id),
+        _fetch_broker_version(connection, broker_id),
         supported.min_version,
         supported.max_version,
         finalized[METADATA_VERSION],
     )
 
 
-def _version_of(connection: Connection, broker_id: int) -> str | None:
+def _fetch_broker_version(connection: Connection, broker_id: int) -> str | None:
     resource = DescribeConfigsResource(ResourceKind.BROKER, str(broker_id), ["ottla.version"])
     response = connection.request(
         ApiKey.DESCRIBE_CONFIGS, DescribeConfigsRequest([resource]), DescribeConfigsResponse
@@ -113,13 +113,13 @@ def describe_controller_levels(
             missing = [node_id for node_id in wanted if node_id not in levels]
             if not missing:
                 break
-            levels |= _levels_of_controllers(cluster.connection(broker_id), missing)
+            levels |= _fetch_controller_levels(cluster.connection(broker_id), missing)
         return levels
 
     return cluster.retry("describing the levels of the controllers", attempt)
 
 
-def _levels_of_controllers(connection: Connection, node_ids: list[int]) -> dict[int, NodeLevels]:
+def _fetch_controller_levels(connection: Connection, node_ids: list[int]) -> dict[int, NodeLevels]:
     resources = [DescribeConfigsResource(ResourceKind.BROKER, str(node_id)) for node_id in node_ids]
     response = connection.request(
         ApiKey.DESCRIBE_CONFIGS, DescribeConfigsRequest(resources), DescribeConfigsResponse

@@ -32,10 +32,10 @@ from ottla.protocol.messages.offset_delete_request import (
 )
 from ottla.protocol.messages.offset_delete_response import OffsetDeleteResponse
 
-_HAS_MEMBERS = "the group has members: stop its consumers first"
-_REASONS = {
-    ErrorCode.NON_EMPTY_GROUP: _HAS_MEMBERS,
-    ErrorCode.UNKNOWN_MEMBER_ID: _HAS_MEMBERS,
+_HAS_MEMBERS_MESSAGE = "the group has members: stop its consumers first"
+_ERROR_MESSAGES = {
+    ErrorCode.NON_EMPTY_GROUP: _HAS_MEMBERS_MESSAGE,
+    ErrorCode.UNKNOWN_MEMBER_ID: _HAS_MEMBERS_MESSAGE,
     ErrorCode.GROUP_ID_NOT_FOUND: "there is no such group",
     ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC: "a member of the group reads it: stop its consumers first",
 }
@@ -138,8 +138,8 @@ def set_offsets(cluster: Cluster, group_id: str, offsets: Mapping[TopicPartition
         for topic in response.topics:
             for partition in topic.partitions:
                 code = partition.error_code
-                if code in _REASONS:
-                    raise protocol_error(code, link.subject, _REASONS[ErrorCode(code)])
+                if code in _ERROR_MESSAGES:
+                    raise protocol_error(code, link.subject, _ERROR_MESSAGES[ErrorCode(code)])
                 link.check(code, partition_subject(topic.name, partition.partition_index))
 
     try:
@@ -162,15 +162,15 @@ def delete_offsets(cluster: Cluster, group_id: str, partitions: Iterable[TopicPa
     def attempt() -> ProtocolError | None:
         response = link.ask(ApiKey.OFFSET_DELETE, request, OffsetDeleteResponse)
         code = response.error_code
-        if code in _REASONS:
-            raise protocol_error(code, link.subject, _REASONS[ErrorCode(code)])
+        if code in _ERROR_MESSAGES:
+            raise protocol_error(code, link.subject, _ERROR_MESSAGES[ErrorCode(code)])
         link.check(code)
         for topic in response.topics:
             for partition in topic.partitions:
                 code = partition.error_code
                 subject = partition_subject(topic.name, partition.partition_index)
-                if code in _REASONS:
-                    return protocol_error(code, subject, _REASONS[ErrorCode(code)])
+                if code in _ERROR_MESSAGES:
+                    return protocol_error(code, subject, _ERROR_MESSAGES[ErrorCode(code)])
                 if code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                     return protocol_error(code, subject)  # a retry would not help
                 check_code(code, subject)
@@ -199,8 +199,8 @@ def _delete_group(cluster: Cluster, group_id: str) -> None:
             ApiKey.DELETE_GROUPS, DeleteGroupsRequest([group_id]), DeleteGroupsResponse
         )
         code = response.results[0].error_code
-        if code in _REASONS:
-            raise protocol_error(code, link.subject, _REASONS[ErrorCode(code)])
+        if code in _ERROR_MESSAGES:
+            raise protocol_error(code, link.subject, _ERROR_MESSAGES[ErrorCode(code)])
         link.check(code)
 
     try:

@@ -20,13 +20,13 @@ from ottla.protocol.messages.streams_group_describe_response import (
     TaskIds,
 )
 
-_NOT_OF_THIS_TYPE = (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION)
+_WRONG_GROUP_TYPE_ERRORS = (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION)
 """The errors for a group of another type. UNSUPPORTED_VERSION means that the type is disabled."""
 
 
 def describe_by_type(link: GroupCoordinatorLink) -> GroupDescription | None:
     """Describe the group by each type that the broker supports. Returns None if no type fits."""
-    for describe in (_consumer_group, _share_group, _streams_group):
+    for describe in (_describe_consumer_group, _describe_share_group, _describe_streams_group):
         try:
             description = describe(link)
         except UnsupportedApiError:
@@ -36,11 +36,11 @@ def describe_by_type(link: GroupCoordinatorLink) -> GroupDescription | None:
     return None
 
 
-def _consumer_group(link: GroupCoordinatorLink) -> GroupDescription | None:
+def _describe_consumer_group(link: GroupCoordinatorLink) -> GroupDescription | None:
     request = ConsumerGroupDescribeRequest([link.group_id])
     response = link.ask(ApiKey.CONSUMER_GROUP_DESCRIBE, request, ConsumerGroupDescribeResponse)
     group = response.groups[0]
-    if group.error_code in _NOT_OF_THIS_TYPE:
+    if group.error_code in _WRONG_GROUP_TYPE_ERRORS:
         return None
     link.check(group.error_code, message=group.error_message)
     members = [
@@ -55,13 +55,13 @@ def _consumer_group(link: GroupCoordinatorLink) -> GroupDescription | None:
         )
         for member in group.members
     ]
-    return _description(link, "consumer", group.group_state, group.assignor_name, members)
+    return _build_description(link, "consumer", group.group_state, group.assignor_name, members)
 
 
-def _share_group(link: GroupCoordinatorLink) -> GroupDescription | None:
+def _describe_share_group(link: GroupCoordinatorLink) -> GroupDescription | None:
     request = ShareGroupDescribeRequest([link.group_id])
     group = link.ask(ApiKey.SHARE_GROUP_DESCRIBE, request, ShareGroupDescribeResponse).groups[0]
-    if group.error_code in _NOT_OF_THIS_TYPE:
+    if group.error_code in _WRONG_GROUP_TYPE_ERRORS:
         return None
     link.check(group.error_code, message=group.error_message)
     members = [
@@ -76,13 +76,13 @@ def _share_group(link: GroupCoordinatorLink) -> GroupDescription | None:
         )
         for member in group.members
     ]
-    return _description(link, "share", group.group_state, group.assignor_name, members)
+    return _build_description(link, "share", group.group_state, group.assignor_name, members)
 
 
-def _streams_group(link: GroupCoordinatorLink) -> GroupDescription | None:
+def _describe_streams_group(link: GroupCoordinatorLink) -> GroupDescription | None:
     request = StreamsGroupDescribeRequest([link.group_id])
     group = link.ask(ApiKey.STREAMS_GROUP_DESCRIBE, request, StreamsGroupDescribeResponse).groups[0]
-    if group.error_code in _NOT_OF_THIS_TYPE:
+    if group.error_code in _WRONG_GROUP_TYPE_ERRORS:
         return None
     link.check(group.error_code, message=group.error_message)
     subtopologies = None if group.topology is None else group.topology.subtopologies
@@ -97,9 +97,9 @@ def _streams_group(link: GroupCoordinatorLink) -> GroupDescription | None:
     for member in group.members:
         tasks = StreamsTasks(
             member.process_id,
-            _tasks(member.assignment.active_tasks),
-            _tasks(member.assignment.standby_tasks),
-            _tasks(member.assignment.warmup_tasks),
+            _flatten_task_ids(member.assignment.active_tasks),
+            _flatten_task_ids(member.assignment.standby_tasks),
+            _flatten_task_ids(member.assignment.warmup_tasks),
         )
         read = tuple((topic, i) for name, i in tasks.active for topic in sources.get(name, ()))
         members.append(
@@ -112,10 +112,12 @@ def _streams_group(link: GroupCoordinatorLink) -> GroupDescription | None:
                 tasks,
             )
         )
-    return _description(link, "streams", group.group_state, group.assignor_name or "", members)
+    return _build_description(
+        link, "streams", group.group_state, group.assignor_name or "", members
+    )
 
 
-def _tasks(ids: Iterable[TaskIds]) -> tuple[tuple[str, int], ...]:
+def _flatten_task_ids(ids: Iterable[TaskIds]) -> tuple[tuple[str, int], ...]:
     return tuple(
         sorted(
             (task_ids.subtopology_id, index) for task_ids in ids for index in task_ids.partitions
@@ -123,7 +125,7 @@ def _tasks(ids: Iterable[TaskIds]) -> tuple[tuple[str, int], ...]:
     )
 
 
-def _description(
+def _build_description(
     link: GroupCoordinatorLink, kind: str, state: str, assignor: str, members: list[GroupMember]
 ) -> GroupDescription:
     ordered = tuple(sorted(members, key=lambda member: member.member_id))

@@ -16,7 +16,7 @@ from ottla.protocol.calls import table
 from ottla.protocol.calls.lookups import HiddenQuestion
 from ottla.protocol.extensions.hidden import Listing
 
-_UNKNOWN_RESOURCE = (ErrorCode.INVALID_REQUEST, ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
+_UNKNOWN_RESOURCE_ERRORS = (ErrorCode.INVALID_REQUEST, ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
 
 
 def has_hidden_topics(cluster: Cluster) -> bool:
@@ -53,6 +53,6 @@ def ask_whether_hidden(connection: Connection, listing: Listing, subject: str = 
     except UnsupportedApiError:
         return None
     except ProtocolError as error:
-        if error.code not in _UNKNOWN_RESOURCE:
+        if error.code not in _UNKNOWN_RESOURCE_ERRORS:
             raise
         return None

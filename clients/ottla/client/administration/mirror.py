@@ -102,7 +102,7 @@ def ask(
     return cast(T, response)
 
 
-def _in_calls(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
+def _split_into_calls(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
     start = length = 0
     for index, item in enumerate(items):
         item_length = len(json.dumps([item], default=as_json))
@@ -242,7 +242,7 @@ def verify(
     if not link_topics:
         verification.differences.append("the link has no topic so far")
     ranges: list[RecordRange] = []
-    for names in _in_calls([topic.name for topic in link_topics]):
+    for names in _split_into_calls([topic.name for topic in link_topics]):
         part = compare(names)
         ranges += part.ranges
         verification.equal_group_offsets += part.equal_group_offsets
@@ -250,11 +250,13 @@ def verify(
         verification.notes += [note for note in part.notes if note not in verification.notes]
     verification.partition_count = len(ranges)
     _compare_records(cluster, ranges, verification, patience_ms, on_progress)
-    _add_findings(verification, status(cluster, name, topics), is_whole=not topics)
+    _add_link_differences(verification, status(cluster, name, topics), is_whole=not topics)
     return verification
 
 
-def _add_findings(verification: Verification, latest: LinkStatus, *, is_whole: bool) -> None:
+def _add_link_differences(
+    verification: Verification, latest: LinkStatus, *, is_whole: bool
+) -> None:
     """Add the link's own differences that the comparison has not found."""
     reported = {*latest.skipped_topics, *(t.name for t in latest.topics if t.state == STOPPED)}
     for difference in latest.differences:
@@ -286,7 +288,7 @@ def _compare_records(
     moved_ms = cluster.now_ms()
     while remaining:
         current, remaining, done_before = remaining, [], done
-        for part, step in _steps(cluster, current):
+        for part, step in _compare_next_parts(cluster, current):
             verification.equal_records += step.equal_records
             verification.compacted_records += step.compacted_records
             reached = part.end_offset if step.difference else min(step.next_offset, part.end_offset)
@@ -310,7 +312,7 @@ def _compare_records(
     ]
 
 
-def _steps(
+def _compare_next_parts(
     cluster: Cluster, ranges: Sequence[RecordRange]
 ) -> Iterator[tuple[RecordRange, RecordComparison]]:
     """Compare the next part of each range. The ranges of a call share their round trips."""
@@ -322,10 +324,10 @@ def _steps(
             by_leader.setdefault(known.leader_id, []).append(part)
     steps: dict[RecordRange, RecordComparison] = {}
     for leader_id, leader_ranges in by_leader.items():
-        # `_step` handles a leader that has moved, or whose release lacks this call.
+        # `_compare_next_part` handles a leader that has moved, or whose release lacks this call.
         with contextlib.suppress(OttlaError):
             connect = partial(cluster.connection, leader_id)
-            for chunk in _in_calls(leader_ranges):
+            for chunk in _split_into_calls(leader_ranges):
                 request = RecordRanges(name=chunk[0].name, ranges=chunk)
                 kind = tuple[RecordComparison, ...]
                 comparisons = ask(
@@ -333,10 +335,10 @@ def _steps(
                 )
                 steps.update(zip(chunk, comparisons, strict=True))
     for part in ranges:
-        yield part, steps.get(part) or _step(cluster, part)
+        yield part, steps.get(part) or _compare_next_part(cluster, part)
 
 
-def _step(cluster: Cluster, part: RecordRange) -> RecordComparison:
+def _compare_next_part(cluster: Cluster, part: RecordRange) -> RecordComparison:
     is_retry = False
 
     def leader() -> Connection:

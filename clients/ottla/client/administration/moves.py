@@ -72,7 +72,9 @@ def reassign(
     if len(targets) > PARTITIONS_MAX and not validate_only:  # each call checks only its own part
         reassign(cluster, targets, rate, validate_only=True)
     changes: list[Change] = []
-    for part in _parts([Assignment(*key, tuple(targets[key])) for key in sorted(targets)]):
+    for part in _split_into_calls(
+        [Assignment(*key, tuple(targets[key])) for key in sorted(targets)]
+    ):
         result = _call(
             cluster, table.MOVES_REASSIGN, Arguments(partitions=part, rate=rate), validate_only
         )
@@ -90,7 +92,7 @@ def give_up(
     cluster: Cluster, broker_id: int, partitions: Sequence[TopicPartition], validate_only: bool
 ) -> None:
     """Accept the possible loss of a broker's replicas, so that their moves end."""
-    for part in _parts([Assignment(*key) for key in partitions]):
+    for part in _split_into_calls([Assignment(*key) for key in partitions]):
         _call(
             cluster,
             table.MOVES_GIVE_UP,
@@ -99,7 +101,7 @@ def give_up(
         )
 
 
-def _parts(assignments: Sequence[Assignment]) -> Iterator[tuple[Assignment, ...]]:
+def _split_into_calls(assignments: Sequence[Assignment]) -> Iterator[tuple[Assignment, ...]]:
     for start in range(0, len(assignments), PARTITIONS_MAX):
         yield tuple(assignments[start : start + PARTITIONS_MAX])
 

@@ -52,7 +52,7 @@ from ottla.protocol.messages.incremental_alter_configs_response import (
     IncrementalAlterConfigsResponse,
 )
 
-_NO_LISTING = (
+_LISTING_UNSUPPORTED_ERRORS = (
     ErrorCode.INVALID_TOPIC_EXCEPTION,
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     ErrorCode.TOPIC_AUTHORIZATION_FAILED,
@@ -196,7 +196,7 @@ def _set_for_user(
 
 def _list_deleted(connection: Connection, _: NoArguments) -> tuple[DeletedTopic, ...] | None:
     result = _describe(connection, ResourceKind.TOPIC, LISTING)
-    if result.error_code in _NO_LISTING:
+    if result.error_code in _LISTING_UNSUPPORTED_ERRORS:
         return None
     check_code(result.error_code, "deleted topics", result.error_message)
     topics = [UndeletableTopic.decode(entry.value or "") for entry in result.configs]

@@ -20,7 +20,7 @@ from ottla.protocol.messages.delete_records_request import (
 from ottla.protocol.messages.delete_records_response import DeleteRecordsResponse
 from ottla.protocol.messages.fetch_response import FetchResponse
 
-_REASONS = {  # the response has no field for a message
+_ERROR_MESSAGES = {  # the response has no field for a message
     ErrorCode.OFFSET_OUT_OF_RANGE: "the offset is beyond what is committed",
     ErrorCode.POLICY_VIOLATION: "records can be deleted only if the topic's cleanup.policy "
     "includes delete, ottla.deletion.protection is false, and it is no mirror's read-only copy",
@@ -92,7 +92,7 @@ def delete_records(
             for partition in topic.partitions:
                 index, code = partition.partition_index, partition.error_code
                 if code:
-                    reason = _REASONS.get(ErrorCode(code))
+                    reason = _ERROR_MESSAGES.get(ErrorCode(code))
                     subject = partition_subject(topic.name, index)
                     failures.append(protocol_error(code, subject, reason))
                 else:

@@ -38,7 +38,7 @@ def find_registry(cluster: Cluster) -> RegistryAddress:
         lost = ConnectionLostError("no broker is in the cluster at the moment")
         for node_id in random.sample(sorted(cluster.brokers), len(cluster.brokers)):
             try:
-                result = _ask(cluster, node_id)
+                result = _fetch_registry_address(cluster, node_id)
             except ConnectionLostError as error:
                 lost = error
                 continue
@@ -57,7 +57,7 @@ def find_registry(cluster: Cluster) -> RegistryAddress:
     return result
 
 
-def _ask(cluster: Cluster, node_id: int) -> RegistryAddress | str:
+def _fetch_registry_address(cluster: Cluster, node_id: int) -> RegistryAddress | str:
     """Return the address of one broker's registry, or why it has none."""
     try:
         offer = send_call(cluster.connection(node_id), table.REGISTRY_ADDRESS, NoArguments())

@@ -73,7 +73,7 @@ def share_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, Share
                 )
         return offsets
 
-    return _at_coordinator(cluster, group_id, "reading the offsets", attempt)
+    return _retry_at_coordinator(cluster, group_id, "reading the offsets", attempt)
 
 
 def set_share_offsets(
@@ -90,7 +90,7 @@ def set_share_offsets(
             ApiKey.ALTER_SHARE_GROUP_OFFSETS, request, AlterShareGroupOffsetsResponse
         )
         link.check(response.error_code, message=response.error_message)
-        return _first_unknown(
+        return _check_results(
             link,
             (
                 (p.error_code, partition_subject(t.topic_name, p.partition_index), p.error_message)
@@ -99,7 +99,7 @@ def set_share_offsets(
             ),
         )
 
-    if failure := _at_coordinator(cluster, group_id, "setting the offsets", attempt):
+    if failure := _retry_at_coordinator(cluster, group_id, "setting the offsets", attempt):
         raise failure
 
 
@@ -114,7 +114,7 @@ def delete_share_offsets(cluster: Cluster, group_id: str, topics: Iterable[str])
             ApiKey.DELETE_SHARE_GROUP_OFFSETS, request, DeleteShareGroupOffsetsResponse
         )
         link.check(response.error_code, message=response.error_message)
-        return _first_unknown(
+        return _check_results(
             link,
             (
                 (t.error_code, f"topic '{t.topic_name}'", t.error_message)
@@ -122,7 +122,7 @@ def delete_share_offsets(cluster: Cluster, group_id: str, topics: Iterable[str])
             ),
         )
 
-    if failure := _at_coordinator(cluster, group_id, "deleting offsets", attempt):
+    if failure := _retry_at_coordinator(cluster, group_id, "deleting offsets", attempt):
         raise failure
 
 
@@ -158,7 +158,7 @@ def records_in_flight(
     return in_flight
 
 
-def _at_coordinator(
+def _retry_at_coordinator(
     cluster: Cluster, group_id: str, what: str, attempt: Callable[[GroupCoordinatorLink], _Result]
 ) -> _Result:
     link = GroupCoordinatorLink(cluster, group_id)
@@ -168,7 +168,7 @@ def _at_coordinator(
         link.forget()
 
 
-def _first_unknown(
+def _check_results(
     link: GroupCoordinatorLink, results: Iterable[tuple[int, str, str | None]]
 ) -> ProtocolError | None:
     """Raise the first error among (code, subject, message). If that is an unknown topic, return it

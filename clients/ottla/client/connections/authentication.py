@@ -31,7 +31,7 @@ Exchange: TypeAlias = Generator[bytes, bytes, None]
 
 _SEPARATOR = "\x01"
 _ITERATIONS_MAX = 10_000_000  # bounds the CPU time that a broker can demand
-_CHALLENGE = (
+_SCRAM_CHALLENGE_PATTERN = (
     rf"r=(?P<nonce>{scram.NONCE_PATTERN}),s=(?P<salt>{scram.BASE64_PATTERN}),"
     rf"i=(?P<iterations>[1-9][0-9]{{0,9}}){scram.EXTENSIONS_PATTERN}"
 )
@@ -60,7 +60,7 @@ def authenticate(connection: Connection, security: Security) -> int:
     offered = _handshake(connection, mechanism)
     if offered.error_code == ErrorCode.UNSUPPORTED_SASL_MECHANISM:
         raise AuthenticationError(
-            f"{broker} does not accept {mechanism}; it accepts {_listed(offered.mechanisms)}"
+            f"{broker} does not accept {mechanism}; it accepts {_format_mechanisms(offered.mechanisms)}"
         )
     if offered.error_code == ErrorCode.ILLEGAL_SASL_STATE:
         raise AuthenticationError(
@@ -105,7 +105,7 @@ def why_closed(connection: Connection) -> AuthenticationError | None:
         if offered.error_code in (ErrorCode.NONE, ErrorCode.UNSUPPORTED_SASL_MECHANISM):
             return AuthenticationError(
                 f"the broker at {connection.address} expects a user or a token; it accepts "
-                f"{_listed(offered.mechanisms)}"
+                f"{_format_mechanisms(offered.mechanisms)}"
             )
     return None
 
@@ -116,7 +116,7 @@ def _handshake(connection: Connection, mechanism: str) -> SaslHandshakeResponse:
     )
 
 
-def _listed(mechanisms: list[str]) -> str:
+def _format_mechanisms(mechanisms: list[str]) -> str:
     return ", ".join(mechanisms) or "no mechanism"
 
 
@@ -133,21 +133,21 @@ def exchange(security: Security) -> Exchange:
     cannot carry.
     """
     if security.token is not None:
-        return _bearer(security.token)
+        return _bearer_exchange(security.token)
     user, password = security.user or "", security.password or ""
     if security.mechanism == "PLAIN":
-        return _plain(user, password)
-    return _scram(str(security.mechanism), user, password)
+        return _plain_exchange(user, password)
+    return _scram_exchange(str(security.mechanism), user, password)
 
 
-def _plain(user: str, password: str) -> Exchange:
+def _plain_exchange(user: str, password: str) -> Exchange:
     """Send an empty authorization id, the user and the password, between zero bytes (RFC 4616)."""
     if "\0" in user + password:
         raise ConfigError("PLAIN allows no zero byte in a user or a password")
     yield f"\0{user}\0{password}".encode()
 
 
-def _scram(sasl_name: str, user: str, password: str) -> Exchange:
+def _scram_exchange(sasl_name: str, user: str, password: str) -> Exchange:
     """Authenticate by SCRAM (RFC 5802).
 
     The broker also proves that it knows the user's credential, so nobody can impersonate the
@@ -156,7 +156,7 @@ def _scram(sasl_name: str, user: str, password: str) -> Exchange:
     mechanism = scram.ScramMechanism[sasl_name.replace("-", "_")]
     nonce = secrets.token_hex(32)
     first = f"n={user.replace('=', '=3D').replace(',', '=2C')},r={nonce}"
-    challenge = re.fullmatch(_CHALLENGE, _text((yield f"n,,{first}".encode())))
+    challenge = re.fullmatch(_SCRAM_CHALLENGE_PATTERN, _decode_text((yield f"n,,{first}".encode())))
     if challenge is None or not challenge["salt"]:
         raise SaslError("its challenge is malformed")
     if challenge["nonce"] == nonce or not challenge["nonce"].startswith(nonce):
@@ -178,7 +178,7 @@ def _scram(sasl_name: str, user: str, password: str) -> Exchange:
         raise SaslError("its proof is wrong")
 
 
-def _bearer(token: str | Callable[[], str]) -> Exchange:
+def _bearer_exchange(token: str | Callable[[], str]) -> Exchange:
     """Authenticate with a bearer token (RFC 7628, KIP-255).
 
     A response that is not empty explains a refusal. The client has to confirm it before the broker
@@ -190,10 +190,10 @@ def _bearer(token: str | Callable[[], str]) -> Exchange:
     refusal = yield f"n,,{_SEPARATOR}auth=Bearer {value}{_SEPARATOR}{_SEPARATOR}".encode()
     if refusal:
         yield _SEPARATOR.encode()
-        raise SaslError(f"it refused the token: {_text(refusal)}")
+        raise SaslError(f"it refused the token: {_decode_text(refusal)}")
 
 
-def _text(message: bytes) -> str:
+def _decode_text(message: bytes) -> str:
     try:
         return bytes(message).decode()
     except UnicodeDecodeError:

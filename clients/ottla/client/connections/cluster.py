@@ -49,7 +49,7 @@ Result = TypeVar("Result")
 Response = TypeVar("Response", bound=Message)
 
 DEFAULT_PORT = 9092
-_METADATA_WITH_CURRENT_EPOCHS = 9
+_METADATA_VERSION_WITH_CURRENT_EPOCHS = 9
 SWITCH_BROKER_AFTER_MS: Final = 2_000
 """How long an operation fails before the client requests metadata from another broker.
 
@@ -152,7 +152,7 @@ class Cluster(ClientContext):
                 return self._control
             self._witnesses.note_failure(self._control.address)
             self._control = None
-        candidates = self._witnesses.by_promise([*self.brokers.values(), *self.bootstrap])
+        candidates = self._witnesses.order_by_reliability([*self.brokers.values(), *self.bootstrap])
         full_ms = self.options.connect_timeout_ms
         # A silent broker delays the others only briefly. It gets its full time if they fail too.
         first_ms = min(self._witnesses.step_ms, full_ms) if len(candidates) > 1 else full_ms
@@ -172,12 +172,14 @@ class Cluster(ClientContext):
             self._witnesses.note_connection(self.now_ms() - started_ms)
             self._was_connected = True
             return self._control
-        raise self._no_cluster(", ".join(map(str, candidates)), dict.fromkeys(reasons.values()))
+        raise self._no_cluster_error(
+            ", ".join(map(str, candidates)), dict.fromkeys(reasons.values())
+        )
 
     def _connect(self, address: Address, step_ms: int) -> Connection:
         return Connection.open(address, replace(self.options, connect_timeout_ms=step_ms))
 
-    def _no_cluster(self, addresses: str, reasons: Collection[str]) -> NoClusterError:
+    def _no_cluster_error(self, addresses: str, reasons: Collection[str]) -> NoClusterError:
         remedy = "start one with 'ottla up', or name another with --bootstrap"
         network = self.options.network
         if isinstance(network, SocketNetwork) and network.uses_tls:
@@ -272,7 +274,7 @@ class Cluster(ClientContext):
     def refresh(self, topics: Iterable[str], *, create: bool = False) -> dict[str, ProtocolError]:
         """Update the metadata of `topics` with one request. Return the error of each topic without
         metadata."""
-        return self._store(
+        return self._store_topics(
             self._metadata(
                 topics,
                 create=create,
@@ -295,20 +297,22 @@ class Cluster(ClientContext):
             if required:
                 self.confirm_once(names)
             else:
-                self._store(self.metadata(names, compare=True))
+                self._store_topics(self.metadata(names, compare=True))
 
         self.retry("confirming the metadata", attempt)
 
     def confirm_once(self, topics: Iterable[str] | None) -> MetadataResponse:
         """Confirm the metadata without retries. Raises UnconfirmedError if no majority responds."""
         request = _metadata_request(topics)
-        view, absent = self._compare(request, self._ask_metadata(request), asks_all=True)
+        view, absent = self._compare_with_witnesses(
+            request, self._request_metadata(request), asks_all=True
+        )
         if absent:
             raise UnconfirmedError(
                 f"the broker at {self.control().address} may be cut off from its cluster, and too "
                 f"few brokers confirm its metadata; check {', '.join(map(str, absent))}"
             )
-        self._store(self._adopt(view))
+        self._store_topics(self._adopt_brokers_and_epochs(view))
         return view
 
     def check_leaders(self, topics: Iterable[str]) -> None:
@@ -319,7 +323,7 @@ class Cluster(ClientContext):
         sample = self._witnesses.sample(self.brokers.values())
         views = self._witnesses.ask(sample, _metadata_request(topics))
         if newer := [address for address, view in views.items() if self._epochs.is_behind(view)]:
-            self._move_control(newer[0])
+            self._switch_control_broker(newer[0])
             self.stale = True
 
     def _metadata(
@@ -330,25 +334,27 @@ class Cluster(ClientContext):
         is_suspect: Callable[[MetadataResponse], bool],
     ) -> MetadataResponse:
         request = _metadata_request(topics)
-        view = self._ask_metadata(replace(request, allow_auto_topic_creation=create))
+        view = self._request_metadata(replace(request, allow_auto_topic_creation=create))
         if self._epochs.is_ahead_of(view) or (self._witnesses.is_due and is_suspect(view)):
-            view, absent = self._compare(request, view)
+            view, absent = self._compare_with_witnesses(request, view)
             if self._epochs.rejects(view, self.now_ms(), is_confirmed=not absent):
                 address = self.control().address
                 raise UnconfirmedError(f"the broker at {address} reports outdated leaders")
-        return self._adopt(view)
+        return self._adopt_brokers_and_epochs(view)
 
-    def _ask_metadata(self, request: MetadataRequest) -> MetadataResponse:
+    def _request_metadata(self, request: MetadataRequest) -> MetadataResponse:
         is_first_list = request.topics is None and not self.brokers
         if is_first_list and self._witnesses.has_failed(self.control().address):
             # An isolated broker refuses a list of all topics, but names the other brokers.
-            self._adopt(self.ask(ApiKey.METADATA, _metadata_request([]), MetadataResponse))
+            self._adopt_brokers_and_epochs(
+                self.ask(ApiKey.METADATA, _metadata_request([]), MetadataResponse)
+            )
         view = self.ask(ApiKey.METADATA, request, MetadataResponse)
         version = self.control().version_of(ApiKey.METADATA)
-        self._has_current_epochs = version >= _METADATA_WITH_CURRENT_EPOCHS
+        self._has_current_epochs = version >= _METADATA_VERSION_WITH_CURRENT_EPOCHS
         return view
 
-    def _compare(
+    def _compare_with_witnesses(
         self,
         request: MetadataRequest,
         control_view: MetadataResponse,
@@ -366,10 +372,10 @@ class Cluster(ClientContext):
             request, control, control_view, known, asks_all=asks_all, prefers_others=prefers_others
         )
         if best != control:
-            self._move_control(best)
+            self._switch_control_broker(best)
         return view, absent
 
-    def _move_control(self, witness: Address) -> None:
+    def _switch_control_broker(self, witness: Address) -> None:
         if self._control is not None:
             self._control.close()
         self._control = self._witnesses.take(witness)
@@ -386,15 +392,17 @@ class Cluster(ClientContext):
             control_view = self._control.request(
                 ApiKey.METADATA, request, MetadataResponse, SWITCH_BROKER_AFTER_MS
             )
-            self._adopt(self._compare(request, control_view, prefers_others=True)[0])
+            self._adopt_brokers_and_epochs(
+                self._compare_with_witnesses(request, control_view, prefers_others=True)[0]
+            )
             self.stale = True
 
-    def _adopt(self, view: MetadataResponse) -> MetadataResponse:
+    def _adopt_brokers_and_epochs(self, view: MetadataResponse) -> MetadataResponse:
         self._epochs.adopt(view)
         self.brokers = brokers_of(view)
         return view
 
-    def _store(self, view: MetadataResponse) -> dict[str, ProtocolError]:
+    def _store_topics(self, view: MetadataResponse) -> dict[str, ProtocolError]:
         failures: dict[str, ProtocolError] = {}
         for topic in view.topics:
             name = topic.name or ""
@@ -433,12 +441,12 @@ class Cluster(ClientContext):
             unknown = failure.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             if unknown and wait_ms is not None and waited_ms >= wait_ms:
                 missing = failure
-                raise _GiveUp
+                raise _StopRetrying
             raise failure
 
         try:
             return self.retry(f"looking up topic '{name}'", attempt)
-        except _GiveUp:
+        except _StopRetrying:
             if missing is None:
                 raise
             raise missing from None
@@ -507,7 +515,7 @@ class Cluster(ClientContext):
         return [connection for connection in connections if connection.transport in ready]
 
 
-class _GiveUp(OttlaError):
+class _StopRetrying(OttlaError):
     """Ends `Cluster.retry` early with an error that it would otherwise retry."""
 
 

@@ -41,7 +41,7 @@ Response = TypeVar("Response", bound=Message)
 SOFTWARE_NAME = "ottla-python"
 SOFTWARE_VERSION = __version__
 
-_SESSION_USED_PERCENT = 85
+_REAUTHENTICATE_AT_PERCENT = 85
 """The share of a session after which a client authenticates again. The rest allows for slow
 networks and clocks.
 """
@@ -91,12 +91,12 @@ class Connection:
         self.is_accepted = False
         """Whether the broker has responded to a request other than ApiVersions. If it closes the
         connection before that, it may expect the client to authenticate."""
-        self._renew_at_ms: int | None = None
+        self._reauthenticate_at_ms: int | None = None
         """When to authenticate again, before the session ends (KIP-368)."""
         self._next_correlation_id = 0
         self._in_flight: deque[Pending] = deque()
         self._responses: dict[Pending, tuple[bytearray, int]] = {}
-        self._served: dict[int, tuple[int, int]] = {}
+        self._broker_versions: dict[int, tuple[int, int]] = {}
         self.features: dict[str, int] = {}
         """The cluster's finalised features and their levels (KIP-584)."""
         self.serves_ottla_call: bool | None = None
@@ -132,7 +132,7 @@ class Connection:
         Raises UnsupportedApiError if there is none.
         """
         spec = api_spec(key)
-        served = self._served.get(key)
+        served = self._broker_versions.get(key)
         if served is None:
             raise UnsupportedApiError(f"the broker at {self.address} does not serve {spec.name}")
         version = min(served[1], spec.max_version, _VERSION_MAX.get(key, spec.max_version))
@@ -145,13 +145,13 @@ class Connection:
 
     def serves(self, key: ApiKey, version: int) -> bool:
         """Return whether `send` may use this version, even if `version_of` chooses a lower one."""
-        lowest, highest = self._served.get(key, (0, -1))
+        lowest, highest = self._broker_versions.get(key, (0, -1))
         return lowest <= version <= highest
 
     def offered_to(self, software_name: str) -> dict[int, tuple[int, int]]:
         """Return the API versions that the broker offers to a client with this software name."""
         if not self.serves(ApiKey.API_VERSIONS, _API_VERSIONS_VERSION):
-            return self._served
+            return self._broker_versions
         request = ApiVersionsRequest(software_name, SOFTWARE_VERSION)
         was_accepted = self.is_accepted
         response = self.request(
@@ -213,7 +213,10 @@ class Connection:
         Produce with acks=0."""
         if version is None:
             version = self.version_of(key)
-        if self._renew_at_ms is not None and self.options.clock.now_ms() >= self._renew_at_ms:
+        if (
+            self._reauthenticate_at_ms is not None
+            and self.options.clock.now_ms() >= self._reauthenticate_at_ms
+        ):
             self._authenticate()
         pending = Pending(self._next_correlation_id, key, version)
         self._next_correlation_id = (self._next_correlation_id + 1) & 0x7FFFFFFF
@@ -226,7 +229,7 @@ class Connection:
         try:
             self.transport.send(frame, timeout_ms)
         except OSError as error:
-            raise self._lost(error, timeout_ms) from error
+            raise self._close_with_error(error, timeout_ms) from error
         if expects_response:
             self._in_flight.append(pending)
         return pending
@@ -271,7 +274,7 @@ class Connection:
                 frame, 0, response_header_version(pending.key, pending.version)
             )
         except OSError as error:
-            raise self._lost(error, timeout_ms) from error
+            raise self._close_with_error(error, timeout_ms) from error
         except DecodeError:
             self.close()
             raise
@@ -301,7 +304,7 @@ class Connection:
         response = ApiVersionsResponse.decode(body, version, position)
         if response.error_code:
             raise ConnectionLostError(str(protocol_error(response.error_code, "ApiVersions")))
-        self._served = {
+        self._broker_versions = {
             served.api_key: (served.min_version, served.max_version) for served in response.api_keys
         }
         self.features = {
@@ -315,21 +318,21 @@ class Connection:
             return
         from ottla.client.connections.authentication import authenticate
 
-        self._renew_at_ms = None
+        self._reauthenticate_at_ms = None
         try:
             lifetime_ms = authenticate(self, security)
         except OttlaError:
             self.close()
             raise
         if lifetime_ms > 0:
-            used_ms = lifetime_ms * _SESSION_USED_PERCENT // 100
-            self._renew_at_ms = self.options.clock.now_ms() + used_ms
+            used_ms = lifetime_ms * _REAUTHENTICATE_AT_PERCENT // 100
+            self._reauthenticate_at_ms = self.options.clock.now_ms() + used_ms
 
-    def _lost(self, error: OSError, timeout_ms: int) -> ClientError:
+    def _close_with_error(self, error: OSError, timeout_ms: int) -> ClientError:
         self.close()
         security = self.options.security
         is_anonymous = security is None or security.mechanism is None
-        is_suspect = bool(self._served) and not self.is_accepted
+        is_suspect = bool(self._broker_versions) and not self.is_accepted
         if is_anonymous and is_suspect and isinstance(error, ConnectionError):
             from ottla.client.connections.authentication import why_closed
 

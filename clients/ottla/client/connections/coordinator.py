@@ -20,9 +20,9 @@ Response = TypeVar("Response", bound=Message)
 
 GROUP = 0
 TRANSACTION = 1
-_KINDS = {GROUP: "group", TRANSACTION: "transactional id"}
+_KEY_TYPE_NAMES = {GROUP: "group", TRANSACTION: "transactional id"}
 
-_MOVED = frozenset(
+_COORDINATOR_MOVED_ERRORS = frozenset(
     {
         ErrorCode.NOT_COORDINATOR,
         ErrorCode.COORDINATOR_NOT_AVAILABLE,
@@ -39,7 +39,7 @@ class GroupCoordinatorLink:
     def __init__(self, cluster: Cluster, group_id: str, kind: int = GROUP) -> None:
         """Create a link. `kind` is GROUP, or TRANSACTION if `group_id` is a transactional id."""
         self.group_id = group_id
-        self.subject = f"{_KINDS[kind]} '{group_id}'"
+        self.subject = f"{_KEY_TYPE_NAMES[kind]} '{group_id}'"
         self._kind = kind
         self.node_id = -1
         self._cluster = cluster
@@ -68,7 +68,7 @@ class GroupCoordinatorLink:
     def check(self, code: int, subject: str | None = None, message: str | None = None) -> None:
         """Raise the error for `code`, about `subject` or else about the group. If the coordinator
         has moved, the next request looks it up again. `message` is the broker's text."""
-        if code in _MOVED:
+        if code in _COORDINATOR_MOVED_ERRORS:
             self.forget()
             subject = None
         check_code(code, subject or self.subject, message)

@@ -40,15 +40,17 @@ class LeaderEpochs:
 
     def is_ahead_of(self, view: MetadataResponse) -> bool:
         """Return whether `view` has a lower epoch for some partition."""
-        return any(reported < known for known, reported in self._pairs(view))
+        return any(reported < known for known, reported in self._known_and_reported_epochs(view))
 
     def is_behind(self, view: MetadataResponse) -> bool:
         """Return whether `view` has a higher epoch for some partition."""
-        return any(reported > known for known, reported in self._pairs(view))
+        return any(reported > known for known, reported in self._known_and_reported_epochs(view))
 
     def equals(self, view: MetadataResponse) -> bool:
         """Return whether `view` has known partitions, and reports the known epoch for each."""
-        return {reported == known for known, reported in self._pairs(view)} == {True}
+        return {reported == known for known, reported in self._known_and_reported_epochs(view)} == {
+            True
+        }
 
     def rejects(self, view: MetadataResponse, now_ms: int, *, is_confirmed: bool) -> bool:
         """Return whether the client should reject this metadata for its lower leader epochs.
@@ -78,7 +80,7 @@ class LeaderEpochs:
                     for partition in topic.partitions
                 }
 
-    def _pairs(self, view: MetadataResponse) -> Iterator[tuple[int, int]]:
+    def _known_and_reported_epochs(self, view: MetadataResponse) -> Iterator[tuple[int, int]]:
         """Yield the known and the reported epoch of each partition that has both."""
         for topic in view.topics if view.cluster_id == self._cluster_id else ():
             epochs = self._topics.get(topic.name or "", {})
@@ -98,20 +100,22 @@ def newest(views: Mapping[Address, MetadataResponse]) -> Address:
     listings = Counter(address for addresses in listed.values() for address in addresses)
     highest: dict[tuple[str | None, _Partition], int] = {}
     for view in views.values():
-        for key, leader_epoch in _epochs(view):
+        for key, leader_epoch in _leader_epochs(view):
             highest[key] = max(leader_epoch, highest.get(key, 0))
 
     def rank(address: Address) -> tuple[bool, int, int]:
         # A bootstrap address may be another name for any of the brokers that it lists.
         names = {address} & listed[address] or listed[address]
         votes = min((listings[name] for name in names), default=0)
-        outdated = sum(leader_epoch < highest[key] for key, leader_epoch in _epochs(views[address]))
+        outdated = sum(
+            leader_epoch < highest[key] for key, leader_epoch in _leader_epochs(views[address])
+        )
         return 2 * votes >= len(views), -outdated, votes
 
     return max(views, key=rank)
 
 
-def _epochs(view: MetadataResponse) -> Iterator[tuple[tuple[str | None, _Partition], int]]:
+def _leader_epochs(view: MetadataResponse) -> Iterator[tuple[tuple[str | None, _Partition], int]]:
     for topic in view.topics:
         for partition in topic.partitions:
             if partition.leader_epoch >= 0:

@@ -27,16 +27,16 @@ SAMPLE_SIZE: Final = 2
 
 Two can outvote the client's control broker.
 """
-_INTERVAL_MS: Final = 1_000
+_COMPARISON_INTERVAL_MS: Final = 1_000
 """The shortest time between two routine comparisons."""
-_RESPONSE_FACTOR: Final = 4
+_RESPONSE_TIMEOUT_FACTOR: Final = 4
 """A response may take this many times as long as a step of a connection."""
-_SAMPLE_MS: Final = 30_000
+_SAMPLE_ROTATION_MS: Final = 30_000
 """How long the same brokers are used for comparisons.
 
 They change because all of them may be cut off together with the control broker.
 """
-_AVOIDED_MS: Final = 10_000
+_FAILED_BROKER_BACKOFF_MS: Final = 10_000
 """How long routine comparisons leave out a broker that has failed."""
 
 
@@ -75,7 +75,7 @@ class Witnesses:
     def is_due(self) -> bool:
         """Whether enough time has passed for the next routine comparison of metadata."""
         last_ms = self._compared_ms
-        return last_ms is None or self._options.clock.now_ms() - last_ms >= _INTERVAL_MS
+        return last_ms is None or self._options.clock.now_ms() - last_ms >= _COMPARISON_INTERVAL_MS
 
     def close(self) -> None:
         while self._connections:
@@ -93,7 +93,7 @@ class Witnesses:
     def has_failed(self, address: Address) -> bool:
         return address in self._failed_ms
 
-    def by_promise(self, addresses: Iterable[Address]) -> list[Address]:
+    def order_by_reliability(self, addresses: Iterable[Address]) -> list[Address]:
         """Return each address once. Failed addresses come last, in the order of their failures."""
         unique, failed = dict.fromkeys(addresses), [*self._failed_ms]
         return [address for address in unique if address not in failed] + [
@@ -106,9 +106,10 @@ class Witnesses:
         available = [
             address
             for address in addresses
-            if address not in self._failed_ms or now_ms - self._failed_ms[address] >= _AVOIDED_MS
+            if address not in self._failed_ms
+            or now_ms - self._failed_ms[address] >= _FAILED_BROKER_BACKOFF_MS
         ]
-        first = now_ms // _SAMPLE_MS % max(len(available), 1)
+        first = now_ms // _SAMPLE_ROTATION_MS % max(len(available), 1)
         return (available[first:] + available[:first])[:SAMPLE_SIZE]
 
     def compare(
@@ -161,16 +162,18 @@ class Witnesses:
         """
         for address in self._connections.keys() - addresses:
             self._connections.pop(address).close()
-        views = self._map(addresses, lambda address: self._view(address, request))
+        views = self._map(addresses, lambda address: self._fetch_metadata(address, request))
         return {address: view for address, view in zip(addresses, views, strict=True) if view}
 
     def take(self, address: Address) -> Connection:
         """Remove and return the connection to a broker that has just responded."""
         return self._connections.pop(address)
 
-    def _view(self, address: Address, request: MetadataRequest) -> MetadataResponse | None:
+    def _fetch_metadata(
+        self, address: Address, request: MetadataRequest
+    ) -> MetadataResponse | None:
         options, existing, step_ms = self._options, self._connections.get(address), self.step_ms
-        timeout_ms = min(_RESPONSE_FACTOR * step_ms, options.request_timeout_ms)
+        timeout_ms = min(_RESPONSE_TIMEOUT_FACTOR * step_ms, options.request_timeout_ms)
         started_ms = options.clock.now_ms()
         try:
             if existing is None:
@@ -182,7 +185,7 @@ class Witnesses:
             if address in self._connections:
                 self._connections.pop(address).close()
             if existing is not None and options.clock.now_ms() - started_ms < step_ms:
-                return self._view(address, request)  # brokers close idle connections
+                return self._fetch_metadata(address, request)  # brokers close idle connections
             self.note_failure(address)
             return None
         self._failed_ms.pop(address, None)

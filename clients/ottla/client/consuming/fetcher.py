@@ -39,7 +39,9 @@ _RESPONSE_MARGIN_MS = 2_000
 _WAIT_MS_MAX = 1_000  # interval at which overdue responses are noticed
 IDLE_CHECK_MS = 15_000  # interval at which the leaders of idle partitions are checked
 FIRST_CHECK_MS = 2_000  # the first metadata comes from one broker, which may be cut off
-_LOOK_MS = 10  # checking the sockets for every record would cost more than the record
+_SOCKET_CHECK_INTERVAL_MS = (
+    10  # checking the sockets for every record would cost more than the record
+)
 
 Unpack = Callable[[memoryview, int, BatchHeader, int], Iterator["Record | ConsumerRecord"]]
 """Returns the records of the batch at a position. It may leave out those below the given offset."""
@@ -193,7 +195,7 @@ class Fetcher:
         self._in_flight: dict[int, _InFlight] = {}
         self._retry_at_ms = 0
         self._backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
-        self._looked_ms = 0
+        self._sockets_checked_ms = 0
         self._check_at_ms = cluster.now_ms() + FIRST_CHECK_MS
         self._active: set[TopicPartition] = set()
         """The partitions that have received records since the last check."""
@@ -247,42 +249,42 @@ class Fetcher:
         """
         now_ms = self._cluster.now_ms()
         deadline_ms = now_ms + wait_ms
-        if not self._frugal and now_ms - self._looked_ms >= _LOOK_MS:
+        if not self._frugal and now_ms - self._sockets_checked_ms >= _SOCKET_CHECK_INTERVAL_MS:
             # Do this even if some partitions have buffered records, so that the others are fetched
             # meanwhile.
-            self._exchange(FETCH_WAIT_MS_MAX, 0)
+            self._send_and_receive(FETCH_WAIT_MS_MAX, 0)
         while True:
-            records = self._take(max_records)
+            records = self._drain_records(max_records)
             if records:
                 return records
             left_ms = deadline_ms - self._cluster.now_ms()
-            self._exchange(max(0, min(left_ms, FETCH_WAIT_MS_MAX)), max(0, left_ms))
+            self._send_and_receive(max(0, min(left_ms, FETCH_WAIT_MS_MAX)), max(0, left_ms))
             if left_ms <= 0:
-                return self._take(max_records)
+                return self._drain_records(max_records)
 
-    def _exchange(self, long_poll_ms: int, wait_ms: int) -> None:
+    def _send_and_receive(self, long_poll_ms: int, wait_ms: int) -> None:
         """Send the fetches that are needed, and process the responses that arrive within
         `wait_ms`."""
-        self._resolve()
+        self._resolve_start_offsets()
         self._fetch(long_poll_ms)
         self._check_idle_leaders()
-        self._collect(wait_ms)
-        self._looked_ms = self._cluster.now_ms()
+        self._receive_responses(wait_ms)
+        self._sockets_checked_ms = self._cluster.now_ms()
 
-    def _take(self, max_records: int) -> list[ConsumerRecord]:
+    def _drain_records(self, max_records: int) -> list[ConsumerRecord]:
         error, self._error = self._error, None
         if error is not None:
             raise error
         records: list[ConsumerRecord] = []
         try:
-            self._take_into(records, max_records)
+            self._drain_records_into(records, max_records)
         except OttlaError as failure:
             if not records:
                 raise
             self._error = failure  # the positions have already moved past `records`
         return records
 
-    def _take_into(self, records: list[ConsumerRecord], max_records: int) -> None:
+    def _drain_records_into(self, records: list[ConsumerRecord], max_records: int) -> None:
         for key, partition in list(self._partitions.items()):
             if partition.records is None:
                 continue
@@ -297,7 +299,7 @@ class Fetcher:
             if self._frugal:  # the next fetch begins with another partition
                 self._partitions[key] = self._partitions.pop(key)
 
-    def _resolve(self) -> None:
+    def _resolve_start_offsets(self) -> None:
         """Turn "earliest" and "latest" into offsets."""
         wanted = {p.key: p.start for p in self._partitions.values() if p.position is None}
         if wanted:
@@ -327,17 +329,17 @@ class Fetcher:
             except OttlaError as error:
                 if not self._cluster.may_retry(error):
                     raise
-                self._failed(wanted, error)
+                self._schedule_retry(wanted, error)
                 return
         by_leader: dict[int, list[_Partition]] = defaultdict(list)
         for partition in wanted:
             known = self._cluster.leader(*partition.key)
             if known is None:
                 code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-                self._failed([partition], protocol_error(code, partition.subject))
+                self._schedule_retry([partition], protocol_error(code, partition.subject))
             elif known.leader_id is None:
                 code = ErrorCode.LEADER_NOT_AVAILABLE
-                self._failed([partition], protocol_error(code, partition.subject))
+                self._schedule_retry([partition], protocol_error(code, partition.subject))
             elif known.leader_id not in self._in_flight:
                 by_leader[known.leader_id].append(partition)
         for leader_id, partitions in by_leader.items():
@@ -363,13 +365,13 @@ class Fetcher:
             connection = self._cluster.connection(leader_id)
             pending = connection.send(ApiKey.FETCH, request)
         except ConnectionLostError as error:
-            self._failed(partitions, error)
+            self._schedule_retry(partitions, error)
             return
         self._in_flight[leader_id] = _InFlight(
             connection, pending, offsets, leaders, self._cluster.now_ms()
         )
 
-    def _collect(self, wait_ms: int) -> None:
+    def _receive_responses(self, wait_ms: int) -> None:
         if not self._in_flight:
             retry_ms = self._retry_at_ms - self._cluster.now_ms()
             # A member of a group may be left without partitions: it waits for the next rebalance.
@@ -383,16 +385,18 @@ class Fetcher:
             try:
                 response = connection.receive(flight.pending, FetchResponse)
             except ConnectionLostError as error:
-                self._failed(self._asked(flight), error)
+                self._schedule_retry(self._requested_partitions(flight), error)
             else:
                 self._on_response(response, flight)
         limit_ms = self._cluster.options.request_timeout_ms + _RESPONSE_MARGIN_MS
         for leader_id, flight in list(self._in_flight.items()):
             if self._cluster.now_ms() - flight.sent_ms > limit_ms:
                 del self._in_flight[leader_id]
-                self._failed(self._asked(flight), self._cluster.give_up(flight.connection))
+                self._schedule_retry(
+                    self._requested_partitions(flight), self._cluster.give_up(flight.connection)
+                )
 
-    def _asked(self, flight: _InFlight) -> list[_Partition]:
+    def _requested_partitions(self, flight: _InFlight) -> list[_Partition]:
         return [p for key in flight.offsets if (p := self._partitions.get(key)) is not None]
 
     def _on_response(self, response: FetchResponse, flight: _InFlight) -> None:
@@ -400,7 +404,7 @@ class Fetcher:
             error = protocol_error(response.error_code, "a fetch")
             if not error.retriable:
                 raise error
-            self._failed(self._asked(flight), error)
+            self._schedule_retry(self._requested_partitions(flight), error)
             return
         out_of_range: list[_Partition] = []
         for key, data in fetched_partitions(response):
@@ -412,7 +416,7 @@ class Fetcher:
                 out_of_range.append(partition)
                 continue
             if data.error_code:
-                self._retry(partition, protocol_error(data.error_code, partition.subject))
+                self._retry_or_raise(partition, protocol_error(data.error_code, partition.subject))
                 continue
             partition.failing_since_ms = None
             self._backoff.reset()
@@ -429,12 +433,12 @@ class Fetcher:
         if out_of_range:
             self._on_out_of_range(out_of_range, flight)
 
-    def _retry(self, partition: _Partition, error: OttlaError) -> None:
+    def _retry_or_raise(self, partition: _Partition, error: OttlaError) -> None:
         """Fetch a partition again later. An error that is not retriable is raised."""
         if not self._cluster.may_retry(error):
             raise error
         try:
-            self._failed([partition], error)
+            self._schedule_retry([partition], error)
         except DeadlineError as deadline_error:
             self._error, partition.failing_since_ms = deadline_error, None
 
@@ -451,25 +455,25 @@ class Fetcher:
                 if known is None or (known.leader_id, known.leader_epoch) != flight.leaders[key]:
                     raise protocol_error(ErrorCode.NOT_LEADER_OR_FOLLOWER, partition.subject)
                 # No successor could bring back deleted records, so a lone survivor may skip them.
-                if confirmation_error and flight.offsets[key] >= self._offset(
+                if confirmation_error and flight.offsets[key] >= self._list_offset(
                     key, OffsetSpec.EARLIEST
                 ):
                     raise confirmation_error
             except DeadlineError as deadline_error:
                 self._error = deadline_error
             except OttlaError as error:
-                self._retry(partition, error)
+                self._retry_or_raise(partition, error)
             else:
-                self._give_up_position(partition)
+                self._reset_position(partition)
 
-    def _offset(self, key: TopicPartition, spec: OffsetSpec) -> int:
+    def _list_offset(self, key: TopicPartition, spec: OffsetSpec) -> int:
         return list_offsets(self._cluster, {key: spec})[key].offset or 0
 
-    def _give_up_position(self, partition: _Partition) -> None:
+    def _reset_position(self, partition: _Partition) -> None:
         if self._reset is None:
             # The response does not say at which offsets the partition begins and ends.
-            start = self._offset(partition.key, OffsetSpec.EARLIEST)
-            end = self._offset(partition.key, OffsetSpec.LATEST)
+            start = self._list_offset(partition.key, OffsetSpec.EARLIEST)
+            end = self._list_offset(partition.key, OffsetSpec.LATEST)
             raise protocol_error(
                 ErrorCode.OFFSET_OUT_OF_RANGE,
                 partition.subject,
@@ -478,7 +482,7 @@ class Fetcher:
             )
         partition.start, partition.position = self._reset, None
 
-    def _failed(self, partitions: list[_Partition], error: OttlaError) -> None:
+    def _schedule_retry(self, partitions: list[_Partition], error: OttlaError) -> None:
         """Try these partitions again a little later, or give up after the deadline."""
         now_ms = self._cluster.now_ms()
         timeout_ms = self._cluster.options.timeout_ms

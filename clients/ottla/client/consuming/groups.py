@@ -42,7 +42,7 @@ def encode_subscription(topics: Iterable[str]) -> bytes:
 
 def decode_subscription(data: bytes) -> list[str]:
     """Return the topics of a subscription of any version. Raises DecodeError."""
-    version = _version(data)
+    version = _read_version(data)
     known = min(version, ConsumerProtocolSubscription.MAX_VERSION)
     return ConsumerProtocolSubscription.decode(data, known, _VERSION.size).topics
 
@@ -61,7 +61,7 @@ def decode_assignment(data: bytes) -> list[TopicPartition]:
     """
     if not data:
         return []
-    known = min(_version(data), ConsumerProtocolAssignment.MAX_VERSION)
+    known = min(_read_version(data), ConsumerProtocolAssignment.MAX_VERSION)
     assignment = ConsumerProtocolAssignment.decode(data, known, _VERSION.size)
     return [
         (topic.topic, index)
@@ -70,7 +70,7 @@ def decode_assignment(data: bytes) -> list[TopicPartition]:
     ]
 
 
-def _version(data: bytes) -> int:
+def _read_version(data: bytes) -> int:
     if len(data) < _VERSION.size:
         raise DecodeError("a group member's data is too short for a version")
     (version,) = _VERSION.unpack_from(data)

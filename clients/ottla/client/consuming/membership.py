@@ -57,7 +57,7 @@ REBALANCE_TIMEOUT_MS = 60_000
 HEARTBEAT_MS = 3_000
 _RESPONSE_MARGIN_MS = 5_000
 
-_MEMBER_GONE = frozenset(
+_MEMBER_REMOVED_ERRORS = frozenset(
     {
         ErrorCode.UNKNOWN_MEMBER_ID,
         ErrorCode.FENCED_INSTANCE_ID,
@@ -118,7 +118,7 @@ class Membership:
         request = HeartbeatRequest(self._link.group_id, self.generation, self.member_id)
         try:
             response = self._link.ask(ApiKey.HEARTBEAT, request, HeartbeatResponse)
-            if not self._rebalancing(response.error_code):
+            if not self._handle_rebalance_error(response.error_code):
                 self._link.check(response.error_code)
         except OttlaError as error:
             # The session survives a few lost heartbeats. The next one looks the coordinator up
@@ -164,7 +164,7 @@ class Membership:
             response = self._link.ask(ApiKey.OFFSET_COMMIT, request, OffsetCommitResponse)
             for topic in response.topics:
                 for partition in topic.partitions:
-                    if self._rebalancing(partition.error_code):
+                    if self._handle_rebalance_error(partition.error_code):
                         raise ClientError(
                             f"{self._link.subject} has rebalanced; the offsets were not committed "
                             "and their records may be read again"
@@ -214,7 +214,7 @@ class Membership:
         if join.error_code == ErrorCode.MEMBER_ID_REQUIRED:
             self.member_id = join.member_id
             return None
-        if self._rebalancing(join.error_code):
+        if self._handle_rebalance_error(join.error_code):
             return None
         self._link.check(join.error_code)
         self.member_id, self.generation = join.member_id, join.generation_id
@@ -227,17 +227,17 @@ class Membership:
                 member_id=self.member_id,
                 protocol_type=PROTOCOL_TYPE,
                 protocol_name=join.protocol_name,
-                assignments=self._assignments(join) if leads else [],
+                assignments=self._assign_partitions(join) if leads else [],
             ),
             SyncGroupResponse,
             self._rebalance_timeout_ms + _RESPONSE_MARGIN_MS,
         )
-        if self._rebalancing(sync.error_code):
+        if self._handle_rebalance_error(sync.error_code):
             return None
         self._link.check(sync.error_code)
         return decode_assignment(sync.assignment)
 
-    def _assignments(self, join: JoinGroupResponse) -> list[SyncGroupRequestAssignment]:
+    def _assign_partitions(self, join: JoinGroupResponse) -> list[SyncGroupRequestAssignment]:
         """Return the partitions of all members, which the leader of the group assigns."""
         subscriptions = {
             member.member_id: decode_subscription(member.metadata) for member in join.members
@@ -254,11 +254,11 @@ class Membership:
             for member, partitions in assign_ranges(subscriptions, counts).items()
         ]
 
-    def _rebalancing(self, code: int) -> bool:
+    def _handle_rebalance_error(self, code: int) -> bool:
         """Return whether `code` means that the member has to join again. If so, `joined` becomes
         False.
         """
-        if code in _MEMBER_GONE:
+        if code in _MEMBER_REMOVED_ERRORS:
             self.member_id, self.generation = "", -1
         elif code == ErrorCode.ILLEGAL_GENERATION:
             self.generation = -1

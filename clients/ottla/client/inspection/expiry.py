@@ -52,7 +52,7 @@ def expiry_at(admin: Admin, timestamp_ms: int) -> Expiry:
         led_cutoffs_ms = {
             (name, p.index): cutoffs_ms[name] for name, p in ageing if p.leader_id is not None
         }
-        expiry.records = _records_before(admin, led_cutoffs_ms)
+        expiry.records = _count_records_before(admin, led_cutoffs_ms)
         expiry.deleted_topics = [
             topic.name
             for topic in admin.list_deleted_topics()
@@ -65,7 +65,7 @@ def expiry_at(admin: Admin, timestamp_ms: int) -> Expiry:
     return expiry
 
 
-def _records_before(admin: Admin, cutoffs_ms: dict[tuple[str, int], int]) -> dict[str, int]:
+def _count_records_before(admin: Admin, cutoffs_ms: dict[tuple[str, int], int]) -> dict[str, int]:
     starts = admin.list_offsets(dict.fromkeys(cutoffs_ms, OffsetSpec.EARLIEST))
     ends = admin.list_offsets(dict.fromkeys(cutoffs_ms, OffsetSpec.LATEST))
     counts: Counter[str] = Counter()

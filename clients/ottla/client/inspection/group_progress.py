@@ -32,7 +32,7 @@ CAUSES: Final[Mapping[Cause, str]] = {
     "the consumer's log",
     "not fetching": "records wait, and the member that has the partition does not ask for them",
 }
-_HIDDEN: Final = (
+_MISSING_OR_FORBIDDEN_ERRORS: Final = (
     ErrorCode.GROUP_ID_NOT_FOUND,
     ErrorCode.GROUP_AUTHORIZATION_FAILED,
     ErrorCode.TOPIC_AUTHORIZATION_FAILED,
@@ -122,7 +122,7 @@ def positions_of_all(
                 group = admin.describe_group(listing.group_id)
             rows = positions_of(admin, group).rows
         except ProtocolError as error:
-            if error.code not in _HIDDEN:
+            if error.code not in _MISSING_OR_FORBIDDEN_ERRORS:
                 raise
         else:
             all_positions.append(
@@ -138,7 +138,7 @@ def progress_of(
 
     `may_read` selects the topics whose records are fetched.
     """
-    return _measure(admin, [positions], may_read, finds_oldest=True)[0]
+    return _measure_lags(admin, [positions], may_read, finds_oldest=True)[0]
 
 
 def lags_of(
@@ -149,7 +149,7 @@ def lags_of(
     """Return the rows of each group, without oldest records. Each log is looked up once for all
     groups.
     """
-    return _measure(admin, groups, may_read, finds_oldest=False)
+    return _measure_lags(admin, groups, may_read, finds_oldest=False)
 
 
 def total_lag(rows: Iterable[Progress]) -> tuple[int | None, bool]:
@@ -162,7 +162,7 @@ def total_lag(rows: Iterable[Progress]) -> tuple[int | None, bool]:
     return sum(lags) if lags else None, any(row.cause == "no leader" for row in rows)
 
 
-def _measure(
+def _measure_lags(
     admin: Admin,
     groups: Sequence[Positions],
     may_read: Callable[[str], bool],
@@ -192,7 +192,9 @@ def _measure(
             if row.key in logs:
                 backlog = backlogs.get(row.key)
                 rows.append(
-                    _with_log(positions, row, logs[row.key], backlog, finds_oldest=finds_oldest)
+                    _add_lag_and_cause(
+                        positions, row, logs[row.key], backlog, finds_oldest=finds_oldest
+                    )
                 )
             elif row.key in leaderless:
                 rows.append(replace(row, lag=None, cause="no leader"))
@@ -203,7 +205,7 @@ def _measure(
     return measured
 
 
-def _with_log(
+def _add_lag_and_cause(
     positions: Positions, row: Progress, log: range, backlog: Backlog | None, *, finds_oldest: bool
 ) -> Progress:
     lag = row.lag

@@ -37,7 +37,7 @@ LEADER_MS_MAX: Final = 5_000
 READING_MS_MAX: Final = 3_000
 READING_BYTES_MAX: Final = 32 * 1024 * 1024
 """No fetch begins after this many bytes, or after READING_MS_MAX. Unread markers count as lag."""
-_PAUSES_MS: Final = (0, 100, 400)
+_RETRY_DELAYS_MS: Final = (0, 100, 400)
 """The pause before each attempt. The pauses cover a change of the leader, not an outage."""
 _FETCH_BYTES: Final = 4 * 1024 * 1024
 _PARTITION_BYTES: Final = (32 * 1024, 256 * 1024, 1024 * 1024)
@@ -64,14 +64,14 @@ def bounds_of(
         else:
             bounds.update({key: range(starts[key], ends[key]) for key in starts.keys() & ends})
 
-    for pause_ms in _PAUSES_MS:
+    for pause_ms in _RETRY_DELAYS_MS:
         if not missing:
             break
         if pause_ms:
             cluster.pause(pause_ms)
         cluster.retry("looking up leaders", partial(cluster.refresh, {t for t, _ in missing}))
         missing -= {key for key in missing if cluster.leader(*key) is None}
-        by_leader = {k: v for k, v in _by_leader(cluster, missing).items() if k not in silent}
+        by_leader = {k: v for k, v in _group_by_leader(cluster, missing).items() if k not in silent}
         if not by_leader:
             break
         cluster.for_brokers(by_leader, partial(ask, by_leader))
@@ -79,7 +79,7 @@ def bounds_of(
     return bounds, missing
 
 
-def _by_leader(
+def _group_by_leader(
     cluster: Cluster, partitions: Iterable[TopicPartition]
 ) -> dict[int, list[TopicPartition]]:
     by_leader = defaultdict(list)
@@ -186,7 +186,7 @@ def read_backlogs(
     }
     deadline_ms = cluster.now_ms() + READING_MS_MAX
     size = rounds = 0
-    while unread_by_leader := _by_leader(
+    while unread_by_leader := _group_by_leader(
         cluster, (key for key, backlog in backlogs.items() if not backlog.is_read)
     ):
         before = size

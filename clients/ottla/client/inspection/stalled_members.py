@@ -71,20 +71,24 @@ def stalled_members(
     suspects = []
     for group, rows in groups:
         lagging = {row.key for row in rows if row.lag}
-        if candidates := _look(cluster, group, lagging):
+        if candidates := _find_stalled_members(cluster, group, lagging):
             suspects.append((group, {key for stalled in candidates for key in stalled.partitions}))
     if suspects:
         cluster.pause(SECOND_LOOK_MS)
-    return [stalled for group, keys in suspects for stalled in _look(cluster, group, keys)]
+    return [
+        stalled
+        for group, keys in suspects
+        for stalled in _find_stalled_members(cluster, group, keys)
+    ]
 
 
-def _look(
+def _find_stalled_members(
     cluster: Cluster, group: GroupDescription, lagging: set[TopicPartition]
 ) -> list[StalledMember]:
     if group.state != "Stable" or group.type in ("share", "streams") or group.protocol == "stream":
         return []
     members = [member for member in group.members if not lagging.isdisjoint(member.partitions)]
-    at_coordinator = _ask(cluster, group.coordinator_id, group, members)
+    at_coordinator = _fetch_activity_report(cluster, group.coordinator_id, group, members)
     if at_coordinator is None:
         return []
     committed = {
@@ -96,13 +100,13 @@ def _look(
     members = [member for member in members if not uncommitted.isdisjoint(member.partitions)]
     reports = [at_coordinator]
     for broker_id in cluster.brokers.keys() - {group.coordinator_id}:  # followers serve fetches too
-        if (report := _ask(cluster, broker_id, group, members)) is None:
+        if (report := _fetch_activity_report(cluster, broker_id, group, members)) is None:
             return []
         reports.append(report)
     results = []
     for member in members:
         silent_ms = {
-            key: min(report[_reading(member, key)].unfetched_ms for report in reports)
+            key: min(report[_activity_key(member, key)].unfetched_ms for report in reports)
             for key in member.partitions
         }
         unfetched = {key for key, ms in silent_ms.items() if ms >= SILENT_MS}
@@ -114,11 +118,11 @@ def _look(
     return results
 
 
-def _ask(
+def _fetch_activity_report(
     cluster: Cluster, broker_id: int, group: GroupDescription, members: Iterable[GroupMember]
 ) -> dict[Reading, Silence] | None:
     """Return one broker's report on all partitions of the members, or None if it is incomplete."""
-    readings = [_reading(member, key) for member in members for key in member.partitions]
+    readings = [_activity_key(member, key) for member in members for key in member.partitions]
     report = {}
     for at in range(0, len(readings), _NAMES_PER_REQUEST):
         names = [reading.entry_name for reading in readings[at : at + _NAMES_PER_REQUEST]]
@@ -135,7 +139,7 @@ def _ask(
     return report if report.keys() >= {*readings} else None
 
 
-def _reading(member: GroupMember, key: TopicPartition) -> Reading:
+def _activity_key(member: GroupMember, key: TopicPartition) -> Reading:
     return Reading(member.client_id, _host(member), *key)
 
 

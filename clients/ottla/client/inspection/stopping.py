@@ -16,11 +16,12 @@ from ottla.core.health.ok_to_stop import Obstacle, VoterState, obstacles_to_stop
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.machines import machine_of_node
 
-_OTHER_USER = manual_step(
+_USE_PRIVILEGED_USER_STEP = manual_step(
     Action.CHANGE_CLIENTS, "use a user with Describe and DescribeConfigs on all topics"
 )
-_HIDDEN = Obstacle(
-    f"the broker has topics that this user cannot check; {_OTHER_USER.text}", steps=(_OTHER_USER,)
+_HIDDEN_TOPICS_OBSTACLE = Obstacle(
+    f"the broker has topics that this user cannot check; {_USE_PRIVILEGED_USER_STEP.text}",
+    steps=(_USE_PRIVILEGED_USER_STEP,),
 )
 
 
@@ -51,7 +52,7 @@ def find_obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
             len(settings) < len(hosted)
             or hosts_other_topics(admin, member, {topic.name for topic in topics})
         ):
-            obstacles.append(_HIDDEN)
+            obstacles.append(_HIDDEN_TOPICS_OBSTACLE)
     return [*dict.fromkeys(obstacles)]
 
 

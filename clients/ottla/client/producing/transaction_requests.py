@@ -43,11 +43,11 @@ from ottla.protocol.messages.txn_offset_commit_response import TxnOffsetCommitRe
 PRODUCE_VERSION_CLASSIC = 11
 """The highest version of Produce that does not add the partitions to the transaction."""
 
-_FEATURE = "transaction.version"
-_FEATURE_IMPLICIT = 2
-_END_VERSION_CLASSIC = 4
-_COMMIT_VERSION_CLASSIC = 4
-_OF_PARTITIONS = frozenset(
+_TRANSACTION_VERSION_FEATURE = "transaction.version"
+_IMPLICIT_ADD_LEVEL = 2
+_END_TXN_VERSION_CLASSIC = 4
+_TXN_OFFSET_COMMIT_VERSION_CLASSIC = 4
+_PARTITION_LEVEL_ERRORS = frozenset(
     {ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.TOPIC_AUTHORIZATION_FAILED}
 )
 
@@ -92,7 +92,9 @@ class TransactionRequests:
             response = self._link.ask(ApiKey.INIT_PRODUCER_ID, request, InitProducerIdResponse)
             self._link.check(response.error_code)
             features = self._link.connection().features
-            self.adds_partitions_implicitly = features.get(_FEATURE, 0) >= _FEATURE_IMPLICIT
+            self.adds_partitions_implicitly = (
+                features.get(_TRANSACTION_VERSION_FEATURE, 0) >= _IMPLICIT_ADD_LEVEL
+            )
             return ProducerIdentity(response.producer_id, response.producer_epoch)
 
         return self._retry("getting a producer id for", attempt)
@@ -124,7 +126,7 @@ class TransactionRequests:
         for includes_unattempted in (False, True):
             for key, code in sorted(codes.items()):
                 if code and (includes_unattempted or code != ErrorCode.OPERATION_NOT_ATTEMPTED):
-                    if code in _OF_PARTITIONS:
+                    if code in _PARTITION_LEVEL_ERRORS:
                         raise protocol_error(code, partition_subject(*key))
                     self._link.check(code)
 
@@ -172,7 +174,9 @@ class TransactionRequests:
             topics=[TxnOffsetCommitRequestTopic(name, p) for name, p in topics.items()],
         )
         link = GroupCoordinatorLink(self._cluster, group.group_id)
-        version_max = None if self.adds_partitions_implicitly else _COMMIT_VERSION_CLASSIC
+        version_max = (
+            None if self.adds_partitions_implicitly else _TXN_OFFSET_COMMIT_VERSION_CLASSIC
+        )
 
         def attempt() -> None:
             response = link.ask(
@@ -180,7 +184,7 @@ class TransactionRequests:
             )
             for topic in response.topics:
                 for partition in topic.partitions:
-                    if partition.error_code in _OF_PARTITIONS:
+                    if partition.error_code in _PARTITION_LEVEL_ERRORS:
                         subject = partition_subject(topic.name, partition.partition_index)
                         raise protocol_error(partition.error_code, subject)
                     link.check(partition.error_code)
@@ -196,7 +200,7 @@ class TransactionRequests:
         After a DeadlineError, the same call may be repeated: the coordinator recognises it.
         """
         request = EndTxnRequest(self._transactional_id, *identity, is_commit)
-        version_max = None if self.adds_partitions_implicitly else _END_VERSION_CLASSIC
+        version_max = None if self.adds_partitions_implicitly else _END_TXN_VERSION_CLASSIC
 
         def attempt() -> ProducerIdentity:
             response = self._link.ask(

@@ -38,8 +38,8 @@ class Phase(Enum):
     FATAL_ERROR = "can only be closed"
 
 
-_FENCED = frozenset({ErrorCode.PRODUCER_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH})
-_ABORTABLE = frozenset(
+_FENCED_ERRORS = frozenset({ErrorCode.PRODUCER_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH})
+_ABORTABLE_ERRORS = frozenset(
     {
         ErrorCode.TRANSACTION_ABORTABLE,
         ErrorCode.TOPIC_AUTHORIZATION_FAILED,
@@ -55,7 +55,7 @@ _ABORTABLE = frozenset(
     }
 )
 """Error codes of coordinators after which the producer can continue, once it has aborted."""
-_FATAL_IN_PRODUCE = frozenset(
+_FATAL_PRODUCE_ERRORS = frozenset(
     {
         ErrorCode.PRODUCER_FENCED,
         ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
@@ -74,11 +74,11 @@ def meaning_of_refusal(error: OttlaError) -> ClientError:
     if isinstance(error, UnsupportedApiError):
         return FatalTransactionError(f"{text}; the producer can only be closed")
     if isinstance(error, ProtocolError):
-        if error.code in _FENCED:
+        if error.code in _FENCED_ERRORS:
             return ProducerFencedError(f"{text}; this one can only be closed")
-        if error.code not in _ABORTABLE:
+        if error.code not in _ABORTABLE_ERRORS:
             return FatalTransactionError(f"{text}; the producer can only be closed")
-    return _abortable(text)
+    return _abortable_error(text)
 
 
 def meaning_of_lost_records(error: OttlaError) -> ClientError:
@@ -90,12 +90,12 @@ def meaning_of_lost_records(error: OttlaError) -> ClientError:
     if isinstance(error, FatalTransactionError | TransactionAbortableError):
         return error
     text = sentence(error)
-    if isinstance(error, ProtocolError) and error.code in _FATAL_IN_PRODUCE:
+    if isinstance(error, ProtocolError) and error.code in _FATAL_PRODUCE_ERRORS:
         return FatalTransactionError(f"{text}; the producer can only be closed")
-    return _abortable(text)
+    return _abortable_error(text)
 
 
-def _abortable(problem: str) -> TransactionAbortableError:
+def _abortable_error(problem: str) -> TransactionAbortableError:
     message = f"{problem}; abort() the transaction and begin() a new one"
     return TransactionAbortableError(message, problem=problem)
 

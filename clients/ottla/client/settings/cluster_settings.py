@@ -38,8 +38,8 @@ from ottla.core.text.text_files import decode_text, read_text_file
 
 CLIENT_FILE: Final = "client.toml"
 SECRET_BYTES_MAX: Final = 64 * 1024
-_FALSE: Final = ("0", "false", "no")
-_TRUE: Final = ("1", "true", "yes")
+_FALSE_WORDS: Final = ("0", "false", "no")
+_TRUE_WORDS: Final = ("1", "true", "yes")
 
 
 class ClusterSettings(TypedDict, total=False):
@@ -59,13 +59,13 @@ class ClusterSettings(TypedDict, total=False):
 
 KEYS: Final = tuple(ClusterSettings.__annotations__)
 FILE_KEYS: Final = KEYS[1:]
-_PATHS: Final = ("password_file", "token_file", "tls_ca", "tls_cert", "tls_key")
-_CREDENTIALS: Final = frozenset({"user", "password_file", "token_file"})
+_PATH_KEYS: Final = ("password_file", "token_file", "tls_ca", "tls_cert", "tls_key")
+_CREDENTIAL_KEYS: Final = frozenset({"user", "password_file", "token_file"})
 
 
 def read_client_file(path: Path) -> ClusterSettings:
     """Return the settings in a client.toml, which are empty if the file does not exist."""
-    return _settings(_toml(path), path, "") if path.exists() else {}
+    return _parse_settings(_read_toml(path), path, "") if path.exists() else {}
 
 
 def read_clusters_file(path: Path) -> dict[str, ClusterSettings]:
@@ -74,12 +74,12 @@ def read_clusters_file(path: Path) -> dict[str, ClusterSettings]:
     Raises ConfigError if it is invalid.
     """
     clusters: dict[str, ClusterSettings] = {}
-    for name, table in _toml(path).items():
+    for name, table in _read_toml(path).items():
         if not isinstance(table, dict):
             raise ConfigError(
                 f"{path}: '{name}' must be in the table of a cluster, as in [staging]"
             )
-        clusters[name] = _settings(table, path, f" [{name}]")
+        clusters[name] = _parse_settings(table, path, f" [{name}]")
     return clusters
 
 
@@ -90,9 +90,9 @@ def from_variables(variables: Mapping[str, str]) -> ClusterSettings:
     }
     if "tls" in settings:
         word = settings["tls"].lower()
-        if word not in _TRUE + _FALSE:
+        if word not in _TRUE_WORDS + _FALSE_WORDS:
             raise ConfigError(f"OTTLA_TLS is true or false, not '{word}'")
-        settings["tls"] = word in _TRUE
+        settings["tls"] = word in _TRUE_WORDS
     return cast(ClusterSettings, settings)
 
 
@@ -106,7 +106,7 @@ def merged(*layers: ClusterSettings) -> ClusterSettings:
     for layer in layers:
         hidden: set[str] = set()
         if result.keys() & {"user", "token_file"}:
-            hidden |= _CREDENTIALS
+            hidden |= _CREDENTIAL_KEYS
         if "tls_cert" in result:
             hidden.add("tls_key")
         visible = {key: value for key, value in layer.items() if key not in hidden}
@@ -192,7 +192,7 @@ def _tls_context(settings: ClusterSettings) -> ssl.SSLContext | None:
     return context
 
 
-def _toml(path: Path) -> dict[str, Any]:
+def _read_toml(path: Path) -> dict[str, Any]:
     from ottla.core.text.toml_files import parse_toml
 
     try:
@@ -201,7 +201,7 @@ def _toml(path: Path) -> dict[str, Any]:
         raise ConfigError(f"{path} is not valid TOML: {error}") from None
 
 
-def _settings(table: Mapping[str, Any], path: Path, where: str) -> ClusterSettings:
+def _parse_settings(table: Mapping[str, Any], path: Path, where: str) -> ClusterSettings:
     """Check the settings of one cluster, and make their paths absolute."""
     settings: dict[str, Any] = {}
     for key, value in table.items():
@@ -216,5 +216,7 @@ def _settings(table: Mapping[str, Any], path: Path, where: str) -> ClusterSettin
         if not isinstance(value, bool if key == "tls" else str) or value == "":
             expected = "true or false" if key == "tls" else "text in quotes"
             raise ConfigError(f"{path}{where}: the value of {key} must be {expected}")
-        settings[key] = str(path.parent / Path(str(value)).expanduser()) if key in _PATHS else value
+        settings[key] = (
+            str(path.parent / Path(str(value)).expanduser()) if key in _PATH_KEYS else value
+        )
     return cast(ClusterSettings, settings)

@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     from ottla.client.security import Security
 
 DEFAULT_ADDRESSES: Final = ("127.0.0.1:9092", "127.0.0.1:9093", "127.0.0.1:9094")
-_FIRST_SECONDS_MAX: Final = 2.0
+_FIRST_ADDRESS_TIMEOUT_SECONDS: Final = 2.0
 """The wait for the first address. A paused first broker delays each command by this time."""
-_OTHER_SECONDS_MAX: Final = 5.0
+_OTHER_ADDRESS_TIMEOUT_SECONDS: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,8 +38,12 @@ def discover(addresses: Sequence[str], security: Security | None) -> Discovered 
     responds. Returns None if none responds, or if an unknown program listens at the first."""
     unrelated = None
     for address in filter(accepts_connections, addresses):
-        seconds = _FIRST_SECONDS_MAX if address == addresses[0] else _OTHER_SECONDS_MAX
-        advertised = _advertised_at(address, security, seconds)
+        seconds = (
+            _FIRST_ADDRESS_TIMEOUT_SECONDS
+            if address == addresses[0]
+            else _OTHER_ADDRESS_TIMEOUT_SECONDS
+        )
+        advertised = _fetch_advertised_addresses(address, security, seconds)
         if advertised is None:
             continue
         others = [other for other in addresses if other in advertised and other != address]
@@ -59,7 +63,7 @@ def accepts_connections(address: str) -> bool:
     return False
 
 
-def _advertised_at(
+def _fetch_advertised_addresses(
     address: str, security: Security | None, seconds: float
 ) -> dict[str, str] | None:
     """Return the addresses of all brokers, also fenced ones. In the keys, localhost is written as

@@ -20,12 +20,14 @@ from ottla.protocol.calls.mirror import SourceSecurity
 
 _PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 _MECHANISMS: Final = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
-_LITERAL: Final = re.compile(r"sasl\.(username|password)|ssl\.(ca|certificate|key)\.location")
+_UNESCAPED_SETTINGS_PATTERN: Final = re.compile(
+    r"sasl\.(username|password)|ssl\.(ca|certificate|key)\.location"
+)
 """The settings whose values are read without escapes.
 
 Only librdkafka has these settings, and its files have no escapes.
 """
-_PROVIDED: Final = re.compile(r"\$\{\w+:.*\}")
+_CONFIG_PROVIDER_PATTERN: Final = re.compile(r"\$\{\w+:.*\}")
 
 
 def read_client_properties(path: str) -> tuple[str, SourceSecurity]:
@@ -33,7 +35,11 @@ def read_client_properties(path: str) -> tuple[str, SourceSecurity]:
     text = read_text_file(path, fallback="latin-1")
     literal = parse_properties(text.replace("\\", "\\\\"))
     properties = parse_properties(text)
-    properties |= {name: value for name, value in literal.items() if _LITERAL.fullmatch(name)}
+    properties |= {
+        name: value
+        for name, value in literal.items()
+        if _UNESCAPED_SETTINGS_PATTERN.fullmatch(name)
+    }
     bootstrap = properties.get("bootstrap.servers") or properties.get("metadata.broker.list", "")
     try:
         protocol, security = _protocol(properties, bool(bootstrap)), SourceSecurity()
@@ -72,12 +78,12 @@ def _with_sasl(security: SourceSecurity, properties: Mapping[str, str]) -> Sourc
     secret = options.get("password") or properties.get("sasl.password", "")
     if options.get("tokenauth", "").lower() == "true":
         raise ConfigError("a link cannot use a delegation token; give it a user")
-    if not user or _PROVIDED.fullmatch(user):
+    if not user or _CONFIG_PROVIDER_PATTERN.fullmatch(user):
         raise ConfigError(
             "write the user's name into sasl.jaas.config or sasl.username; a backslash continues "
             "a line only if no blank follows it"
         )
-    if _PROVIDED.fullmatch(secret):  # a reference to a config provider
+    if _CONFIG_PROVIDER_PATTERN.fullmatch(secret):  # a reference to a config provider
         secret = ""
     return replace(security, mechanism=mechanism, user=user, secret=secret)
 

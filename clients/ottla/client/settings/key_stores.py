@@ -24,19 +24,19 @@ if TYPE_CHECKING:
     from cryptography.x509 import Certificate
 
 FILE_BYTES_MAX: Final = 1024 * 1024
-_JKS: Final = b"\xfe\xed\xfe\xed\x00\x00\x00\x02"
+_JKS_MAGIC: Final = b"\xfe\xed\xfe\xed\x00\x00\x00\x02"
 _JKS_SALT: Final = b"Mighty Aphrodite"
-_JCEKS: Final = b"\xce\xce\xce\xce"
-_KEY_BAG: Final = bytes.fromhex("060b2a864886f70d010c0a0102")
+_JCEKS_MAGIC: Final = b"\xce\xce\xce\xce"
+_PKCS12_KEY_BAG_OID: Final = bytes.fromhex("060b2a864886f70d010c0a0102")
 """The identifier before each encrypted key of PKCS #12 (RFC 7292, section 4.2.2)."""
-_SUBJECT: Final = re.compile(rb"([A-Z]+|[0-9.]+)=")
+_SUBJECT_NAME_PATTERN: Final = re.compile(rb"([A-Z]+|[0-9.]+)=")
 """Matches a name that is a certificate's subject, and not an alias.
 
 Java names the certificates of a key's chain by their subjects. Aliases are in lower case.
 """
-_BLOCK: Final = re.compile(r"-----BEGIN ([A-Z ]+)-----(.*?)-----END \1-----", re.DOTALL)
+_PEM_BLOCK_PATTERN: Final = re.compile(r"-----BEGIN ([A-Z ]+)-----(.*?)-----END \1-----", re.DOTALL)
 _DIGEST_BYTES: Final = 20
-_UNREADABLE: Final = "its password is wrong or missing, or it is damaged"
+_UNREADABLE_MESSAGE: Final = "its password is wrong or missing, or it is damaged"
 
 
 class Store(NamedTuple):
@@ -58,10 +58,10 @@ def is_store(path: str) -> bool:
     """Return whether the file is readable, and has one of Java's formats."""
     try:
         with open(path, "rb") as file:
-            start = file.read(len(_JKS))
+            start = file.read(len(_JKS_MAGIC))
     except OSError:
         return False
-    return start.startswith((_JKS, _JCEKS)) or bool(PKCS12.match(start))
+    return start.startswith((_JKS_MAGIC, _JCEKS_MAGIC)) or bool(PKCS12.match(start))
 
 
 def present(context: ssl.SSLContext, store: Store, name: str) -> None:
@@ -93,12 +93,12 @@ def read_store(path: str, password: str = "", key_password: str | None = None) -
 
 
 def parse_store(data: bytes, name: str, password: str, key_password: str | None) -> Store:
-    if data.startswith(_JCEKS):
+    if data.startswith(_JCEKS_MAGIC):
         raise ConfigError(
             f"{name} is JCEKS; convert it with 'keytool -importkeystore -deststoretype PKCS12'"
         )
     try:
-        if data.startswith(_JKS):
+        if data.startswith(_JKS_MAGIC):
             return _from_jks(data, password, key_password)
         if data.startswith((b"\x30\x80", b"\x30\x82", b"\x30\x83")):
             return _from_pkcs12(data, password or key_password or "", key_password is not None)
@@ -108,10 +108,12 @@ def parse_store(data: bytes, name: str, password: str, key_password: str | None)
             f"{name} needs the library cryptography; install it with: {install_command('certs')}"
         ) from None
     except (ValueError, TypeError, IndexError):
-        raise ConfigError(f"cannot read {name} as PEM, PKCS #12 or JKS: {_UNREADABLE}") from None
+        raise ConfigError(
+            f"cannot read {name} as PEM, PKCS #12 or JKS: {_UNREADABLE_MESSAGE}"
+        ) from None
 
 
-def _pem(label: str, der: bytes) -> str:
+def _to_pem(label: str, der: bytes) -> str:
     body = textwrap.fill(base64.b64encode(der).decode(), 64)
     return f"-----BEGIN {label}-----\n{body}\n-----END {label}-----\n"
 
@@ -119,9 +121,9 @@ def _pem(label: str, der: bytes) -> str:
 def _from_pem(text: str, key_password: str | None) -> Store:
     """Read PEM text. Each block is rewritten, since a properties file loses a value's line ends."""
     certificates, key = "", ""
-    for block in _BLOCK.finditer(text):
+    for block in _PEM_BLOCK_PATTERN.finditer(text):
         label, has_headers = block[1], "Proc-Type:" in block[2]
-        whole = block[0] if has_headers else _pem(label, base64.b64decode(block[2]))
+        whole = block[0] if has_headers else _to_pem(label, base64.b64decode(block[2]))
         if label == "CERTIFICATE":
             certificates += whole
         elif label.endswith("PRIVATE KEY") and key_password is not None:
@@ -129,7 +131,7 @@ def _from_pem(text: str, key_password: str | None) -> Store:
             if has_headers or label.startswith("ENCRYPTED"):
                 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-                key = _key_text(load_pem_private_key(whole.encode(), key_password.encode()))
+                key = _key_to_pem(load_pem_private_key(whole.encode(), key_password.encode()))
     return Store(certificates, key)
 
 
@@ -142,22 +144,22 @@ def _from_pkcs12(data: bytes, password: str, wants_key: bool) -> Store:
     if store.cert is None:
         chosen = [entry.certificate for entry in others]
     elif wants_key:
-        chosen = _chain(store.cert.certificate, [entry.certificate for entry in others])
+        chosen = _build_chain(store.cert.certificate, [entry.certificate for entry in others])
     else:
         named = [
             entry
             for entry in others
-            if entry.friendly_name and not _SUBJECT.match(entry.friendly_name)
+            if entry.friendly_name and not _SUBJECT_NAME_PATTERN.match(entry.friendly_name)
         ]
         chosen = [entry.certificate for entry in (store.cert, *named)]
     return Store(
         "".join(certificate.public_bytes(Encoding.PEM).decode() for certificate in chosen),
-        _key_text(store.key) if store.key and wants_key else "",
-        has_other_keys=data.count(_KEY_BAG) > 1,
+        _key_to_pem(store.key) if store.key and wants_key else "",
+        has_other_keys=data.count(_PKCS12_KEY_BAG_OID) > 1,
     )
 
 
-def _chain(leaf: Certificate, others: list[Certificate]) -> list[Certificate]:
+def _build_chain(leaf: Certificate, others: list[Certificate]) -> list[Certificate]:
     """Return `leaf` and the authorities above it. `others` may also belong to other entries."""
     chain = [leaf]
     while chain[-1].issuer != chain[-1].subject:
@@ -172,7 +174,7 @@ def _chain(leaf: Certificate, others: list[Certificate]) -> list[Certificate]:
     return chain
 
 
-def _key_text(key: PrivateKeyTypes) -> str:
+def _key_to_pem(key: PrivateKeyTypes) -> str:
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
@@ -184,7 +186,7 @@ def _from_jks(data: bytes, password: str, key_password: str | None) -> Store:
     After the header and a count, each entry has a kind (1 for a key, 2 for a certificate), an alias
     and a time. A key is followed by its chain. Only keys are encrypted. A checksum ends the file.
     """
-    stream = io.BytesIO(data[len(_JKS) :])
+    stream = io.BytesIO(data[len(_JKS_MAGIC) :])
 
     def read_bytes(size: int) -> bytes:
         if len(chunk := stream.read(size)) < size:
@@ -196,7 +198,7 @@ def _from_jks(data: bytes, password: str, key_password: str | None) -> Store:
 
     def read_certificate() -> str:
         read_bytes(read_int(2))  # "X.509"
-        return _pem("CERTIFICATE", read_bytes(read_int(4)))
+        return _to_pem("CERTIFICATE", read_bytes(read_int(4)))
 
     trusted, keys = "", []
     for _ in range(read_int(4)):
@@ -207,16 +209,16 @@ def _from_jks(data: bytes, password: str, key_password: str | None) -> Store:
         if has_key:
             keys.append(("".join(chain), encrypted))
         trusted += chain[0]
-    signed = password.encode("utf-16-be") + _JKS_SALT + data[: len(_JKS) + stream.tell()]
+    signed = password.encode("utf-16-be") + _JKS_SALT + data[: len(_JKS_MAGIC) + stream.tell()]
     fits_password = not password or hashlib.sha1(signed).digest() == read_bytes(_DIGEST_BYTES)
     if key_password is None or not keys:
         return Store(trusted, fits_password=fits_password)
     certificates, encrypted = keys[0]
-    key = _pem("PRIVATE KEY", _jks_key(encrypted, key_password))
+    key = _to_pem("PRIVATE KEY", _decrypt_jks_key(encrypted, key_password))
     return Store(certificates, key, has_other_keys=len(keys) > 1, fits_password=fits_password)
 
 
-def _jks_key(der: bytes, password: str) -> bytes:
+def _decrypt_jks_key(der: bytes, password: str) -> bytes:
     """Decrypt a key of a JKS file.
 
     `der` is a sequence of an algorithm and a string. The string has a salt, the key XOR a chain of

@@ -8,10 +8,12 @@ import ssl
 from pathlib import Path
 from typing import Final
 
-_CERTIFICATE: Final = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----")
+_CERTIFICATE_PATTERN: Final = re.compile(
+    rb"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----"
+)
 PKCS12: Final = re.compile(rb"\x30(\x80|\x82..|\x83...)\x02\x01\x03", re.DOTALL)
 """A sequence that begins with the version 3 (RFC 7292, section 4)."""
-_KEY_STORE: Final = b"\xfe\xed\xfe\xed"
+_JKS_MAGIC: Final = b"\xfe\xed\xfe\xed"
 _FILE_BYTES_MAX: Final = 1024 * 1024
 
 
@@ -40,11 +42,12 @@ def pair_fault(
         except OSError as unread:
             return f"{name}: cannot read {path}: {unread.strerror}; correct the path or its rights"
         if f"{label}-----".encode() not in contents[-1]:
-            return f"{name}: {path} {_other_format(contents[-1], label, tool)}"
+            return f"{name}: {path} {_describe_wrong_format(contents[-1], label, tool)}"
     reason = getattr(error, "reason", None)
     if reason in ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED"):
         if any(
-            _fits(candidate, key, password) for candidate in _CERTIFICATE.findall(contents[0])[1:]
+            _matches_key(candidate, key, password)
+            for candidate in _CERTIFICATE_PATTERN.findall(contents[0])[1:]
         ):
             return (
                 f"{names[0]}: {certificate} has the wrong order; put the certificate of the key "
@@ -62,10 +65,10 @@ def pair_fault(
     return f"{names[1]}: the key in {key} is damaged or unsupported ({error.strerror or error})"
 
 
-def _other_format(data: bytes, label: str, tool: str) -> str:
+def _describe_wrong_format(data: bytes, label: str, tool: str) -> str:
     if PKCS12.match(data):
         return "is PKCS #12, not PEM; convert it with 'openssl pkcs12 -nodes -in FILE'"
-    if data.startswith(_KEY_STORE):
+    if data.startswith(_JKS_MAGIC):
         return "is a Java key store, not PEM; convert it with keytool and 'openssl pkcs12'"
     if data.startswith(b"\x30") and not data.isascii():
         return f"is DER, not PEM; convert it with 'openssl {tool} -inform DER -in FILE'"
@@ -74,7 +77,7 @@ def _other_format(data: bytes, label: str, tool: str) -> str:
     return f"contains no {label.lower()} in PEM ('-----BEGIN {label}-----')"
 
 
-def _fits(certificate: bytes, key: str, password: str) -> bool:
+def _matches_key(certificate: bytes, key: str, password: str) -> bool:
     import tempfile
 
     with contextlib.suppress(OSError), tempfile.TemporaryDirectory() as folder:

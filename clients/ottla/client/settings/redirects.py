@@ -16,7 +16,14 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
-_OF_A_CLUSTER: Final = ("bootstrap.", "metadata.broker.", "security.", "sasl.", "ssl.", "oauth_cb")
+_CLUSTER_ACCESS_PREFIXES: Final = (
+    "bootstrap.",
+    "metadata.broker.",
+    "security.",
+    "sasl.",
+    "ssl.",
+    "oauth_cb",
+)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -35,7 +42,11 @@ class Redirect:
 
     def applied_to(self, config: Mapping[str, Any]) -> dict[str, Any]:
         """Return an app's settings of librdkafka, with the address and the identity replaced."""
-        kept = {name: value for name, value in config.items() if not name.startswith(_OF_A_CLUSTER)}
+        kept = {
+            name: value
+            for name, value in config.items()
+            if not name.startswith(_CLUSTER_ACCESS_PREFIXES)
+        }
         # With a protocol in the settings, the app ignores the users that variables name.
         return {**kept, "security.protocol": "PLAINTEXT", **self.access}
 
@@ -50,14 +61,14 @@ class Follower(Protocol):
 leftovers: Final[weakref.WeakSet[object]] = weakref.WeakSet()
 """The threads and tasks that began during a redirect, and have outlived it."""
 _lock: Final = threading.Lock()
-_active: Final[list[Redirect]] = []
-_regular: Final[dict[str, str | None]] = {}
+_active_redirects: Final[list[Redirect]] = []
+_original_variables: Final[dict[str, str | None]] = {}
 """The values that the variables had before any redirect applied."""
 _followers: Final[weakref.WeakValueDictionary[int, Follower]] = weakref.WeakValueDictionary()
 
 
 def current() -> Redirect | None:
-    return next(reversed(_active), None)
+    return next(reversed(_active_redirects), None)
 
 
 def regular_variables() -> dict[str, str]:
@@ -69,7 +80,7 @@ def regular_variables() -> dict[str, str]:
     if (redirect := current()) is not None:
         for name, value in redirect.variables.items():
             if variables.get(name) == value:
-                variables[name] = _regular.get(name)
+                variables[name] = _original_variables.get(name)
     return {name: value for name, value in variables.items() if value is not None}
 
 
@@ -79,24 +90,24 @@ def watch(follower: Follower) -> None:
 
 def add(redirect: Redirect) -> None:
     """Apply a redirect. The caller must `remove` it later, even if a follower raises here."""
-    _change(lambda: _active.append(redirect))
+    _update_redirects(lambda: _active_redirects.append(redirect))
 
 
 def remove(redirect: Redirect) -> None:
     """End a redirect. Blocks on different threads can end in any order."""
-    _change(lambda: _active.remove(redirect))
+    _update_redirects(lambda: _active_redirects.remove(redirect))
 
 
-def _change(edit: Callable[[], object]) -> None:
+def _update_redirects(edit: Callable[[], object]) -> None:
     with _lock:
         before = current()
         edit()
         if (after := current()) is before:
             return
         if after is not None and before is None:
-            _regular.update({name: os.environ.get(name) for name in after.variables})
-        _set_variables(_regular if after is None else after.variables)
-    _notify()
+            _original_variables.update({name: os.environ.get(name) for name in after.variables})
+        _set_variables(_original_variables if after is None else after.variables)
+    _notify_followers()
 
 
 def _set_variables(variables: Mapping[str, str | None]) -> None:
@@ -107,7 +118,7 @@ def _set_variables(variables: Mapping[str, str | None]) -> None:
             os.environ[name] = value
 
 
-def _notify() -> None:
+def _notify_followers() -> None:
     with ExitStack() as calls:  # One follower's error must not keep the others from being notified.
         for reference in _followers.valuerefs():
             if (follower := reference()) is not None:

@@ -84,7 +84,9 @@ def find_target(
     settings, is_local = choose(options, variables, local_settings(folder), named_cluster)
     may_replace = is_local and only_shows and data is None and not os.environ.get("OTTLA_DATA")
     # The folder's password is not for another cluster.
-    if may_replace and (replacement := _replacement(folder, merged(options, variables))):
+    if may_replace and (
+        replacement := _find_replacement_cluster(folder, merged(options, variables))
+    ):
         return replacement
     if is_local and check_address and (conflict := address_conflict(folder)):
         raise ConfigError(conflict)
@@ -110,12 +112,12 @@ def default_bootstrap(security: Security | None, *, only_shows: bool = False) ->
         return discovered.bootstrap
     warn_once(
         f"nothing listens at {first}, and the cluster at {discovered.bootstrap} has no broker "
-        "there; " + _how_to_use(discovered, is_shown=only_shows)
+        "there; " + _usage_hint(discovered, is_shown=only_shows)
     )
     return discovered.bootstrap if only_shows else first
 
 
-def _replacement(folder: Path, settings: ClusterSettings) -> Target | None:
+def _find_replacement_cluster(folder: Path, settings: ClusterSettings) -> Target | None:
     """Return the cluster that responds at the addresses of the folder's stopped cluster, if any."""
     addresses = _addresses_if_stopped(folder)
     if not addresses:
@@ -130,12 +132,12 @@ def _replacement(folder: Path, settings: ClusterSettings) -> Target | None:
         return None
     warn_once(
         f"the cluster in {folder} is stopped, and another one responds; "
-        + _how_to_use(discovered, is_shown=True)
+        + _usage_hint(discovered, is_shown=True)
     )
     return Target(discovered.bootstrap, security)
 
 
-def _how_to_use(discovered: discovery.Discovered, *, is_shown: bool) -> str:
+def _usage_hint(discovered: discovery.Discovered, *, is_shown: bool) -> str:
     purpose = "this command shows it. For other commands" if is_shown else "to use it"
     return f"{purpose}, set OTTLA_BOOTSTRAP={discovered.bootstrap}"
 

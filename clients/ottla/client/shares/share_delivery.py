@@ -12,7 +12,7 @@ from ottla.client.shares.share_records import Acknowledgement, AcknowledgeType, 
 from ottla.client.shares.share_session import PartitionId, ShareSession
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 
-_REFUSALS = frozenset(
+_PERMANENT_ERRORS = frozenset(
     {
         ErrorCode.GROUP_AUTHORIZATION_FAILED,
         ErrorCode.TOPIC_AUTHORIZATION_FAILED,
@@ -32,13 +32,13 @@ class Delivery:
     """
 
     def __init__(self, cluster: Cluster, session: ShareSession) -> None:
-        self.undecided: dict[tuple[str, int, int], ShareRecord] = {}
+        self.unacknowledged: dict[tuple[str, int, int], ShareRecord] = {}
         """The unacknowledged records by (topic, partition, offset), in the order of delivery."""
         self._cluster = cluster
         self._session = session
         self._ids: dict[TopicPartition, PartitionId] = {}
         self._unsent: dict[TopicPartition, list[Acknowledgement]] = defaultdict(list)
-        self._decided: list[ShareRecord] = []
+        self._acknowledged: list[ShareRecord] = []
 
     def add(
         self,
@@ -48,15 +48,15 @@ class Delivery:
         gaps: Sequence[Acknowledgement],
     ) -> None:
         self._ids[partition] = partition_id
-        self.undecided.update(((*partition, record.offset), record) for record in records)
+        self.unacknowledged.update(((*partition, record.offset), record) for record in records)
         if gaps:
             self._unsent[partition] += gaps
 
     def decide(self, record: ShareRecord, kind: AcknowledgeType) -> None:
         """Note an acknowledgement for the next `commit`."""
-        if self.undecided.pop((record.topic, record.partition, record.offset), None) is None:
+        if self.unacknowledged.pop((record.topic, record.partition, record.offset), None) is None:
             raise not_delivered(record)
-        self._decided.append(record)
+        self._acknowledged.append(record)
         self._unsent[record.topic, record.partition].append(
             Acknowledgement(record.offset, record.offset, kind)
         )
@@ -64,14 +64,14 @@ class Delivery:
     def commit(self) -> list[ShareRecord]:
         """Send the noted acknowledgements. Return the records of those that are not confirmed."""
         unsent, self._unsent = self._unsent, defaultdict(list)
-        decided, self._decided = self._decided, []
+        decided, self._acknowledged = self._acknowledged, []
         failed = self._send(unsent)
         return [record for record in decided if (record.topic, record.partition) in failed]
 
     def renew(self) -> bool:
         """Restart the locks of the undecided records. Return whether the leader confirmed all."""
         renewals: dict[TopicPartition, list[Acknowledgement]] = defaultdict(list)
-        for topic, index, offset in self.undecided:
+        for topic, index, offset in self.unacknowledged:
             renewals[topic, index].append(Acknowledgement(offset, offset, AcknowledgeType.RENEW))
         return not self._send(renewals)
 
@@ -87,20 +87,22 @@ class Delivery:
                 {self._ids[p]: acknowledgements for p, acknowledgements in reports.items()}
             )
         except OttlaError as error:
-            self._report(error)
+            self._report_or_raise(error)
             return failed
         for partition in reports:
             result = results.get(self._ids[partition])
             if result is not None and result.error_code:
                 subject = partition_subject(*partition)
-                self._report(protocol_error(result.error_code, subject, result.error_message))
+                self._report_or_raise(
+                    protocol_error(result.error_code, subject, result.error_message)
+                )
             elif result is not None:
                 failed.remove(partition)
         return failed
 
-    def _report(self, error: OttlaError) -> None:
+    def _report_or_raise(self, error: OttlaError) -> None:
         if isinstance(error, ProtocolError):
-            if error.code in _REFUSALS:
+            if error.code in _PERMANENT_ERRORS:
                 raise error
         elif not self._cluster.may_retry(error):
             raise error

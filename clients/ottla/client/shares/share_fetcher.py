@@ -46,7 +46,7 @@ class ShareFetcher:
         whole deadline.
         """
         self._error = None
-        leaders = self._by_leader()
+        leaders = self._partitions_by_leader()
         for leader_id in self._sessions.keys() - leaders.keys():
             self._sessions.pop(leader_id).close()
         round_ms = min(wait_ms, ROUND_MS_MAX)
@@ -58,9 +58,9 @@ class ShareFetcher:
             try:
                 delivery = self._fetch(leader_id, leaders[leader_id], max_records, each_ms)
             except OttlaError as error:
-                self._failed(error)
+                self._record_error(error)
                 continue
-            if delivery.undecided:
+            if delivery.unacknowledged:
                 self._is_idle, self._failing_since_ms = False, None
                 return delivery
             delivery.commit()  # acknowledges the gaps, if there are any
@@ -74,13 +74,13 @@ class ShareFetcher:
         while self._sessions:
             self._sessions.popitem()[1].close()
 
-    def _by_leader(self) -> dict[int, dict[PartitionId, TopicPartition]]:
+    def _partitions_by_leader(self) -> dict[int, dict[PartitionId, TopicPartition]]:
         """Return the assigned partitions that have a leader, by leader id."""
         if self._cluster.stale:
             try:
                 self._cluster.refresh(self._membership.topics)
             except OttlaError as error:
-                self._failed(error)
+                self._record_error(error)
         names = {topic.topic_id: name for name, topic in self._cluster.topics.items()}
         leaders: dict[int, dict[PartitionId, TopicPartition]] = {}
         for topic_id, index in self._membership.assignment:
@@ -88,10 +88,10 @@ class ShareFetcher:
             known = None if name is None else self._cluster.leader(name, index)
             if name is None or known is None:
                 code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-                self._failed(protocol_error(code, "an assigned partition"))
+                self._record_error(protocol_error(code, "an assigned partition"))
             elif known.leader_id is None:
                 code = ErrorCode.LEADER_NOT_AVAILABLE
-                self._failed(protocol_error(code, partition_subject(name, index)))
+                self._record_error(protocol_error(code, partition_subject(name, index)))
             else:
                 leaders.setdefault(known.leader_id, {})[topic_id, index] = (name, index)
         return leaders
@@ -115,20 +115,20 @@ class ShareFetcher:
                 continue
             subject = partition_subject(*partition)
             if data.error_code:
-                self._failed(protocol_error(data.error_code, subject, data.error_message))
+                self._record_error(protocol_error(data.error_code, subject, data.error_message))
             elif data.acquired_records:
                 if isinstance(data.records, RecordsSource) or not data.records:
                     raise DecodeError(f"a response acquires records of {subject}, but has none")
                 found = acquired_records(partition, memoryview(data.records), data.acquired_records)
                 delivery.add(partition, partition_id, *found)
         # A broker that serves only version 1 of ShareFetch acquires whole batches.
-        if surplus := [*delivery.undecided.values()][max_records:]:
+        if surplus := [*delivery.unacknowledged.values()][max_records:]:
             for record in surplus:
                 delivery.decide(record, AcknowledgeType.RELEASE)
             delivery.commit()
         return delivery
 
-    def _failed(self, error: OttlaError) -> None:
+    def _record_error(self, error: OttlaError) -> None:
         if not self._cluster.may_retry(error):
             raise error
         self._cluster.stale = True

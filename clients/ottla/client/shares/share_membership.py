@@ -22,7 +22,7 @@ from ottla.protocol.messages.share_group_heartbeat_response import ShareGroupHea
 _JOIN_EPOCH: Final = 0
 _LEAVE_EPOCH: Final = -1
 _LEAVE_MS_MAX: Final = 3_000
-_REMOVED: Final = frozenset(
+_MEMBER_REMOVED_ERRORS: Final = frozenset(
     {ErrorCode.FENCED_MEMBER_EPOCH, ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.GROUP_ID_NOT_FOUND}
 )
 
@@ -48,7 +48,7 @@ class ShareMembership:
         """
 
         def attempt() -> None:
-            self._beat()
+            self._send_heartbeat()
             if not self.assignment:
                 raise ProtocolError(
                     ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "no partition is assigned yet"
@@ -59,7 +59,9 @@ class ShareMembership:
     def heartbeat(self) -> None:
         """Send a heartbeat if one is due. A member that the group has removed joins again."""
         if self._cluster.now_ms() >= self._next_heartbeat_ms:
-            self._cluster.retry(f"sending a heartbeat to {self._link.subject}", self._beat)
+            self._cluster.retry(
+                f"sending a heartbeat to {self._link.subject}", self._send_heartbeat
+            )
 
     def leave(self) -> None:
         """Try briefly to leave. If that fails, the member expires after its session time-out."""
@@ -72,9 +74,9 @@ class ShareMembership:
                 )
         self._link.forget()
 
-    def _beat(self) -> None:
+    def _send_heartbeat(self) -> None:
         response = self._send(self._member_epoch)
-        if response.error_code in _REMOVED and self._member_epoch != _JOIN_EPOCH:
+        if response.error_code in _MEMBER_REMOVED_ERRORS and self._member_epoch != _JOIN_EPOCH:
             self._member_epoch = _JOIN_EPOCH
             response = self._send(_JOIN_EPOCH)
         if response.error_code == ErrorCode.GROUP_ID_NOT_FOUND:

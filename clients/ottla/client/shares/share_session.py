@@ -37,7 +37,7 @@ _Response = TypeVar("_Response", ShareFetchResponse, ShareAcknowledgeResponse)
 _OPEN_EPOCH: Final = 0
 _CLOSE_EPOCH: Final = -1
 _EPOCH_MAX: Final = 2**31 - 1
-_RECORD_LIMIT: Final = 1
+_ACQUIRE_MODE_RECORD_LIMIT: Final = 1
 """The acquire mode in which a broker never acquires more than `max_records` (KIP-1206)."""
 
 
@@ -76,13 +76,14 @@ class ShareSession:
             max_bytes=FETCH_BYTES,
             max_records=max_records,
             batch_size=max_records,
-            share_acquire_mode=_RECORD_LIMIT,
+            share_acquire_mode=_ACQUIRE_MODE_RECORD_LIMIT,
             topics=[
                 FetchTopic(topic_id, [FetchPartition(index) for index in indexes])
-                for topic_id, indexes in _by_topic(wanted - self._partitions).items()
+                for topic_id, indexes in _group_by_topic(wanted - self._partitions).items()
             ],
             forgotten_topics_data=[
-                ForgottenTopic(*topic) for topic in _by_topic(self._partitions - wanted).items()
+                ForgottenTopic(*topic)
+                for topic in _group_by_topic(self._partitions - wanted).items()
             ],
         )
         response = self._request(ApiKey.SHARE_FETCH, request, ShareFetchResponse, wait_ms)
@@ -98,8 +99,11 @@ class ShareSession:
     ) -> dict[PartitionId, share_acknowledge_response.PartitionData]:
         """Send acknowledgements, and return the result of each partition."""
         request = ShareAcknowledgeRequest(self._group_id, self._member_id, self._session_epoch)
-        for topic_id, indexes in _by_topic(reports).items():
-            partitions = [AcknowledgePartition(i, _batches(reports[topic_id, i])) for i in indexes]
+        for topic_id, indexes in _group_by_topic(reports).items():
+            partitions = [
+                AcknowledgePartition(i, _to_acknowledgement_batches(reports[topic_id, i]))
+                for i in indexes
+            ]
             request.topics.append(AcknowledgeTopic(topic_id, partitions))
         request.is_renew_ack = any(
             acknowledgement.type is AcknowledgeType.RENEW
@@ -149,7 +153,9 @@ class ShareSession:
         self._partitions = set()
 
 
-def _batches(acknowledgements: Iterable[Acknowledgement]) -> list[AcknowledgementBatch]:
+def _to_acknowledgement_batches(
+    acknowledgements: Iterable[Acknowledgement],
+) -> list[AcknowledgementBatch]:
     return [
         AcknowledgementBatch(
             acknowledgement.first_offset, acknowledgement.last_offset, [acknowledgement.type]
@@ -158,7 +164,7 @@ def _batches(acknowledgements: Iterable[Acknowledgement]) -> list[Acknowledgemen
     ]
 
 
-def _by_topic(partitions: Iterable[PartitionId]) -> dict[Uuid, list[int]]:
+def _group_by_topic(partitions: Iterable[PartitionId]) -> dict[Uuid, list[int]]:
     topics: dict[Uuid, list[int]] = {}
     for topic_id, index in sorted(partitions):
         topics.setdefault(topic_id, []).append(index)

@@ -23,13 +23,13 @@ from ottla.tools.apply.planner import Options, file_refusal, make_plan
 
 BATCH_MAX: Final = 200
 """The most steps in one request. A new topic counts once for each partition."""
-_VALIDATED: Final = (
+_VALIDATED_STEPS: Final = (
     steps.CreateTopic,
-    steps.ChangeFactor,
+    steps.ChangeReplicationFactor,
     steps.ChangeSettings,
     steps.ChangeQuotas,
 )
-_BATCHED: Final = (steps.CreateTopic, steps.DeleteTopic, steps.AddRight, steps.RemoveRight)
+_BATCHED_STEPS: Final = (steps.CreateTopic, steps.DeleteTopic, steps.AddRight, steps.RemoveRight)
 """The steps that share a request. Settings are excluded: a broker commits them one by one, so a
 request with many could time out.
 """
@@ -72,7 +72,9 @@ class Applier:
 
     def validate(self, plan: Plan) -> None:
         """Raise the cluster's refusal of a topic, a replication factor, a setting or a quota."""
-        for batch in _batches([step for step in plan.steps if isinstance(step, _VALIDATED)]):
+        for batch in _split_into_batches(
+            [step for step in plan.steps if isinstance(step, _VALIDATED_STEPS)]
+        ):
             self._send(batch, {}, validate_only=True)
 
     def execute(self, plan: Plan, consents: Collection[Consent] = ()) -> None:
@@ -83,7 +85,7 @@ class Applier:
         except OttlaError as error:
             raise ApplyError(f"nothing was changed: {error}") from error
         done, versions = 0, dict(plan.versions)
-        for batch in _batches(plan.steps):
+        for batch in _split_into_batches(plan.steps):
             try:
                 self._send(batch, versions, validate_only=False)
             except OttlaError as error:
@@ -102,14 +104,18 @@ class Applier:
                 topics = [_new_topic(item) for item in batch if isinstance(item, steps.CreateTopic)]
                 admin.create_topics(topics, validate_only=validate_only)
             case steps.ChangeSettings():
-                admin.alter_configs(step.resource, _changes(step), validate_only=validate_only)
+                admin.alter_configs(
+                    step.resource, _config_changes(step), validate_only=validate_only
+                )
             case steps.ChangeQuotas(entity, before, after):
                 limits = {key: after.get(key) for key in changed_keys(before, after)}
                 admin.alter_quotas(QuotaEntity(dict(entity)), limits, validate_only=validate_only)
             case steps.AddPartitions():
                 admin.create_partitions(step.name, step.after)
-            case steps.ChangeFactor():
-                goals = [item.goal for item in batch if isinstance(item, steps.ChangeFactor)]
+            case steps.ChangeReplicationFactor():
+                goals = [
+                    item.goal for item in batch if isinstance(item, steps.ChangeReplicationFactor)
+                ]
                 admin.set_goals(goals, rate=self._rate, validate_only=validate_only)
             case steps.DeleteTopic():
                 admin.delete_topics(
@@ -119,7 +125,11 @@ class Applier:
                 admin.create_acls([item.acl for item in batch if isinstance(item, steps.AddRight)])
             case steps.RemoveRight():
                 admin.delete_acls(
-                    [_filter(item.acl) for item in batch if isinstance(item, steps.RemoveRight)]
+                    [
+                        _exact_acl_filter(item.acl)
+                        for item in batch
+                        if isinstance(item, steps.RemoveRight)
+                    ]
                 )
             case steps.SetPassword():
                 iteration_counts = [
@@ -144,11 +154,11 @@ class Applier:
                 assert_never(step)
 
 
-def _batches(all_steps: Sequence[Step]) -> Iterator[list[Step]]:
+def _split_into_batches(all_steps: Sequence[Step]) -> Iterator[list[Step]]:
     batch: list[Step] = []
     size = 0
     for step in all_steps:
-        weight = _weight(step)
+        weight = _batch_weight(step)
         if batch and (type(step) is not type(batch[0]) or size + weight > BATCH_MAX):
             yield batch
             batch, size = [], 0
@@ -158,13 +168,13 @@ def _batches(all_steps: Sequence[Step]) -> Iterator[list[Step]]:
         yield batch
 
 
-def _weight(step: Step) -> int:
+def _batch_weight(step: Step) -> int:
     if isinstance(step, steps.CreateTopic):
         return step.topic.partitions or 1
-    if isinstance(step, steps.ChangeFactor):
+    if isinstance(step, steps.ChangeReplicationFactor):
         # All share one request, so that the cluster checks the disk space for all together.
         return 0
-    return 1 if isinstance(step, _BATCHED) else BATCH_MAX
+    return 1 if isinstance(step, _BATCHED_STEPS) else BATCH_MAX
 
 
 def _new_topic(step: steps.CreateTopic) -> NewTopic:
@@ -174,7 +184,7 @@ def _new_topic(step: steps.CreateTopic) -> NewTopic:
     )
 
 
-def _changes(step: steps.ChangeSettings) -> list[ConfigChange]:
+def _config_changes(step: steps.ChangeSettings) -> list[ConfigChange]:
     return [
         ConfigChange(key, ConfigOperation.SET, step.after[key])
         if key in step.after
@@ -183,7 +193,7 @@ def _changes(step: steps.ChangeSettings) -> list[ConfigChange]:
     ]
 
 
-def _filter(acl: Acl) -> AclFilter:
+def _exact_acl_filter(acl: Acl) -> AclFilter:
     return AclFilter(
         acl.resource, acl.pattern, acl.name, acl.principal, acl.host, acl.operation, acl.permission
     )

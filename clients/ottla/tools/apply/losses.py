@@ -15,7 +15,7 @@ from ottla.core.configs.config_spec import split_list
 from ottla.core.text.units import setting_text
 from ottla.tools.apply.model import BrokerDefaults, Settings
 
-_SWITCHES: Final = (
+_RISKY_SWITCHES: Final = (
     (topic_configs.REMOTE_STORAGE_ENABLE, "false", "records that only the archive has are removed"),
     (topic_configs.BACKUP_ENABLE, "false", "the backup ends"),
     (topic_configs.DELETION_PROTECTION, "false", "the protection against deletion ends"),
@@ -39,23 +39,28 @@ def loss(before: Layers, after: Layers, brokers: Iterable[BrokerDefaults]) -> st
         return None
     reasons: list[str] = []
     for broker in brokers:
-        reasons += _losses(_effective(before, broker), _effective(after, broker))
+        reasons += _loss_reasons(
+            _effective_settings(before, broker), _effective_settings(after, broker)
+        )
     return ", and ".join(dict.fromkeys(reasons)) or None
 
 
-def _effective(layers: Layers, broker: BrokerDefaults) -> Settings:
+def _effective_settings(layers: Layers, broker: BrokerDefaults) -> Settings:
     cluster = topic_configs.topic_defaults(layers.cluster)
     return topic_configs.effective_topic_configs(
         layers.topic, broker.run_time, cluster, broker.file
     )
 
 
-def _losses(old: Settings, new: Settings) -> Iterator[str]:
+def _loss_reasons(old: Settings, new: Settings) -> Iterator[str]:
     for name in ("retention.ms", "retention.bytes"):
-        if _retention(new, name) < _retention(old, name):
+        if _retention_limit(new, name) < _retention_limit(old, name):
             yield f"records beyond a retention of {setting_text(name, new[name])} are removed"
     stamp = "message.timestamp.type"
-    if old[stamp] != new[stamp] == "CreateTime" and _retention(new, "retention.ms") < math.inf:
+    if (
+        old[stamp] != new[stamp] == "CreateTime"
+        and _retention_limit(new, "retention.ms") < math.inf
+    ):
         yield "new records age from their producer's timestamp, so they can be removed at once"
     if _has_policy(new, "compact") and not _has_policy(old, "compact"):
         yield "compaction removes all but the last record of each key"
@@ -63,13 +68,15 @@ def _losses(old: Settings, new: Settings) -> Iterator[str]:
         for name in ("min.compaction.lag.ms", "delete.retention.ms"):
             if int(new[name]) < int(old[name]):
                 yield f"compaction removes records sooner with a lower {name}"
-    yield from (reason for name, value, reason in _SWITCHES if old[name] != new[name] == value)
+    yield from (
+        reason for name, value, reason in _RISKY_SWITCHES if old[name] != new[name] == value
+    )
 
 
 def _has_policy(settings: Settings, policy: str) -> bool:
     return policy in split_list(settings["cleanup.policy"])
 
 
-def _retention(settings: Settings, name: str) -> float:
+def _retention_limit(settings: Settings, name: str) -> float:
     limit = int(settings[name])
     return limit if limit >= 0 and _has_policy(settings, "delete") else math.inf

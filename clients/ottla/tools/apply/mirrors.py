@@ -23,16 +23,16 @@ def without_mirrored(wanted: Declaration, state: State, *, prunes: bool) -> Decl
         mirror = f"the mirror '{status.link.name}'"
         for name, topic in [*remaining.topics.items()]:
             if name in copies and name in state.topics:
-                remaining.topics[name], differing = _as_copied(topic, state.topics[name])
+                remaining.topics[name], differing = _with_mirrored_values(topic, state.topics[name])
                 if differing:
                     remaining.warnings.append(
                         f"topic '{name}' follows {mirror}: change {differing} at the source"
                     )
-            elif name not in state.topic_names and _selects(status.link, name):
+            elif name not in state.topic_names and _link_selects_topic(status.link, name):
                 del remaining.topics[name]
                 remaining.warnings.append(
                     f"topic '{name}' is not created, because {mirror} could then not copy it: "
-                    f"create it at the source, or use {_excluding(status.link, name)}"
+                    f"create it at the source, or use {_exclude_command(status.link, name)}"
                 )
         if remaining.schemas and copies & state.internal_topics:
             remaining.schemas = {}
@@ -43,7 +43,7 @@ def without_mirrored(wanted: Declaration, state: State, *, prunes: bool) -> Decl
     return remaining
 
 
-def _as_copied(wanted: Topic, copy: Topic) -> tuple[Topic, str]:
+def _with_mirrored_values(wanted: Topic, copy: Topic) -> tuple[Topic, str]:
     """Return `wanted` with the mirrored values of `copy`, and the names of those that differ."""
     settings = {key: value for key, value in wanted.settings.items() if not is_followed(key)}
     settings |= {key: value for key, value in copy.settings.items() if is_followed(key)}
@@ -53,7 +53,7 @@ def _as_copied(wanted: Topic, copy: Topic) -> tuple[Topic, str]:
     return replace(wanted, partitions=None, settings=settings), ", ".join(differing)
 
 
-def _excluding(link: Link, name: str) -> str:
+def _exclude_command(link: Link, name: str) -> str:
     """Return the command that excludes a topic from a link.
 
     The option replaces the stored patterns, so the command repeats them.
@@ -62,6 +62,6 @@ def _excluding(link: Link, name: str) -> str:
     return sentence_command("mirror", "update", link.name, "--exclude-topic", patterns)
 
 
-def _selects(link: Link, name: str) -> bool:
+def _link_selects_topic(link: Link, name: str) -> bool:
     is_included = any(fnmatchcase(name, pattern) for pattern in link.topics or ("*",))
     return is_included and not any(fnmatchcase(name, pattern) for pattern in link.excluded_topics)

@@ -58,12 +58,12 @@ def observe(admin: Admin, sections: Collection[str], wanted: Declaration | None 
     state = State(cluster.cluster_id, broker_count=len(cluster.brokers))
     state.own_user = security.user if security else None
     needs_all_topics = wanted is None or "settings" in sections
-    with _section(state, "settings"):
+    with _reading_section(state, "settings"):
         _read_settings(admin, state, live)
     if needs_all_topics or "users" in sections or "rights" in sections:
-        with _section(state, "rights"):
+        with _reading_section(state, "rights"):
             state.rights = set(admin.describe_acls())
-        with _section(state, "users"):
+        with _reading_section(state, "users"):
             _read_users(admin, state, wanted or Declaration())
     if "topics" in sections or "settings" in sections:
         named = {*wanted.topics, *wanted.deleted_topics} if wanted else set()
@@ -72,16 +72,16 @@ def observe(admin: Admin, sections: Collection[str], wanted: Declaration | None 
         state.sees_all_topics = needs_all_topics and _sees_all_topics(admin, state)
         state.sections.add("topics")
     if wanted and "settings" in sections:
-        with _if_allowed():
+        with _suppress_unauthorized():
             state.undeletable_topics = {topic.name for topic in admin.list_deleted_topics()}
     if wanted:
-        with _if_allowed(), contextlib.suppress(UnsupportedApiError):
+        with _suppress_unauthorized(), contextlib.suppress(UnsupportedApiError):
             state.mirrors = [admin.mirror_status(link.name) for link in admin.list_mirrors()]
     if "consumer-groups" in sections:
-        with _section(state, "consumer-groups"):
+        with _reading_section(state, "consumer-groups"):
             _read_groups(admin, state, wanted)
     if "quotas" in sections:
-        with _section(state, "quotas"):
+        with _reading_section(state, "quotas"):
             for entity, limits in admin.describe_quotas(QuotaEntity({})):
                 names = entity.names
                 state.quotas[tuple((key, names[key]) for key in ENTITY_KEYS if key in names)] = (
@@ -95,7 +95,7 @@ def forbidden_sections(state: State, sections: Iterable[str]) -> list[str]:
 
 
 @contextlib.contextmanager
-def _if_allowed() -> Iterator[None]:
+def _suppress_unauthorized() -> Iterator[None]:
     try:
         yield
     except ProtocolError as error:
@@ -104,9 +104,9 @@ def _if_allowed() -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _section(state: State, name: str) -> Iterator[None]:
+def _reading_section(state: State, name: str) -> Iterator[None]:
     try:
-        with _if_allowed():
+        with _suppress_unauthorized():
             yield
             state.sections.add(name)
     except ProtocolError as error:
@@ -115,7 +115,7 @@ def _section(state: State, name: str) -> Iterator[None]:
         state.has_authorizer = False
 
 
-def _managed(settings: dict[str, str], known: Collection[str]) -> dict[str, str]:
+def _managed_settings(settings: dict[str, str], known: Collection[str]) -> dict[str, str]:
     """Return the settings that a file can manage.
 
     A file cannot name the settings of a newer broker, so they must not be reset.
@@ -128,7 +128,7 @@ def _read_settings(admin: Admin, state: State, live: list[int]) -> None:
         entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, broker))
         return {entry.name: entry.value or "" for entry in entries}
 
-    state.settings = _managed(values(""), RUN_TIME_BROKER_CONFIGS)
+    state.settings = _managed_settings(values(""), RUN_TIME_BROKER_CONFIGS)
     broker_settings = values(str(live[0]))
     state.super_users = frozenset(map(str.strip, broker_settings.get("super.users", "").split(";")))
     state.allow_if_no_acl = broker_settings.get("allow.everyone.if.no.acl.found") == "true"
@@ -145,7 +145,7 @@ def _read_topics(admin: Admin, state: State, named: set[str], needs_all: bool) -
     targets |= _move_targets(admin)
     state.topic_names = set(topics)
     state.internal_topics |= {name for name, topic in topics.items() if topic.internal}
-    state.forbidden_topics = _forbidden(admin, sorted(named - topics.keys()))
+    state.forbidden_topics = _forbidden_topics(admin, sorted(named - topics.keys()))
     needed = [name for name in topics if needs_all or name in named]
     for name, overrides in describe_own_configs(admin.cluster, ResourceKind.TOPIC, needed).items():
         if overrides is None:
@@ -155,9 +155,11 @@ def _read_topics(admin: Admin, state: State, named: set[str], needs_all: bool) -
             targets.get((name, partition.index), len(partition.replicas))
             for partition in topics[name].partitions
         ]
-        state.topics[name] = Topic(len(sizes), min(sizes), _managed(overrides, TOPIC_CONFIGS))
+        state.topics[name] = Topic(
+            len(sizes), min(sizes), _managed_settings(overrides, TOPIC_CONFIGS)
+        )
         state.factors[name] = frozenset(sizes)
-    with _if_allowed():
+    with _suppress_unauthorized():
         if named & topics.keys() and admin.has_goals():
             active = [
                 status.goal for status in admin.move_status().goals if status.state == "active"
@@ -166,12 +168,12 @@ def _read_topics(admin: Admin, state: State, named: set[str], needs_all: bool) -
 
 
 def _move_targets(admin: Admin) -> dict[tuple[str, int], int]:
-    with _if_allowed():
+    with _suppress_unauthorized():
         return {(move.topic, move.index): len(move.target) for move in admin.list_reassignments()}
     return {}
 
 
-def _forbidden(admin: Admin, names: list[str]) -> set[str]:
+def _forbidden_topics(admin: Admin, names: list[str]) -> set[str]:
     def attempt() -> set[str]:
         return {
             topic.name or ""
@@ -230,7 +232,7 @@ def _sees_all_topics(admin: Admin, state: State) -> bool:
         for acl in state.rights
     )
     # Only a right on all topics covers a random name.
-    return not hides_some and not _forbidden(admin, [f"-{secrets.token_hex(8)}"])
+    return not hides_some and not _forbidden_topics(admin, [f"-{secrets.token_hex(8)}"])
 
 
 def _read_groups(admin: Admin, state: State, wanted: Declaration | None) -> None:
@@ -243,7 +245,7 @@ def _read_groups(admin: Admin, state: State, wanted: Declaration | None) -> None
         return [resource.resource_name for resource in response.config_resources]
 
     names = set(wanted.groups if wanted else ())
-    with _if_allowed() if wanted else contextlib.nullcontext():
+    with _suppress_unauthorized() if wanted else contextlib.nullcontext():
         names.update(admin.cluster.retry("listing the groups", list_groups))
     for name, overrides in describe_own_configs(
         admin.cluster, ResourceKind.GROUP, sorted(names)
@@ -251,7 +253,7 @@ def _read_groups(admin: Admin, state: State, wanted: Declaration | None) -> None
         if overrides is None and (wanted is None or name in wanted.groups):
             raise ProtocolError(ErrorCode.GROUP_AUTHORIZATION_FAILED, name)
         if overrides:
-            state.groups[name] = _managed(overrides, GROUP_CONFIGS)
+            state.groups[name] = _managed_settings(overrides, GROUP_CONFIGS)
 
 
 def _read_users(admin: Admin, state: State, wanted: Declaration) -> None:
@@ -262,13 +264,13 @@ def _read_users(admin: Admin, state: State, wanted: Declaration) -> None:
         state.password_matches[user.name] = None
         password = wanted.users.get(user.name, User()).password
         if password is not None and user.name not in cut_off:
-            state.password_matches[user.name] = _is_password(admin, user, password)
+            state.password_matches[user.name] = _password_matches(admin, user, password)
     state.users |= {
         account.name: User(frozenset(account.groups)) for account in accounts if account.groups
     }
 
 
-def _is_password(admin: Admin, user: UserDescription, password: str) -> bool | None:
+def _password_matches(admin: Admin, user: UserDescription, password: str) -> bool | None:
     """Check a password by logging in, because a cluster reveals no hashes.
 
     Returns None if the listener offers no such login. Every mechanism is tried, since an

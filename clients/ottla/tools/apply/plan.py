@@ -41,7 +41,7 @@ class AddPartitions:
 
 
 @dataclass(frozen=True, slots=True)
-class ChangeFactor:
+class ChangeReplicationFactor:
     """Sets a goal for a topic's replication factor. The cluster then moves the replicas."""
 
     name: str
@@ -73,7 +73,7 @@ class ChangeSettings:
     after: Settings
 
     def __str__(self) -> str:
-        return f"~ {self.resource}: {_differences(self.before, self.after)}"
+        return f"~ {self.resource}: {_differences_text(self.before, self.after)}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +91,7 @@ class ChangeQuotas:
             sign = "~"
         else:
             sign = "+"
-        return f"{sign} quota of {QuotaEntity(dict(self.entity))}: {_differences(old, new)}"
+        return f"{sign} quota of {QuotaEntity(dict(self.entity))}: {_differences_text(old, new)}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +163,7 @@ class RegisterSchema:
 Step: TypeAlias = (
     CreateTopic
     | AddPartitions
-    | ChangeFactor
+    | ChangeReplicationFactor
     | DeleteTopic
     | ChangeSettings
     | ChangeQuotas
@@ -206,7 +206,7 @@ class Plan:
     @property
     def goals(self) -> list[Goal]:
         """The goals that the cluster has yet to reach after the plan is executed."""
-        return [step.goal for step in self.steps if isinstance(step, ChangeFactor)]
+        return [step.goal for step in self.steps if isinstance(step, ChangeReplicationFactor)]
 
     def obstacles(self, consents: Collection[Consent] = ()) -> list[str]:
         """Return the refusals, and the risks without consent. Any of them blocks the whole plan."""
@@ -221,7 +221,7 @@ def changed_keys(before: Mapping[str, object], after: Mapping[str, object]) -> l
     return sorted(key for key in {*before, *after} if before.get(key) != after.get(key))
 
 
-def _differences(before: Settings, after: Settings) -> str:
+def _differences_text(before: Settings, after: Settings) -> str:
     def text(values: Settings, key: str) -> str:
         return (setting_text(key, values[key]) or "(empty)") if key in values else "(not set)"
 

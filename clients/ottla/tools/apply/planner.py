@@ -24,7 +24,7 @@ from ottla.tools.apply.model import Declaration, Settings, State, SubjectState, 
 from ottla.tools.apply.plan import Consent, Plan, Risk
 from ottla.tools.apply.rights import is_super_user, locked_out
 
-_HIDDEN_TOPICS: Final[tuple[Settings, ...]] = (
+_WORST_CASE_TOPIC_SETTINGS: Final[tuple[Settings, ...]] = (
     {},
     {"cleanup.policy": "compact,delete"},
     {"retention.ms": "86400000"},
@@ -68,23 +68,23 @@ def file_refusal(wanted: Declaration, cluster_id: str | None, options: Options) 
 
 class _Planner:
     def __init__(self, wanted: Declaration, state: State, options: Options) -> None:
-        self._wanted = wanted
+        self._declaration = wanted
         self._state = state
         self._options = options
         self.plan = Plan(state.cluster_id, warnings=[*wanted.warnings])
 
     def plan_schemas(self) -> None:
-        for name, subject in self._wanted.schemas.items():
+        for name, subject in self._declaration.schemas.items():
             registered = self._state.subjects.get(name, SubjectState())
             self.plan.versions[name] = registered.version
             if registered.refusal:
                 self.plan.refusals.append(f"subject '{name}': {registered.refusal}")
             if subject.compatibility and subject.compatibility != registered.compatibility:
-                self._add(
+                self._add_steps(
                     steps.SetCompatibility(name, registered.compatibility, subject.compatibility)
                 )
             if registered.version is None:
-                self._add(steps.RegisterSchema(name, subject))
+                self._add_steps(steps.RegisterSchema(name, subject))
             elif registered.version != registered.latest_version:
                 self.plan.warnings.append(
                     f"subject '{name}': the file has version {registered.version}, and version "
@@ -97,24 +97,26 @@ class _Planner:
         Each topic changes before or after the cluster's defaults, whichever order keeps its
         records.
         """
-        state, wanted = self._state, self._wanted
+        state, wanted = self._state, self._declaration
         old, new = state.settings, state.settings | wanted.settings
         # A cluster always reports min.insync.replicas (KIP-966).
-        for key in self._pruned("settings", old.keys() - {*wanted.settings, "min.insync.replicas"}):
+        for key in self._items_to_prune(
+            "settings", old.keys() - {*wanted.settings, "min.insync.replicas"}
+        ):
             del new[key]
         later = []
         for name, topic in state.topics.items():
             overrides = wanted.topics.get(name, topic).settings
             start, end = Layers(topic.settings, old), Layers(overrides, new)
             if reason := loss(start, end, state.defaults):
-                self._risk(Consent.DATA_LOSS, f"topic '{name}': {reason}")
+                self._add_risk(Consent.DATA_LOSS, f"topic '{name}': {reason}")
             if overrides == topic.settings:
                 continue
             step = steps.ChangeSettings(
                 ConfigResource(ResourceKind.TOPIC, name), start.topic, overrides
             )
             if self._is_safe(Layers(overrides, old), end, start):
-                self._add(step)
+                self._add_steps(step)
             elif self._is_safe(Layers(topic.settings, new), end, start):
                 later.append(step)
             else:
@@ -125,41 +127,41 @@ class _Planner:
         unknown = [f"topic '{name}', if undeleted" for name in sorted(state.undeletable_topics)]
         if not state.sees_all_topics:
             unknown.append("topics that you may not see")
-        for overrides in _HIDDEN_TOPICS:
+        for overrides in _WORST_CASE_TOPIC_SETTINGS:
             if reason := loss(Layers(overrides, old), Layers(overrides, new), state.defaults):
                 for subject in unknown:
-                    self._risk(Consent.DATA_LOSS, f"{subject}: {reason}")
+                    self._add_risk(Consent.DATA_LOSS, f"{subject}: {reason}")
                 break
         if new != old:
-            self._add(steps.ChangeSettings(ConfigResource(ResourceKind.BROKER, ""), old, new))
-        self._add(*later)
+            self._add_steps(steps.ChangeSettings(ConfigResource(ResourceKind.BROKER, ""), old, new))
+        self._add_steps(*later)
 
     def _is_safe(self, between: Layers, *ends: Layers) -> bool:
         return any(loss(end, between, self._state.defaults) is None for end in ends)
 
     def plan_topics(self) -> None:
         state = self._state
-        named = self._wanted.topics.keys() | self._wanted.deleted_topics
-        self._keep("topics", state.topic_names - named - state.internal_topics)
+        named = self._declaration.topics.keys() | self._declaration.deleted_topics
+        self._record_undeclared("topics", state.topic_names - named - state.internal_topics)
         for name in sorted(named & state.internal_topics):
             self.plan.refusals.append(f"topic '{name}' is internal; remove it from the file")
         for name in sorted(named & state.forbidden_topics):
             self.plan.refusals.append(
                 f"topic '{name}': you need describe and describe-configs on it"
             )
-        for name, topic in self._wanted.topics.items():
+        for name, topic in self._declaration.topics.items():
             if name in state.topics:
-                self._resize(name, state.topics[name], topic)
+                self._plan_partition_count(name, state.topics[name], topic)
             elif name not in state.forbidden_topics:
                 if self._options.development and (factor := topic.replication_factor):
                     topic = replace(topic, replication_factor=min(factor, state.broker_count))
-                self._add(steps.CreateTopic(name, topic))
+                self._add_steps(steps.CreateTopic(name, topic))
         # These steps are adjacent, since the moves share the disks.
-        for name, topic in self._wanted.topics.items():
+        for name, topic in self._declaration.topics.items():
             if name in state.topics:
-                self._change_factor(name, topic.replication_factor)
+                self._plan_replication_factor(name, topic.replication_factor)
 
-    def _change_factor(self, name: str, factor: int | None) -> None:
+    def _plan_replication_factor(self, name: str, factor: int | None) -> None:
         state, old = self._state, self._state.topics[name].replication_factor
         if factor is None or self._options.development:
             return
@@ -173,13 +175,13 @@ class _Planner:
             return
         factors = state.factors[name]
         if factors != {factor} or name in state.topics_with_goals:
-            self._add(steps.ChangeFactor(name, factors, factor))
+            self._add_steps(steps.ChangeReplicationFactor(name, factors, factor))
         if factor < max(factors):
-            self._risk(
+            self._add_risk(
                 Consent.DATA_LOSS, f"topic '{name}': fewer replicas survive fewer lost disks"
             )
 
-    def _resize(self, name: str, old: Topic, new: Topic) -> None:
+    def _plan_partition_count(self, name: str, old: Topic, new: Topic) -> None:
         if old.partitions is None or new.partitions is None:
             return
         if new.partitions < old.partitions:
@@ -188,35 +190,39 @@ class _Planner:
                 f"write {old.partitions} instead of {new.partitions}"
             )
         elif new.partitions > old.partitions:
-            self._add(steps.AddPartitions(name, old.partitions, new.partitions))
+            self._add_steps(steps.AddPartitions(name, old.partitions, new.partitions))
             reason = "most keys get another partition, so their records can be read out of order"
-            self._risk(Consent.REPARTITION, f"topic '{name}': {reason}")
+            self._add_risk(Consent.REPARTITION, f"topic '{name}': {reason}")
 
     def plan_deletions(self) -> None:
-        for name in sorted(self._wanted.deleted_topics & self._state.topics.keys()):
+        for name in sorted(self._declaration.deleted_topics & self._state.topics.keys()):
             if self._state.topics[name].settings.get(DELETION_PROTECTION) == "true":
                 self.plan.refusals.append(
                     f"topic '{name}' is protected; first turn {DELETION_PROTECTION} off"
                 )
-            self._add(steps.DeleteTopic(name))
-            self._risk(Consent.DATA_LOSS, f"topic '{name}': all its records are removed")
+            self._add_steps(steps.DeleteTopic(name))
+            self._add_risk(Consent.DATA_LOSS, f"topic '{name}': all its records are removed")
 
     def plan_groups(self) -> None:
-        old, new = self._state.groups, dict(self._wanted.groups)
-        new |= {name: {} for name in self._pruned("consumer-groups", old.keys() - new.keys())}
+        old, new = self._state.groups, dict(self._declaration.groups)
+        new |= {
+            name: {} for name in self._items_to_prune("consumer-groups", old.keys() - new.keys())
+        }
         for name, settings in new.items():
             if settings != old.get(name, {}):
                 resource = ConfigResource(ResourceKind.GROUP, name)
-                self._add(steps.ChangeSettings(resource, old.get(name, {}), settings))
+                self._add_steps(steps.ChangeSettings(resource, old.get(name, {}), settings))
 
     def plan_quotas(self) -> None:
-        old, new = self._state.quotas, dict(self._wanted.quotas)
+        old, new = self._state.quotas, dict(self._declaration.quotas)
         others = old.keys() - new.keys()
-        for entity in self._pruned("quotas", others, lambda item: str(QuotaEntity(dict(item)))):
+        for entity in self._items_to_prune(
+            "quotas", others, lambda item: str(QuotaEntity(dict(item)))
+        ):
             new[entity] = {}
         for entity, limits in new.items():
             if limits != old.get(entity, {}):
-                self._add(steps.ChangeQuotas(entity, old.get(entity, {}), limits))
+                self._add_steps(steps.ChangeQuotas(entity, old.get(entity, {}), limits))
 
     def plan_users_and_acls(self) -> None:
         """Plan the users and rights.
@@ -224,35 +230,37 @@ class _Planner:
         Additions precede removals, so a client whose right is replaced keeps working.
         """
         state = self._state
-        others = state.users.keys() - self._wanted.users.keys()
+        others = state.users.keys() - self._declaration.users.keys()
         protected = {
             name for name in others if name == state.own_user or is_super_user(state, name)
         }
-        pruned = self._pruned("users", others - protected)
-        users = state.users | self._wanted.users | dict.fromkeys(pruned, User())
+        pruned = self._items_to_prune("users", others - protected)
+        users = state.users | self._declaration.users | dict.fromkeys(pruned, User())
         added = self._added_rights()
-        removed = self._pruned("rights", state.rights - self._wanted.rights, command)
+        removed = self._items_to_prune("rights", state.rights - self._declaration.rights, command)
 
-        self._add(*(steps.DeleteUser(name) for name in pruned if name in state.password_matches))
-        self._add(*(steps.AddRight(acl) for acl in added if _restricts(acl)))
+        self._add_steps(
+            *(steps.DeleteUser(name) for name in pruned if name in state.password_matches)
+        )
+        self._add_steps(*(steps.AddRight(acl) for acl in added if _is_restriction(acl)))
         for name, user in users.items():
             if joined := user.groups - state.users.get(name, User()).groups:
-                self._add(steps.ChangeGroups(name, join=joined))
-        self._add(*(steps.AddRight(acl) for acl in added if not _restricts(acl)))
+                self._add_steps(steps.ChangeGroups(name, join=joined))
+        self._add_steps(*(steps.AddRight(acl) for acl in added if not _is_restriction(acl)))
         for name, user in state.users.items():
             if left_groups := user.groups - users[name].groups:
-                self._add(steps.ChangeGroups(name, leave=left_groups))
-        self._add(*map(steps.RemoveRight, sorted(removed, key=_restricts)))
-        for name in sorted(self._wanted.users, key=lambda name: name == state.own_user):
-            self._password(name, users[name])
+                self._add_steps(steps.ChangeGroups(name, leave=left_groups))
+        self._add_steps(*map(steps.RemoveRight, sorted(removed, key=_is_restriction)))
+        for name in sorted(self._declaration.users, key=lambda name: name == state.own_user):
+            self._plan_password(name, users[name])
 
         rights = state.rights.union(added).difference(removed)
         if state.has_authorizer and (principal := locked_out(state, rights, users)):
             you = "you" if state.own_user else "possibly you"
-            self._risk(Consent.LOCKOUT, f"{principal} ({you}) cannot manage rights afterwards")
+            self._add_risk(Consent.LOCKOUT, f"{principal} ({you}) cannot manage rights afterwards")
 
     def _added_rights(self) -> list[Acl]:
-        added = self._wanted.rights - self._state.rights
+        added = self._declaration.rights - self._state.rights
         if added and not self._state.has_authorizer:
             texts = self.plan.warnings if self._options.development else self.plan.refusals
             texts.append("the rights have no effect, because the cluster has no authorizer")
@@ -260,7 +268,7 @@ class _Planner:
         # One request must have all entries for the cluster, since the first may exclude the caller.
         return sorted(added, key=lambda acl: (acl.resource != ResourceType.CLUSTER, command(acl)))
 
-    def _password(self, name: str, user: User) -> None:
+    def _plan_password(self, name: str, user: User) -> None:
         state, options = self._state, self._options
         matches = state.password_matches.get(name, False)
         if user.password is None:
@@ -273,31 +281,35 @@ class _Planner:
                     "compared; --reset-passwords sets it"
                 )
         elif not matches and not (options.development and name == state.own_user):
-            self._add(steps.SetPassword(name, user.password, name not in state.password_matches))
+            self._add_steps(
+                steps.SetPassword(name, user.password, name not in state.password_matches)
+            )
             if name == state.own_user:
-                self._risk(Consent.LOCKOUT, f"you are logged in as {name}, whose password changes")
+                self._add_risk(
+                    Consent.LOCKOUT, f"you are logged in as {name}, whose password changes"
+                )
 
-    def _pruned(
+    def _items_to_prune(
         self, section: str, unnamed: Iterable[_Item], text: Callable[[_Item], str] = str
     ) -> list[_Item]:
         """Return the items that pruning removes. Without pruning, record that they stay."""
-        if self._options.prune and section in self._wanted.sections:
+        if self._options.prune and section in self._declaration.sections:
             return sorted(unnamed, key=text)
-        self._keep(section, map(text, unnamed))
+        self._record_undeclared(section, map(text, unnamed))
         return []
 
-    def _keep(self, section: str, unnamed: Iterable[str]) -> None:
-        if section in self._wanted.sections and (names := sorted(unnamed)):
+    def _record_undeclared(self, section: str, unnamed: Iterable[str]) -> None:
+        if section in self._declaration.sections and (names := sorted(unnamed)):
             self.plan.unnamed[section] = names
 
-    def _add(self, *added: steps.Step) -> None:
+    def _add_steps(self, *added: steps.Step) -> None:
         self.plan.steps += added
 
-    def _risk(self, consent: Consent, reason: str) -> None:
+    def _add_risk(self, consent: Consent, reason: str) -> None:
         self.plan.risks.append(Risk(consent, reason))
 
 
-def _restricts(acl: Acl) -> bool:
+def _is_restriction(acl: Acl) -> bool:
     """Return whether an entry denies access to a resource other than the cluster.
 
     Such entries are added first and removed last, so that nobody gains a right in between.

@@ -43,14 +43,14 @@ from ottla.tools.apply.model import (
 from ottla.tools.apply.rights import parse_right
 from ottla.tools.apply.yaml_nodes import Node, parse_yaml
 
-_QUOTAS: Final = (
+_QUOTA_NAMES: Final = (
     "producer_byte_rate",
     "consumer_byte_rate",
     "request_percentage",
     "controller_mutation_rate",
     "connection_creation_rate",
 )
-_LEVELS: Final = (
+_COMPATIBILITY_LEVELS: Final = (
     "NONE",
     *(level + end for level in ("BACKWARD", "FORWARD", "FULL") for end in ("", "_TRANSITIVE")),
 )
@@ -85,19 +85,19 @@ def parse_declaration(text: str, path: Path, *, needs_passwords: bool = True) ->
     if "cluster-id" in keys:
         declaration.cluster_id = keys["cluster-id"].text()
     keys = dict.fromkeys(SECTIONS, replace(root, value=None)) | keys
-    declaration.settings = _settings(declaration, keys["settings"], RUN_TIME_BROKER_CONFIGS)
+    declaration.settings = _parse_settings(declaration, keys["settings"], RUN_TIME_BROKER_CONFIGS)
     for name, node in keys["topics"].mapping().items():
         _add_topic(declaration, name, node)
     for name, node in keys["consumer-groups"].mapping().items():
         settings = node.mapping(["settings"]).get("settings")
-        declaration.groups[name] = _settings(declaration, settings, GROUP_CONFIGS)
+        declaration.groups[name] = _parse_settings(declaration, settings, GROUP_CONFIGS)
     for name, node in keys["users"].mapping().items():
         _add_user(declaration, name, node, path.parent, needs_passwords)
     for node in keys["rights"].sequence():
         _add_right(declaration, node)
     for node in keys["quotas"].sequence():
         _add_quota(declaration, node)
-    declaration.schemas = _schemas(keys["schemas"].mapping(), path.parent)
+    declaration.schemas = _parse_schemas(keys["schemas"].mapping(), path.parent)
     for section in ("consumer-groups", "users", "rights", "quotas"):
         declaration.warnings += dict.fromkeys(_invisible_characters(keys[section]))
     return declaration
@@ -116,7 +116,7 @@ def _invisible_characters(node: Node, key: str = "") -> Iterator[str]:
 
 
 @contextlib.contextmanager
-def _at(node: Node) -> Iterator[str]:
+def _errors_located_at(node: Node) -> Iterator[str]:
     """Yield the node's text, and add its line to an error of the block."""
     text = node.text()
     try:
@@ -125,7 +125,7 @@ def _at(node: Node) -> Iterator[str]:
         raise node.error(str(error)) from None
 
 
-def _settings(
+def _parse_settings(
     declaration: Declaration, parent: Node | None, specs: Mapping[str, ConfigSpec]
 ) -> dict[str, str]:
     values = {}
@@ -135,7 +135,7 @@ def _settings(
         if isinstance(node.value, list):
             node = replace(node, value=",".join(item.text() for item in node.value))
         short = name.removeprefix("log.")
-        with _at(node) as text:
+        with _errors_located_at(node) as text:
             values[name] = specs[name].canonical(setting_value(short, text))
         if fault := specs[name].fault(values[name]):
             raise node.error(fault)
@@ -159,7 +159,7 @@ def _add_topic(declaration: Declaration, name: str, node: Node) -> None:
     topic = Topic(
         keys["partitions"].count(INT_MAX) if "partitions" in keys else None,
         keys["replication-factor"].count(2**15 - 1) if "replication-factor" in keys else None,
-        _settings(declaration, keys.get("settings"), TOPIC_CONFIGS),
+        _parse_settings(declaration, keys.get("settings"), TOPIC_CONFIGS),
     )
     if "delete" in keys and keys["delete"].is_true():
         declaration.deleted_topics.add(name)
@@ -179,7 +179,7 @@ def _add_user(
         declaration.warnings.append(node.located("'User:' becomes part of this user's name"))
     password = None
     try:
-        password = _password(keys, folder)
+        password = _read_password(keys, folder)
     except ConfigError as error:
         if needs_password:
             raise
@@ -190,9 +190,9 @@ def _add_user(
     )
 
 
-def _password(keys: Mapping[str, Node], folder: Path) -> str | None:
+def _read_password(keys: Mapping[str, Node], folder: Path) -> str | None:
     if node := keys.get("password-file"):
-        with _at(node) as file:
+        with _errors_located_at(node) as file:
             return read_secret(str(folder / os.path.expanduser(file)), ignore)
     if node := keys.get("password-env"):
         if password := os.environ.get(node.text(), "").rstrip("\r\n"):
@@ -214,17 +214,17 @@ def _add_right(declaration: Declaration, node: Node) -> None:
             )
         entries = [
             Acl(
-                _member(keys["resource_type"], ResourceType),
-                _member(keys["pattern"], PatternType),
+                _parse_enum(keys["resource_type"], ResourceType),
+                _parse_enum(keys["pattern"], PatternType),
                 keys["name"].text(),
                 keys["principal"].text(),
                 keys["host"].text(),
-                _member(keys["operation"], Operation),
-                _member(keys["permission"], AclPermission),
+                _parse_enum(keys["operation"], Operation),
+                _parse_enum(keys["permission"], AclPermission),
             )
         ]
     else:
-        with _at(node) as line:
+        with _errors_located_at(node) as line:
             entries = parse_right(line)
     declaration.rights.update(entries)
     declaration.warnings += map(
@@ -232,14 +232,14 @@ def _add_right(declaration: Declaration, node: Node) -> None:
     )
 
 
-def _member(node: Node, kind: type[_Member]) -> _Member:
+def _parse_enum(node: Node, kind: type[_Member]) -> _Member:
     words = {member.name.lower().replace("_", "-"): member for member in kind}
     return words[node.choice([word for word in words if word not in ("any", "match")])]
 
 
 def _add_quota(declaration: Declaration, node: Node) -> None:
     selectors = [start + key for key in ENTITY_KEYS.values() for start in ("", "any-")]
-    keys = node.mapping((*selectors, *_QUOTAS))
+    keys = node.mapping((*selectors, *_QUOTA_NAMES))
     names: dict[str, str | None] = {}
     for kind, key in ENTITY_KEYS.items():
         if f"any-{key}" in keys and keys[f"any-{key}"].is_true():
@@ -257,18 +257,20 @@ def _add_quota(declaration: Declaration, node: Node) -> None:
         raise node.error(f"a quota needs one of {', '.join(selectors)}")
     if entity in declaration.quotas:
         raise node.error("an earlier quota is for the same clients; merge the two")
-    declaration.quotas[entity] = {key: _limit(key, keys[key]) for key in _QUOTAS if key in keys}
+    declaration.quotas[entity] = {
+        key: _parse_quota_limit(key, keys[key]) for key in _QUOTA_NAMES if key in keys
+    }
 
 
-def _limit(key: str, node: Node) -> float:
-    with _at(node) as text, contextlib.suppress(ValueError):
+def _parse_quota_limit(key: str, node: Node) -> float:
+    with _errors_located_at(node) as text, contextlib.suppress(ValueError):
         if 0 < (number := float(setting_value(key, text))) < math.inf:
             return number
     raise node.error(f"{key} must be a number greater than 0")
 
 
-def _schemas(nodes: Mapping[str, Node], folder: Path) -> dict[str, Subject]:
-    subjects = {name: _subject(node, folder) for name, node in nodes.items()}
+def _parse_schemas(nodes: Mapping[str, Node], folder: Path) -> dict[str, Subject]:
+    subjects = {name: _parse_subject(node, folder) for name, node in nodes.items()}
     graph = {}
     for name, subject in subjects.items():
         used = {path: path for path in imports_of(subject.kind, subject.text)}
@@ -294,12 +296,12 @@ def _schemas(nodes: Mapping[str, Node], folder: Path) -> dict[str, Subject]:
             graph[name].remove(target)
 
 
-def _subject(node: Node, folder: Path) -> Subject:
+def _parse_subject(node: Node, folder: Path) -> Subject:
     keys = node.mapping(("file", "schema", "type", "references", "compatibility"))
     if ("file" in keys) == ("schema" in keys):
         raise node.error("a subject needs either 'file', or 'schema' with the text")
     kind = keys["type"].choice(KINDS) if "type" in keys else None
-    with _at(keys.get("file") or keys["schema"]) as text:
+    with _errors_located_at(keys.get("file") or keys["schema"]) as text:
         name = "the schema"
         if "file" in keys:
             name, text = text, read_text_file(folder / text)
@@ -312,5 +314,5 @@ def _subject(node: Node, folder: Path) -> Subject:
             references.append(Reference(name, pinned[1], int(pinned[2])))
         else:
             references.append(Reference(name, target.text(), None))
-    level = keys["compatibility"].choice(_LEVELS) if "compatibility" in keys else None
+    level = keys["compatibility"].choice(_COMPATIBILITY_LEVELS) if "compatibility" in keys else None
     return Subject(kind, text, tuple(references), level)

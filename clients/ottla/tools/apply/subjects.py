@@ -29,7 +29,9 @@ def latest_schemas(registry: RegistryClient) -> dict[str, Subject]:
             is_implied = target and target.version == version and not re.search(r":\d+$", subject)
             references.append(Reference(reference_name, subject, None if is_implied else version))
         text = readable(schema.kind, schema.text)
-        subjects[name] = Subject(schema.kind, text, tuple(references), _level(registry, name))
+        subjects[name] = Subject(
+            schema.kind, text, tuple(references), _compatibility_level(registry, name)
+        )
     return subjects
 
 
@@ -38,7 +40,7 @@ def compare(registry: RegistryClient, wanted: Mapping[str, Subject]) -> dict[str
     versions: dict[str, int | None] = dict.fromkeys(wanted)
     for name, subject in wanted.items():
         try:
-            states[name] = _compare(registry, name, subject, versions)
+            states[name] = _compare_subject(registry, name, subject, versions)
         except RegistryError as error:
             if error.status not in (403, 404, 422):
                 raise
@@ -51,19 +53,19 @@ def register(
     registry: RegistryClient, name: str, subject: Subject, versions: Mapping[str, int | None]
 ) -> int:
     """Register a schema, and return its version."""
-    body = _body(subject, _references(registry, name, subject, versions))
+    body = _request_body(subject, _resolve_references(registry, name, subject, versions))
     response = registry.object("POST", "subjects", name, "versions", body=body)
     if not response.get("version"):  # older registries return only the id
         response = registry.object("POST", "subjects", name, body=body)
     return int(response["version"])
 
 
-def _compare(
+def _compare_subject(
     registry: RegistryClient, name: str, subject: Subject, versions: Mapping[str, int | None]
 ) -> SubjectState:
-    level = _level(registry, name) if subject.compatibility else None
-    references = _references(registry, name, subject, versions)
-    latest = _version(registry, name)
+    level = _compatibility_level(registry, name) if subject.compatibility else None
+    references = _resolve_references(registry, name, subject, versions)
+    latest = _find_version(registry, name)
     # An exported schema lacks the metadata and the rules, which a look-up would compare.
     if latest and (subject.kind, subject.text) == (latest.kind, readable(latest.kind, latest.text)):
         declared = references[: len(subject.references)]
@@ -72,10 +74,12 @@ def _compare(
     for reference in references:
         target = full_name(reference.subject, name)
         is_pending = target in versions and versions[target] is None
-        if is_pending and not (reference.version and _version(registry, target, reference.version)):
+        if is_pending and not (
+            reference.version and _find_version(registry, target, reference.version)
+        ):
             return SubjectState(compatibility=level)
-    body = _body(subject, references)
-    if latest and (same := _optional(registry, "POST", "subjects", name, body=body)):
+    body = _request_body(subject, references)
+    if latest and (same := _request_or_empty(registry, "POST", "subjects", name, body=body)):
         return SubjectState(int(same["version"]), latest.version, level)
     path = ("compatibility", "subjects", name, "versions")
     verdict = registry.object("POST", *path, body=body, verbose=True)
@@ -85,7 +89,7 @@ def _compare(
     return SubjectState(compatibility=level, refusal=reasons)
 
 
-def _references(
+def _resolve_references(
     registry: RegistryClient, name: str, subject: Subject, versions: Mapping[str, int | None]
 ) -> list[Reference]:
     """Return the declared references, and then the Protobuf imports that name a subject.
@@ -114,16 +118,18 @@ def _references(
     return references
 
 
-def _body(subject: Subject, references: list[Reference]) -> dict[str, Any]:
+def _request_body(subject: Subject, references: list[Reference]) -> dict[str, Any]:
     listed = [reference._asdict() for reference in references]
     return {"schema": subject.text, "schemaType": subject.kind, "references": listed}
 
 
-def _level(registry: RegistryClient, name: str) -> str | None:
-    return _optional(registry, "GET", "config", name).get("compatibilityLevel")
+def _compatibility_level(registry: RegistryClient, name: str) -> str | None:
+    return _request_or_empty(registry, "GET", "config", name).get("compatibilityLevel")
 
 
-def _version(registry: RegistryClient, name: str, version: int | None = None) -> Registered | None:
+def _find_version(
+    registry: RegistryClient, name: str, version: int | None = None
+) -> Registered | None:
     try:
         return registry.version(name, version)
     except RegistryError as error:
@@ -132,7 +138,7 @@ def _version(registry: RegistryClient, name: str, version: int | None = None) ->
         return None
 
 
-def _optional(
+def _request_or_empty(
     registry: RegistryClient, method: str, *path: str, body: Any = None
 ) -> dict[str, Any]:
     try:

@@ -33,20 +33,20 @@ class _Dumper(yaml.SafeDumper):
 
 def export_document(state: State, sections: Collection[str] = SECTIONS) -> dict[str, object]:
     contents = {
-        "settings": _settings(state.settings),
+        "settings": _export_settings(state.settings),
         "topics": {
             name: _without_empty(
                 {
                     "partitions": topic.partitions,
                     "replication-factor": topic.replication_factor,
-                    "settings": _settings(topic.settings),
+                    "settings": _export_settings(topic.settings),
                 }
             )
             for name, topic in sorted(state.topics.items())
             if name not in state.internal_topics
         },
         "consumer-groups": {
-            name: {"settings": _settings(overrides)}
+            name: {"settings": _export_settings(overrides)}
             for name, overrides in sorted(state.groups.items())
             if overrides
         },
@@ -54,11 +54,13 @@ def export_document(state: State, sections: Collection[str] = SECTIONS) -> dict[
             name: _without_empty({"groups": sorted(user.groups)})
             for name, user in sorted(state.users.items())
         },
-        "rights": [_right(acl) for acl in sorted(state.rights, key=command)],
+        "rights": [_export_acl(acl) for acl in sorted(state.rights, key=command)],
         "quotas": [
-            _quota(entity, state.quotas[entity]) for entity in sorted(state.quotas, key=str)
+            _export_quota(entity, state.quotas[entity]) for entity in sorted(state.quotas, key=str)
         ],
-        "schemas": {name: _subject(subject) for name, subject in sorted(state.schemas.items())},
+        "schemas": {
+            name: _export_subject(subject) for name, subject in sorted(state.schemas.items())
+        },
     }
     document = _without_empty({"cluster-id": state.cluster_id})
     return document | {
@@ -88,17 +90,17 @@ def _without_empty(values: Mapping[str, object]) -> dict[str, object]:
     return {key: value for key, value in values.items() if value}
 
 
-def _settings(settings: Settings) -> dict[str, object]:
-    return {name: _unquoted(setting_text(name, settings[name])) for name in sorted(settings)}
+def _export_settings(settings: Settings) -> dict[str, object]:
+    return {name: _typed_scalar(setting_text(name, settings[name])) for name in sorted(settings)}
 
 
-def _unquoted(text: str) -> object:
+def _typed_scalar(text: str) -> object:
     if re.fullmatch("0|-?[1-9][0-9]{0,18}", text):
         return int(text)
     return {"true": True, "false": False}.get(text, text)
 
 
-def _right(acl: Acl) -> object:
+def _export_acl(acl: Acl) -> object:
     """Return an entry as an `ottla acl` line, or as a mapping if no line can express it.
 
     Other clients can store such entries.
@@ -109,7 +111,7 @@ def _right(acl: Acl) -> object:
     return as_json(acl)
 
 
-def _quota(entity: Entity, limits: Mapping[str, float]) -> dict[str, object]:
+def _export_quota(entity: Entity, limits: Mapping[str, float]) -> dict[str, object]:
     selectors: dict[str, object] = {}
     for kind, name in entity:
         key = ENTITY_KEYS[kind]
@@ -119,7 +121,7 @@ def _quota(entity: Entity, limits: Mapping[str, float]) -> dict[str, object]:
     }
 
 
-def _subject(subject: Subject) -> dict[str, object]:
+def _export_subject(subject: Subject) -> dict[str, object]:
     return _without_empty(
         {
             "type": subject.kind.lower(),

@@ -23,7 +23,7 @@ VALUES_MAX: Final = 500_000
 """The most values in a file, inclusive. An alias counts as all values of its anchor, since the
 reader visits them again.
 """
-_SPLIT: Final = "split it into several files"
+_SPLIT_ADVICE: Final = "split it into several files"
 _LOADER: Final = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
 _NULLS: Final = ("", "~", "null", "Null", "NULL")
 PASTED_CHARACTERS: Final = tuple("\u00a0\u200b\ufeff“”‘’")
@@ -59,7 +59,7 @@ class Node:
             raise self.error("expected entries such as 'key: value', with a space after the colon")
         for key, node in self.value.items():
             if known is not None and key not in known:
-                raise node.error(_unknown(key, known))
+                raise node.error(_unknown_key_message(key, known))
         return self.value
 
     def sequence(self) -> list[Node]:
@@ -91,7 +91,7 @@ class Node:
         return self.choice(("true", "false")) == "true"
 
 
-def _unknown(key: str, known: Collection[str]) -> str:
+def _unknown_key_message(key: str, known: Collection[str]) -> str:
     word = re.split("[:= ]", key)[0]  # the rest may be a password
     if word in known:
         return f"write a colon and a space after '{word}'"
@@ -107,7 +107,7 @@ def _unknown(key: str, known: Collection[str]) -> str:
 def parse_yaml(text: str, file: str) -> tuple[Node, bool]:
     """Return the only document, and whether it ends with the marker `...`."""
     if len(text) > CHARACTERS_MAX:
-        raise ConfigError(f"{file} has more than {CHARACTERS_MAX:,} characters; {_SPLIT}")
+        raise ConfigError(f"{file} has more than {CHARACTERS_MAX:,} characters; {_SPLIT_ADVICE}")
     root, has_end_marker = Node(None, file, 1), False
     try:
         events = yaml.parse(text, _LOADER)
@@ -154,7 +154,7 @@ class _Composer:
         return self.node(next(self._events), 0)
 
     def node(self, event: yaml.Event, depth: int) -> Node:
-        node = self._at(event)
+        node = self._empty_node_at(event)
         if depth > DEPTH_MAX:
             raise node.error(f"more than {DEPTH_MAX} levels are nested")
         if getattr(event, "tag", None) not in (None, "tag:yaml.org,2002:str"):
@@ -163,10 +163,10 @@ class _Composer:
             if event.anchor not in self._anchors:
                 raise node.error("no anchor above has the name of this alias")
             anchored, count = self._anchors[event.anchor]
-            self._count(count, node)
+            self._count_values(count, node)
             return anchored
         count_before = self._value_count
-        self._count(1, node)
+        self._count_values(1, node)
         if isinstance(event, yaml.ScalarEvent):
             if event.style or event.value not in _NULLS:
                 node = replace(node, value=event.value)
@@ -177,16 +177,16 @@ class _Composer:
         self._anchors[getattr(event, "anchor", None)] = node, self._value_count - count_before
         return node
 
-    def _count(self, count: int, place: Node) -> None:
+    def _count_values(self, count: int, place: Node) -> None:
         self._value_count += count
         if self._value_count > VALUES_MAX:
-            raise place.error(f"the file has more than {VALUES_MAX:,} values; {_SPLIT}")
+            raise place.error(f"the file has more than {VALUES_MAX:,} values; {_SPLIT_ADVICE}")
 
     def _mapping(self, depth: int) -> dict[str, Node]:
         explicit: dict[str, Node] = {}
         merged: dict[str, Node] = {}
         for key in self._children():
-            location = self._at(key)
+            location = self._empty_node_at(key)
             if not isinstance(key, yaml.ScalarEvent) or not key.value:
                 raise location.error("expected a name before the colon")
             if not key.style and key.value.startswith(PASTED_CHARACTERS):
@@ -210,5 +210,5 @@ class _Composer:
         while not isinstance(event := next(self._events), yaml.CollectionEndEvent):
             yield event
 
-    def _at(self, event: yaml.Event) -> Node:
+    def _empty_node_at(self, event: yaml.Event) -> Node:
         return Node(None, self._file, event.start_mark.line + 1 if event.start_mark else 1)

@@ -61,7 +61,7 @@ from ottla.tools.deploy.plan import (
     check_racks,
     listener_addresses,
 )
-from ottla.tools.deploy.topic_defaults import defaults_of, loss_by_defaults
+from ottla.tools.deploy.topic_defaults import loss_by_defaults, read_topic_defaults
 from ottla.tools.deploy.unit import UNIT, unit_text
 from ottla.tools.deploy.variables import NAMING_FILES, parse_variables, variables_text
 from ottla.tools.local.plan import ADMINISTRATOR, HTTP_PORT_DISTANCE, to_toml
@@ -70,11 +70,11 @@ from ottla.tools.local.secure_files import CLIENTS, PASSWORD_FILE, client_files
 
 PLAN: Final = "machines.json"
 SETTINGS: Final = "settings.toml"
-_HISTORY: Final = "history"
+_HISTORY_FILE: Final = "history"
 _CHANGES_MAX: Final = 10_000
 _TOKEN_FILE: Final = f"{CLIENTS}/metrics.token"
 _TARGETS_FILE: Final = f"{CLIENTS}/prometheus-targets.json"
-_AUTHORITY_VALID: Final = timedelta(days=2 * 3650)
+_AUTHORITY_VALIDITY: Final = timedelta(days=2 * 3650)
 _SETTINGS_HEADER: Final = """\
 # Settings of all machines. After a change, run 'ottla deploy update'.
 # Settings of node 2 alone follow a line [machine.2] at the end.
@@ -174,7 +174,7 @@ class ClusterFolder:
         # Read the administrator's files first: a mistake in them must not leave half a change.
         settings = self.node_settings(plan)
         targets = _prometheus_targets(settings)
-        password = self._secret(PASSWORD_FILE)
+        password = self._read_secret(PASSWORD_FILE)
         shared = {
             f"{FILES}/{name}": file.read_bytes()
             for name, file in files_below(self.path / FILES).items()
@@ -182,10 +182,12 @@ class ClusterFolder:
         for folder in filter(Path.is_dir, (self.path, self.path / CLIENTS, self.path / FILES)):
             ignore_in_git(folder)
         if revoked is not None:
-            self._issue_missing(plan, revoked)  # only a name with a certificate can be revoked
+            self._issue_missing_certificates(
+                plan, revoked
+            )  # only a name with a certificate can be revoked
             issuing.revoke(self._authority, [identity(revoked.node_id)], self._now)
         replace_file(self.path / PLAN, to_json(plan))
-        self._issue_missing(plan, *plan.machines)
+        self._issue_missing_certificates(plan, *plan.machines)
         shared |= {name: (self._authority.path / name).read_bytes() for name in ("ca.pem", REVOKED)}
         history = self._record_change()
         for machine in plan.machines:
@@ -205,11 +207,13 @@ class ClusterFolder:
         for file in self.path.glob(f"machines/*/{NODE_SETTINGS}"):
             with contextlib.suppress(ConfigError, ValueError):  # `install` refuses such a folder
                 settings = parse_toml(read_text_file(file))
-                written[settings.get("node.id")] = defaults_of(settings)
+                written[settings.get("node.id")] = read_topic_defaults(settings)
         for machine, wanted in self.node_settings(plan).items():
             current = written.get(machine.node_id)
             earlier = written.values() if current is None else [current]
-            reasons = [loss_by_defaults(defaults, defaults_of(wanted)) for defaults in earlier]
+            reasons = [
+                loss_by_defaults(defaults, read_topic_defaults(wanted)) for defaults in earlier
+            ]
             if reasons and all(reasons):  # a new node may keep as little as any other
                 raise ConfigError(
                     f"nothing was changed: with {self.path / SETTINGS}, {reasons[0]} on node "
@@ -226,7 +230,7 @@ class ClusterFolder:
             within=valid,
             everyone=True,
             valid=valid,
-            authority_valid=_AUTHORITY_VALID,
+            authority_valid=_AUTHORITY_VALIDITY,
         )
 
     def node_settings(self, plan: Plan) -> dict[Machine, Settings]:
@@ -239,10 +243,12 @@ class ClusterFolder:
             )
         for settings in (shared, *per_machine.values()):
             try:
-                defaults_of(settings)  # the next `check_retention` must be able to read them
+                read_topic_defaults(
+                    settings
+                )  # the next `check_retention` must be able to read them
             except ConfigError as error:
                 raise ConfigError(f"{self.path / SETTINGS}: {error}") from None
-        shared = {"http.metrics.token": self._secret(_TOKEN_FILE), **shared}
+        shared = {"http.metrics.token": self._read_secret(_TOKEN_FILE), **shared}
         by_machine: dict[Machine, Settings] = {
             machine: plan.node_settings(
                 machine, {**shared, **per_machine.get(str(machine.node_id), {})}
@@ -264,15 +270,15 @@ class ClusterFolder:
             isinstance(section, dict) for section in per_machine.values()
         ):
             raise ConfigError(f"{file}: name a machine by its node.id, as in [machine.2]")
-        return _flat(table, file), {
-            name: _flat(section, file) for name, section in per_machine.items()
+        return _flatten(table, file), {
+            name: _flatten(section, file) for name, section in per_machine.items()
         }
 
-    def _secret(self, name: str) -> str:
+    def _read_secret(self, name: str) -> str:
         file = self.path / name
         return read_secret(str(file), warn=lambda _: file.chmod(0o600))
 
-    def _issue_missing(self, plan: Plan, *machines: Machine) -> None:
+    def _issue_missing_certificates(self, plan: Plan, *machines: Machine) -> None:
         missing = [
             NodeNames(machine.node_id, (*map(identity, machine.broker_ids), machine.host))
             for machine in machines
@@ -286,7 +292,7 @@ class ClusterFolder:
                 (),
                 self._now,
                 valid=valid,
-                authority_valid=_AUTHORITY_VALID,
+                authority_valid=_AUTHORITY_VALIDITY,
             )
 
     def _certify_brokers(self, plan: Plan, machine: Machine) -> None:
@@ -312,7 +318,7 @@ class ClusterFolder:
             self._authority.store(name, extended, authority.certificate)
 
     def _record_change(self) -> list[str]:
-        file = self.path / _HISTORY
+        file = self.path / _HISTORY_FILE
         earlier = read_text_file(file).split() if file.exists() else []
         history = [*earlier, secrets.token_hex(8)][-_CHANGES_MAX:]
         replace_file(file, "".join(f"{change_id}\n" for change_id in history).encode())
@@ -396,12 +402,12 @@ def _environment_files(file: Path | None) -> dict[str, bytes]:
     return {ENVIRONMENT: variables_text(variables).encode(), **files}
 
 
-def _flat(table: Mapping[str, Any], file: Path, prefix: str = "") -> dict[str, Any]:
+def _flatten(table: Mapping[str, Any], file: Path, prefix: str = "") -> dict[str, Any]:
     """Flatten nested tables into names with dots. TOML nests such names unless they are quoted."""
     flat: dict[str, Any] = {}
     for key, value in table.items():
         name = prefix + key
-        entries = _flat(value, file, f"{name}.") if isinstance(value, dict) else {name: value}
+        entries = _flatten(value, file, f"{name}.") if isinstance(value, dict) else {name: value}
         if duplicates := flat.keys() & entries.keys():
             raise ConfigError(f"{file} sets {min(duplicates)} twice; remove one line")
         flat |= entries

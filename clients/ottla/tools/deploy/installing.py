@@ -61,7 +61,7 @@ _STARTED: Final = CONFIG_FOLDER / "started"
 """The file with a checksum of everything that the running node read at its start."""
 _FOLDERS: Final = CONFIG_FOLDER / "folders"
 """The file that lists the data folders that were prepared for the node."""
-_LOCK: Final = Path("/run/ottla-deploy.lock")
+_LOCK_FILE: Final = Path("/run/ottla-deploy.lock")
 _START_SECONDS: Final = 60.0
 """How long the brokers may take to open their ports, unless the caller waits longer."""
 
@@ -76,8 +76,8 @@ def install(
     Raises OttlaError if a check refuses the folder, or if a broker does not become ready.
     """
     with _locked():
-        installed = _installed()
-        _check(folder, installed, ignored)
+        installed = _installed_manifest()
+        _run_preflight_checks(folder, installed, ignored)
         brokers, cores = folder.manifest.brokers, os.cpu_count() or 1
         if brokers > cores:
             report(f"warning: {brokers} brokers need a core each, and this machine has {cores}.")
@@ -102,7 +102,7 @@ def install(
             report(f"Installed. {'Restarting' if is_running else 'Starting'} {UNIT}.")
             service.restart()
             replace_file(_STARTED, start_checksum)
-        _read_back(folder, drop_in, max(wait_seconds, _START_SECONDS), report)
+        _verify_installation(folder, drop_in, max(wait_seconds, _START_SECONDS), report)
     _wait_until_ready(folder, wait_seconds, report)
 
 
@@ -113,12 +113,12 @@ def uninstall(*, execute: bool) -> Manifest | None:
     `execute`.
     """
     with _locked():
-        installed = _installed()
+        installed = _installed_manifest()
         if installed is None or not execute:
             return installed
         if _UNIT_FILE.exists():
             service.run("systemctl", "disable", "--now", UNIT)
-        copied = _places([*installed.checksums, MANIFEST]).values()
+        copied = _install_paths([*installed.checksums, MANIFEST]).values()
         for file in (_DROP_IN, _STARTED, _FOLDERS, *copied):
             file.unlink(missing_ok=True)
         service.run("systemctl", "daemon-reload")
@@ -135,7 +135,7 @@ def _locked() -> Iterator[None]:
         raise ConfigError("this machine does not run systemd, which this command needs")
     if os.geteuid() != 0:
         raise ConfigError("only root can change a service; run this command with sudo")
-    with open(os.open(_LOCK, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as lock:
+    with open(os.open(_LOCK_FILE, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as lock:
         try:
             lock_file(lock.fileno())
         except BlockingIOError:
@@ -143,17 +143,19 @@ def _locked() -> Iterator[None]:
         yield
 
 
-def _installed() -> Manifest | None:
+def _installed_manifest() -> Manifest | None:
     return Manifest.read(CONFIG_FOLDER) if (CONFIG_FOLDER / MANIFEST).exists() else None
 
 
-def _places(names: Collection[str]) -> dict[str, Path]:
+def _install_paths(names: Collection[str]) -> dict[str, Path]:
     """Return the path at which each file of a machine's folder is installed."""
     installed_names = (name for name in names if name != PASSWORD)
     return {name: _UNIT_FILE if name == UNIT else CONFIG_FOLDER / name for name in installed_names}
 
 
-def _check(folder: MachineFolder, installed: Manifest | None, ignored: Collection[Check]) -> None:
+def _run_preflight_checks(
+    folder: MachineFolder, installed: Manifest | None, ignored: Collection[Check]
+) -> None:
     new, settings = folder.manifest, folder.settings
     data = data_folders(settings, new.brokers)
     if installed and (installed.cluster_id, installed.node_id) != (new.cluster_id, new.node_id):
@@ -198,7 +200,7 @@ def _used_folders() -> list[Path]:
 
 
 def _edits_fault(new: Manifest, installed: Manifest | None) -> str | None:
-    for name, file in _places(new.checksums).items():
+    for name, file in _install_paths(new.checksums).items():
         known = (new.checksums[name], installed.checksums.get(name) if installed else None)
         if file.exists() and checksum(file.read_bytes()) not in known:
             return (
@@ -268,12 +270,12 @@ def _write_files(
     os.chown(CONFIG_FOLDER, 0, user.pw_gid)
     CONFIG_FOLDER.chmod(0o750)
     ignore_in_git(CONFIG_FOLDER)  # etckeeper commits /etc
-    for name, file in _places(folder.files).items():
+    for name, file in _install_paths(folder.files).items():
         _make_folder(file.parent)
         mode, group_id = (0o644, 0) if name == UNIT else (0o640, user.pw_gid)
         replace_file(file, folder.files[name], mode, group_id=group_id)
     if installed is not None:
-        for file in _places(installed.checksums.keys() - folder.files.keys()).values():
+        for file in _install_paths(installed.checksums.keys() - folder.files.keys()).values():
             file.unlink(missing_ok=True)
     _make_folder(_DROP_IN.parent)
     replace_file(_DROP_IN, drop_in.encode(), 0o644)
@@ -339,9 +341,11 @@ def _wait_until_ok_to_stop(
         raise OttlaError(Check.OK_TO_STOP.refusal(reason))
 
 
-def _read_back(folder: MachineFolder, drop_in: str, seconds: float, report: Report) -> None:
+def _verify_installation(
+    folder: MachineFolder, drop_in: str, seconds: float, report: Report
+) -> None:
     """Raise OttlaError unless the files are in place, the service is enabled and brokers run."""
-    written = {file: folder.files[name] for name, file in _places(folder.files).items()}
+    written = {file: folder.files[name] for name, file in _install_paths(folder.files).items()}
     for file, data in {**written, _DROP_IN: drop_in.encode()}.items():
         if not file.is_file() or file.read_bytes() != data:
             _STARTED.unlink()  # the next run must restart the node

@@ -129,7 +129,7 @@ class Plan:
         if len(racks) != len(hosts) and (racks or any(machine.rack for machine in self.machines)):
             raise ConfigError("give --rack once for each host, in the order of the hosts")
         machines = list(self.machines)
-        reserved = [*self.removed_ids, *(_id_in_name(host) or 0 for host in hosts)]
+        reserved = [*self.removed_ids, *(_node_id_in_host_name(host) or 0 for host in hosts)]
         for index, host in enumerate(hosts):
             if known := self.find(host):
                 if brokers and brokers[index] != known.brokers:
@@ -139,16 +139,16 @@ class Plan:
                     )
                 continue
             taken = [machine.node_id for machine in machines]
-            node_id = _id_in_name(host)
+            node_id = _node_id_in_host_name(host)
             if node_id is None or node_id in taken:
                 node_id = max(*taken, *reserved, 0) + 1
-            _check_name(host, node_id)
+            _check_host_name(host, node_id)
             rack = racks[index] if racks else None
-            count = brokers[index] if brokers else self._common_brokers()
+            count = brokers[index] if brokers else self._common_broker_count()
             machines.append(Machine(node_id, host, index < controllers, rack, brokers=count))
         return replace(self, machines=tuple(machines))
 
-    def _common_brokers(self) -> int:
+    def _common_broker_count(self) -> int:
         counts = {machine.brokers for machine in self.machines}
         if len(counts) > 1:
             raise ConfigError("the machines differ in their brokers; add --brokers or --cores")
@@ -167,7 +167,7 @@ class Plan:
     def with_replaced(self, old: Machine, host: str, rack: str | None) -> Plan:
         if host != old.host and self.find(host):
             raise ConfigError(f"{host} is a machine of this cluster already; name an empty one")
-        _check_name(host, old.node_id)
+        _check_host_name(host, old.node_id)
         new = replace(old, host=host, rack=rack or old.rack, replaces=old.host)
         return replace(
             self, machines=tuple(new if machine == old else machine for machine in self.machines)
@@ -310,13 +310,13 @@ def data_folders(settings: Settings, brokers: int = 1) -> list[Path]:
 
 
 def log_folders(settings: Settings) -> list[Path]:
-    return [*map(Path, _items(settings["log.dirs"]))]
+    return [*map(Path, _list_items(settings["log.dirs"]))]
 
 
 def listener_addresses(settings: Settings, name: str, number: int = 0) -> list[Address]:
     """Return the addresses that the setting `name` gives to broker `number` (0 is the first)."""
     addresses = []
-    for item in filter(None, _items(settings[name])):
+    for item in filter(None, _list_items(settings[name])):
         host, _, port = item.rpartition("://")[2].rpartition(":")
         if not port.isdecimal():
             raise ConfigError(f"{name} must end with a port; correct '{item}'")
@@ -334,22 +334,22 @@ def written_folders(settings: Settings) -> list[Path]:
     return [*data_folders(settings), *filter(None, [archive_folder(settings)])]
 
 
-def _items(value: object) -> list[str]:
+def _list_items(value: object) -> list[str]:
     items = value if isinstance(value, list) else str(value).split(",")
     return [str(item).strip() for item in items]
 
 
-def _id_in_name(host: str) -> int | None:
+def _node_id_in_host_name(host: str) -> int | None:
     match = re.fullmatch(r"node-(0|[1-9]\d{0,8})", host)
     return int(match[1]) if match else None
 
 
-def _check_name(host: str, node_id: int) -> None:
+def _check_host_name(host: str, node_id: int) -> None:
     """Raise ConfigError if the host is named node-ID with another node's id.
 
     That name in a certificate proves which node calls.
     """
-    if _id_in_name(host) not in (None, node_id):
+    if _node_id_in_host_name(host) not in (None, node_id):
         raise ConfigError(
             f"this machine gets node.id {node_id}, but a certificate with the name {host} could "
             "act as another node; name it with its domain, or by its IP address"

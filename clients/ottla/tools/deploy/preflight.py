@@ -22,7 +22,7 @@ from ottla.tools.deploy.machine_folder import Manifest
 from ottla.tools.deploy.plan import Settings, listener_addresses
 from ottla.tools.deploy.unit import MEMORY_PERCENT, USER, is_hidden
 
-_MARKS: Final = ("meta.properties", "voter.mark")
+_OWNER_FILES: Final = ("meta.properties", "voter.mark")
 """The files in which a broker and a controller name the owner of a folder."""
 SERVER_COMMAND = (sys.executable, "-I", "-m", "ottla_server")
 """The command that starts the server. The service runs as another user, so the command ignores this
@@ -89,14 +89,14 @@ def disk_fault(used: Iterable[Path], wanted: Iterable[Path]) -> str | None:
     configured = {path.resolve() for path in wanted}
     used = [*used]
     for folder in used:
-        has_data = any((folder / name).is_file() for name in _MARKS)
+        has_data = any((folder / name).is_file() for name in _OWNER_FILES)
         if folder.resolve() not in configured:
-            if has_data and _further_broker(folder, used) is None:  # see `replicas_fault`
+            if has_data and _broker_id_of_subfolder(folder, used) is None:  # see `replicas_fault`
                 return (
                     f"{folder} has data of this node, and the new settings leave it out; name it "
                     "again, or stop the node and move the data to the new folder"
                 )
-        elif not has_data and not (folder.exists() and _is_of_service(folder)):
+        elif not has_data and not (folder.exists() and _is_owned_by_service(folder)):
             return (
                 f"the data of this node is missing from {folder}; mount its disk. Start the node "
                 "empty only if that disk is lost"
@@ -112,7 +112,7 @@ def replicas_fault(logs: Iterable[Path], manifest: Manifest) -> str | None:
     running = broker_ids(manifest.node_id, manifest.brokers)
     for log in logs:
         for folder in filter(Path.is_dir, sorted(log.glob("node.*"))):
-            broker_id = _further_broker(folder, [log])
+            broker_id = _broker_id_of_subfolder(folder, [log])
             if broker_id is None or broker_id in running:
                 continue
             if any(map(_REPLICA_FOLDER.fullmatch, os.listdir(folder))):
@@ -156,8 +156,8 @@ def ports_fault(settings: Settings, running: int, brokers: int) -> str | None:
 def data_fault(folders: Sequence[Path], manifest: Manifest) -> str | None:
     """Check that each data folder is empty or belongs to this node."""
     for folder in filter(Path.exists, folders):
-        marks = [folder / name for name in _MARKS if (folder / name).is_file()]
-        owner_id = _further_broker(folder, folders) or manifest.node_id
+        marks = [folder / name for name in _OWNER_FILES if (folder / name).is_file()]
+        owner_id = _broker_id_of_subfolder(folder, folders) or manifest.node_id
         for mark in marks:
             fields = dict(re.findall(r"^([\w.]+)=(.*)$", mark.read_text("latin-1"), re.MULTILINE))
             cluster_id, node_id = fields.get("cluster.id", "?"), fields.get("node.id", "?")
@@ -167,7 +167,7 @@ def data_fault(folders: Sequence[Path], manifest: Manifest) -> str | None:
                     f"folder is for node {owner_id} of cluster {manifest.cluster_id}; "
                     "install the right folder, or move the data away"
                 )
-        if not marks and not _is_of_service(folder) and not is_empty(folder, but=folders):
+        if not marks and not _is_owned_by_service(folder) and not is_empty(folder, but=folders):
             return f"{folder} has files of another program; move them, or choose another folder"
     return None
 
@@ -230,7 +230,7 @@ def is_empty(folder: Path, but: Sequence[Path] = ()) -> bool:
     return all(entry.name == "lost+found" or entry in but for entry in folder.iterdir())
 
 
-def _further_broker(folder: Path, folders: Sequence[Path]) -> int | None:
+def _broker_id_of_subfolder(folder: Path, folders: Sequence[Path]) -> int | None:
     """Return the broker id of a folder node.ID inside one of `folders`, or None for any other."""
     match = _BROKER_FOLDER.fullmatch(folder.name)
     return int(match[1]) if match and folder.parent in folders else None
@@ -247,7 +247,7 @@ def _is_in_use(address: Address) -> bool:
     return False
 
 
-def _is_of_service(folder: Path) -> bool:
+def _is_owned_by_service(folder: Path) -> bool:
     try:
         return folder.owner() == USER
     except KeyError:

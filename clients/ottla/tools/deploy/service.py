@@ -62,7 +62,7 @@ def restart() -> None:
     try:
         run("systemctl", "restart", UNIT)
     except OttlaError:
-        raise _ended() from None
+        raise _service_ended_error() from None
 
 
 def accepts_connections(address: Address) -> bool:
@@ -78,7 +78,9 @@ def absent_controllers(settings: Settings) -> list[Address]:
     voters = dict(voter.split("@") for voter in settings["controller.quorum.voters"])
     voters.pop(str(settings["node.id"]), None)
     return [
-        address for address in map(_address, voters.values()) if not accepts_connections(address)
+        address
+        for address in map(_parse_address, voters.values())
+        if not accepts_connections(address)
     ]
 
 
@@ -95,9 +97,9 @@ def wait_for(
     Raises OttlaError if the node ends meanwhile.
     """
     deadline, first_invocation, is_reported = time.monotonic() + seconds, invocation(), False
-    while reasons := _first_reasons(route, settings, numbers):
+    while reasons := _first_broker_reasons(route, settings, numbers):
         if first_invocation is None or invocation() != first_invocation:
-            raise _ended()
+            raise _service_ended_error()
         if time.monotonic() >= deadline:
             break
         if not is_reported:
@@ -114,7 +116,7 @@ def health_address(settings: Settings, number: int) -> Address:
     return Address(host, port)
 
 
-def _first_reasons(route: str, settings: Settings, numbers: Sequence[int]) -> str:
+def _first_broker_reasons(route: str, settings: Settings, numbers: Sequence[int]) -> str:
     for number in numbers:
         if reasons := _reasons(route, *health_address(settings, number)):
             broker_id = settings["node.id"] + number * ID_STEP
@@ -141,19 +143,19 @@ def _reasons(route: str, host: str, port: int) -> str:
         connection.close()
 
 
-def _address(text: str) -> Address:
+def _parse_address(text: str) -> Address:
     host, _, port = text.rpartition(":")
     return Address(host.strip("[]"), int(port))
 
 
-def _log(lines: int) -> str:
+def _journal_tail(lines: int) -> str:
     return run("journalctl", "--unit", UNIT, f"--lines={lines}", "--output=cat", "--no-pager")
 
 
-def _ended() -> OttlaError:
-    log = _log(10)
+def _service_ended_error() -> OttlaError:
+    log = _journal_tail(10)
     if _BROKER_ENDED.search(log):  # the lines of the other brokers have displaced the cause
-        last_run = "".join(_BROKER_ENDED.split(_log(_LOG_LINES_MAX))[-2:])
+        last_run = "".join(_BROKER_ENDED.split(_journal_tail(_LOG_LINES_MAX))[-2:])
         causes = re.findall(r"^error: .*\n", last_run, re.MULTILINE)
         log = "".join(cause for cause in causes if cause not in log) + log
     state = "has ended"

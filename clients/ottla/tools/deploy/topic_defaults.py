@@ -12,7 +12,7 @@ from ottla.tools.apply.losses import Layers, loss
 from ottla.tools.apply.model import BrokerDefaults
 
 
-def defaults_of(settings: Mapping[str, object]) -> dict[str, str]:
+def read_topic_defaults(settings: Mapping[str, object]) -> dict[str, str]:
     """Return the topic defaults in a node's settings. Raises ConfigError for an invalid value."""
     values = {}
     for name, value in settings.items():

@@ -18,8 +18,8 @@ MEMORY_PERCENT: Final = 90
 """The share of the machine's memory that several brokers divide. Without a limit, each broker would
 count on all of the memory.
 """
-_HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")
-_READ_ONLY: Final = ("/usr", "/etc")
+_HIDDEN_PATHS: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")
+_READ_ONLY_PATHS: Final = ("/usr", "/etc")
 _HEADER: Final = "# Written by 'ottla deploy'. Put changes into a drop-in: systemctl edit ottla"
 
 
@@ -31,7 +31,7 @@ def unit_text(settings: Settings, brokers: int = 1) -> str:
     writable = "".join(
         f"BindPaths=-{_quoted(folder)}\n"
         for folder in written_folders(settings)
-        if any(map(folder.is_relative_to, (*_HIDDEN, *_READ_ONLY)))
+        if any(map(folder.is_relative_to, (*_HIDDEN_PATHS, *_READ_ONLY_PATHS)))
     )
     options = "".join(f" {option}" for option in server_options(brokers))
     memory = f"MemoryMax={MEMORY_PERCENT}%\n" if brokers > 1 else ""
@@ -100,7 +100,7 @@ def server_options(brokers: int) -> list[str]:
 
 def is_hidden(path: Path) -> bool:
     """Return whether the service sees this path only if the unit names it."""
-    return any(map(path.is_relative_to, _HIDDEN))
+    return any(map(path.is_relative_to, _HIDDEN_PATHS))
 
 
 def _quoted(word: str | Path) -> str:

@@ -17,8 +17,8 @@ from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.system.separate_server import python_with_libraries
 from ottla.tools.local.plan import CERTIFIED_HOSTS
 
-_VALID: Final = timedelta(days=365)
-_AUTHORITY_VALID: Final = timedelta(days=3650)
+_VALIDITY: Final = timedelta(days=365)
+_AUTHORITY_VALIDITY: Final = timedelta(days=3650)
 _RENEWED_WITHIN: Final = timedelta(days=60)
 _WRITE_SECONDS_MAX: Final = 60
 
@@ -27,7 +27,7 @@ def write_certificates(folder: Path, node_ids: Sequence[int]) -> None:
     """Create missing certificates, and renew those that expire soon. Raises ConfigError."""
     python = python_with_libraries()
     if python is None:
-        _write(folder, node_ids)
+        _write_in_this_process(folder, node_ids)
         return
     try:
         result = subprocess.run(
@@ -44,7 +44,7 @@ def write_certificates(folder: Path, node_ids: Sequence[int]) -> None:
         raise ConfigError(reason or f"cannot write the certificates in {folder}")
 
 
-def _write(folder: Path, node_ids: Sequence[int]) -> None:
+def _write_in_this_process(folder: Path, node_ids: Sequence[int]) -> None:
     from ottla.core.certificates.folder import CertificateFolder
     from ottla.core.certificates.issuing import create, renew
     from ottla.core.certificates.names import NodeNames, identity
@@ -57,19 +57,19 @@ def _write(folder: Path, node_ids: Sequence[int]) -> None:
         if not certificates.file(identity(node_id), "pem").exists()
     ]
     if missing:
-        create(certificates, missing, (), now, valid=_VALID, authority_valid=_AUTHORITY_VALID)
+        create(certificates, missing, (), now, valid=_VALIDITY, authority_valid=_AUTHORITY_VALIDITY)
     renew(
         certificates,
         now,
         within=_RENEWED_WITHIN,
         everyone=False,
-        valid=_VALID,
-        authority_valid=_AUTHORITY_VALID,
+        valid=_VALIDITY,
+        authority_valid=_AUTHORITY_VALIDITY,
     )
 
 
 if __name__ == "__main__":
     try:
-        _write(Path(sys.argv[1]), [int(word) for word in sys.argv[2:]])
+        _write_in_this_process(Path(sys.argv[1]), [int(word) for word in sys.argv[2:]])
     except OttlaError as error:
         sys.exit(str(error))

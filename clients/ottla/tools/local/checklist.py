@@ -13,14 +13,14 @@ from typing import Final
 from ottla.core.health.problems import NAMES_MAX, named
 from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.tools.local.diagnosis.partitions import UNCLEAN as UNCLEAN
-from ottla.tools.local.diagnosis.placement import plan_steps
+from ottla.tools.local.diagnosis.placement import reassignment_steps
 from ottla.tools.local.doctor import ClusterFacts, Diagnosis, Finding, backup_hints, machine_of
-from ottla.tools.local.findings import FindingKind, in_order
+from ottla.tools.local.findings import FindingKind, sort_user_topics_first
 from ottla.tools.local.reachability import is_loopback
 
 _MIN_ISR: Final = "min.insync.replicas"
-_COPIES: Final = 3
-_OWN_SETTINGS: Final = re.compile(
+_REPLICAS_MIN: Final = 3
+_PER_NODE_SETTINGS: Final = re.compile(
     r"(node|broker)\.(id|rack)|process\.roles|controller\.quorum\..*|ottla\.broker\..*"
     r"|.*listeners?|http\.advertised\.url|http\.allowed\.hosts|.*\.(dirs?|files?|location)"
     r"|log\.(level|format)|(audit\.)?log\.file\..*|.*\.throttled\.rate|ottla\.memory\.limit\.bytes"
@@ -28,7 +28,7 @@ _OWN_SETTINGS: Final = re.compile(
 """Settings that are expected to differ: identities, addresses, paths, logging and throttles."""
 
 
-def _setting(
+def _check_setting(
     facts: ClusterFacts,
     name: str,
     is_wrong: Callable[[str], bool],
@@ -50,49 +50,49 @@ def _setting(
         if value and name in facts.run_time_defaults:
             step = command_step("run {}", "config", "set", f"{name}={value}", "--all-brokers")
         else:
-            step = _change(change, ids)
-        problem = f"{name} is {wrong or 'not set'} on {_brokers(ids)}, so {effect}"
+            step = _change_settings_step(change, ids)
+        problem = f"{name} is {wrong or 'not set'} on {_brokers_text(ids)}, so {effect}"
         yield Finding.with_steps(FindingKind.UNSAFE_SETTING, problem, *before, step)
 
 
-def _change(text: str, node_ids: Iterable[int]) -> Step:
+def _change_settings_step(text: str, node_ids: Iterable[int]) -> Step:
     return manual_step(Action.CHANGE_SETTINGS, text, node_ids=node_ids)
 
 
-def _set_for_topics(changes: Mapping[str, str]) -> list[Step]:
+def _topic_config_steps(changes: Mapping[str, str]) -> list[Step]:
     """Return the steps that change the first topics. The next diagnosis names the others."""
     return [
         command_step("run {}", "config", "set", changes[topic], "--topic", topic)
-        for topic in in_order(changes)[:NAMES_MAX]
+        for topic in sort_user_topics_first(changes)[:NAMES_MAX]
     ]
 
 
-def _three_brokers(facts: ClusterFacts) -> list[Step]:
+def _add_brokers_steps(facts: ClusterFacts) -> list[Step]:
     """Return the step that three replicas need first, if there is one."""
     usable_count = sum(not facts.is_drained(broker_id) for broker_id in facts.places)
-    if usable_count >= _COPIES:
+    if usable_count >= _REPLICAS_MIN:
         return []
     return [manual_step(Action.ADD_BROKER, "start or add brokers until three can take replicas")]
 
 
-def _is(*values: str) -> Callable[[str], bool]:
+def _is_one_of(*values: str) -> Callable[[str], bool]:
     return lambda value: value in values
 
 
-def _brokers(ids: Iterable[int]) -> str:
+def _brokers_text(ids: Iterable[int]) -> str:
     return f"broker {', '.join(map(str, sorted(ids)))}"
 
 
-def _topics(names: Collection[str]) -> str:
-    return named("topic", in_order(names))
+def _topics_text(names: Collection[str]) -> str:
+    return named("topic", sort_user_topics_first(names))
 
 
-def _machines(facts: ClusterFacts) -> Iterator[Finding]:
+def _check_machines(facts: ClusterFacts) -> Iterator[Finding]:
     count = len({machine_of(place.host) for place in facts.places.values()})
     stopped = {replica for partition in facts.partitions for replica in partition.replicas} - {
         *facts.places
     }
-    if count + len(stopped) < _COPIES:
+    if count + len(stopped) < _REPLICAS_MIN:
         where = "one machine" if count == 1 else f"{count} machines"
         add = manual_step(Action.ADD_BROKER, "run brokers on three or more")
         yield Finding.with_steps(FindingKind.FEW_MACHINES, f"the brokers run on {where}", add)
@@ -108,22 +108,24 @@ def _machines(facts: ClusterFacts) -> Iterator[Finding]:
     if others := [i for i, host in facts.hosts.items() if host.platform != "linux"]:
         yield Finding.with_steps(
             FindingKind.NOT_LINUX,
-            f"the system of {_brokers(others)} is not Linux",
+            f"the system of {_brokers_text(others)} is not Linux",
             manual_step(Action.REPAIR_HOST, "use Linux in production", node_ids=others),
         )
 
 
-def _defaults(facts: ClusterFacts) -> Iterator[Finding]:
-    before = _three_brokers(facts)
+def _check_defaults(facts: ClusterFacts) -> Iterator[Finding]:
+    before = _add_brokers_steps(facts)
     name, effect = "default.replication.factor", "new topics have fewer than three replicas"
     change = "set it to 3 on all nodes"
-    yield from _setting(facts, name, _is("1", "2"), effect, change, before=before)
+    yield from _check_setting(facts, name, _is_one_of("1", "2"), effect, change, before=before)
     effect = "new topics can acknowledge a record that is on one disk"
     change = "set it to 2 on all nodes"
-    yield from _setting(facts, _MIN_ISR, _is("1"), effect, change, before=before, value="2")
+    yield from _check_setting(
+        facts, _MIN_ISR, _is_one_of("1"), effect, change, before=before, value="2"
+    )
 
 
-def _replicas(facts: ClusterFacts) -> Iterator[Finding]:
+def _check_replicas(facts: ClusterFacts) -> Iterator[Finding]:
     for count, problem in (
         (1, "one replica, so the loss of one disk loses records"),
         (2, "two replicas, so one failure blocks writes or leaves one copy"),
@@ -132,17 +134,23 @@ def _replicas(facts: ClusterFacts) -> Iterator[Finding]:
             partition.topic for partition in facts.partitions if len(partition.replicas) == count
         }:
             # Without --topic, the plan would also lower the factor of topics with more replicas.
-            options = [word for name in in_order(names)[:NAMES_MAX] for word in ("--topic", name)]
+            options = [
+                word
+                for name in sort_user_topics_first(names)[:NAMES_MAX]
+                for word in ("--topic", name)
+            ]
             yield Finding.with_steps(
                 FindingKind.FEW_REPLICAS,
-                f"{_topics(names)} with {problem}",
-                *_three_brokers(facts),
-                *plan_steps("plan more with {}", "--replication-factor", _COPIES, *options),
+                f"{_topics_text(names)} with {problem}",
+                *_add_brokers_steps(facts),
+                *reassignment_steps(
+                    "plan more with {}", "--replication-factor", _REPLICAS_MIN, *options
+                ),
             )
-    yield from _min_isr(facts)
+    yield from _check_min_isr(facts)
 
 
-def _min_isr(facts: ClusterFacts) -> Iterator[Finding]:
+def _check_min_isr(facts: ClusterFacts) -> Iterator[Finding]:
     known = [partition for partition in facts.partitions if partition.topic in facts.topic_settings]
     if names := {
         partition.topic
@@ -150,12 +158,12 @@ def _min_isr(facts: ClusterFacts) -> Iterator[Finding]:
         if partition.min_insync_replicas == 1 < len(partition.replicas)
     }:
         # With fewer replicas in sync, the higher minimum would block writes at the next restart.
-        weak = {partition.topic for partition in known if len(partition.isr) < _COPIES}
+        weak = {partition.topic for partition in known if len(partition.isr) < _REPLICAS_MIN}
         problem = "min.insync.replicas=1, so an acknowledged record may be on only one disk"
         wait = manual_step(Action.WAIT, "raise it once each partition has three in-sync replicas")
-        steps = _set_for_topics(dict.fromkeys(names - weak, f"{_MIN_ISR}=2")) or [wait]
+        steps = _topic_config_steps(dict.fromkeys(names - weak, f"{_MIN_ISR}=2")) or [wait]
         yield Finding.with_steps(
-            FindingKind.UNSAFE_MIN_ISR, f"{_topics(names)} with {problem}", *steps
+            FindingKind.UNSAFE_MIN_ISR, f"{_topics_text(names)} with {problem}", *steps
         )
     changes = {
         partition.topic: f"{_MIN_ISR}={len(partition.replicas) - 1}"
@@ -164,26 +172,28 @@ def _min_isr(facts: ClusterFacts) -> Iterator[Finding]:
     }
     if changes:
         problem = "a min.insync.replicas that requires every replica, so each restart blocks writes"
-        steps = _set_for_topics(changes)
+        steps = _topic_config_steps(changes)
         yield Finding.with_steps(
-            FindingKind.UNSAFE_MIN_ISR, f"{_topics(changes)} with {problem}", *steps
+            FindingKind.UNSAFE_MIN_ISR, f"{_topics_text(changes)} with {problem}", *steps
         )
 
 
-def _elections(facts: ClusterFacts) -> Iterator[Finding]:
+def _check_elections(facts: ClusterFacts) -> Iterator[Finding]:
     effect = "a replica that lacks records can become the leader"
-    yield from _setting(facts, UNCLEAN, _is("true"), effect, "set it to false", value="false")
+    yield from _check_setting(
+        facts, UNCLEAN, _is_one_of("true"), effect, "set it to false", value="false"
+    )
     if names := [
         name for name, settings in facts.topic_settings.items() if settings.get(UNCLEAN) == "true"
     ]:
         yield Finding.with_steps(
             FindingKind.UNCLEAN_TOPICS,
-            f"{_topics(names)} with {UNCLEAN}=true, so {effect}",
-            *_set_for_topics(dict.fromkeys(names, f"{UNCLEAN}=false")),
+            f"{_topics_text(names)} with {UNCLEAN}=true, so {effect}",
+            *_topic_config_steps(dict.fromkeys(names, f"{UNCLEAN}=false")),
         )
 
 
-def _disks(facts: ClusterFacts) -> Iterator[Finding]:
+def _check_disks(facts: ClusterFacts) -> Iterator[Finding]:
     for broker_id, host in sorted(facts.hosts.items()):
         if host.volatile_directories:
             text = "move the data to a persistent volume"
@@ -195,7 +205,7 @@ def _disks(facts: ClusterFacts) -> Iterator[Finding]:
             )
 
 
-def _initialize(facts: ClusterFacts) -> Iterator[Finding]:
+def _check_initialize_flag(facts: ClusterFacts) -> Iterator[Finding]:
     ids = [
         broker_id
         for broker_id, settings in facts.settings.items()
@@ -207,13 +217,13 @@ def _initialize(facts: ClusterFacts) -> Iterator[Finding]:
     if ids:
         yield Finding.with_steps(
             FindingKind.INITIALIZE_FLAG,
-            f"--initialize is set on {_brokers(ids)}, so a controller that loses its disk can "
+            f"--initialize is set on {_brokers_text(ids)}, so a controller that loses its disk can "
             "vote twice",
-            _change("restart without that flag", ids),
+            _change_settings_step("restart without that flag", ids),
         )
 
 
-def _security(facts: ClusterFacts) -> Iterator[Finding]:
+def _check_security(facts: ClusterFacts) -> Iterator[Finding]:
     for name, value, effect, remedy in (
         ("allow.plaintext", "true", "ports may lack TLS", "add certificates, and remove it"),
         (
@@ -229,8 +239,8 @@ def _security(facts: ClusterFacts) -> Iterator[Finding]:
             "grant each user the rights that it needs, and remove it",
         ),
     ):
-        yield from _setting(facts, name, _is(value), effect, remedy)
-    yield from _setting(
+        yield from _check_setting(facts, name, _is_one_of(value), effect, remedy)
+    yield from _check_setting(
         facts,
         "internal.ssl.migration",
         lambda step: step != "none",
@@ -239,35 +249,41 @@ def _security(facts: ClusterFacts) -> Iterator[Finding]:
     )
 
 
-def _racks(facts: ClusterFacts) -> Iterator[Finding]:
+def _check_racks(facts: ClusterFacts) -> Iterator[Finding]:
     effect = "all replicas of a partition may be in one zone"
-    yield from _setting(facts, "broker.rack", _is(""), effect, "name each broker's zone or rack")
+    yield from _check_setting(
+        facts, "broker.rack", _is_one_of(""), effect, "name each broker's zone or rack"
+    )
 
 
-def _metrics(facts: ClusterFacts) -> Iterator[Finding]:
-    yield from _setting(facts, "http.listener", _is(""), "there are no metrics", "set an address")
+def _check_metrics(facts: ClusterFacts) -> Iterator[Finding]:
+    yield from _check_setting(
+        facts, "http.listener", _is_one_of(""), "there are no metrics", "set an address"
+    )
 
 
-def _undelete(facts: ClusterFacts) -> Iterator[Finding]:
+def _check_undelete(facts: ClusterFacts) -> Iterator[Finding]:
     """Check ottla.topic.undelete.ms on the controllers, since only they apply it."""
     controllers = {
         i: s for i, s in facts.settings.items() if "controller" in s.get("process.roles", "")
     }
-    yield from _setting(
+    yield from _check_setting(
         replace(facts, settings=controllers),
         "ottla.topic.undelete.ms",
-        _is("0"),
+        _is_one_of("0"),
         "a deleted topic is removed at once",
         "set it to 86400000 to keep it for a day",
     )
 
 
-def _auto_create(facts: ClusterFacts) -> Iterator[Finding]:
+def _check_auto_create(facts: ClusterFacts) -> Iterator[Finding]:
     effect = "a misspelt name creates a topic"
-    yield from _setting(facts, "auto.create.topics.enable", _is("true"), effect, "set it to false")
+    yield from _check_setting(
+        facts, "auto.create.topics.enable", _is_one_of("true"), effect, "set it to false"
+    )
 
 
-def _limits(facts: ClusterFacts) -> Iterator[Finding]:
+def _check_client_limits(facts: ClusterFacts) -> Iterator[Finding]:
     ids = [
         broker_id
         for broker_id, settings in facts.settings.items()
@@ -276,12 +292,12 @@ def _limits(facts: ClusterFacts) -> Iterator[Finding]:
         > 0
     ]
     if ids and facts.has_quotas is False:
-        problem = f"one client may use all connections and all capacity of {_brokers(ids)}"
-        step = _change("lower max.connections.per.ip, or set a quota", ids)
+        problem = f"one client may use all connections and all capacity of {_brokers_text(ids)}"
+        step = _change_settings_step("lower max.connections.per.ip, or set a quota", ids)
         yield Finding.with_steps(FindingKind.NO_CLIENT_LIMITS, problem, step)
 
 
-def _verified_email(facts: ClusterFacts) -> Iterator[Finding]:
+def _check_verified_email(facts: ClusterFacts) -> Iterator[Finding]:
     claims = ("http.oidc.user.claim", "sasl.oauthbearer.sub.claim.name")
     if any(
         settings.get(claim, "").endswith("email")
@@ -289,10 +305,12 @@ def _verified_email(facts: ClusterFacts) -> Iterator[Finding]:
         for claim in claims
     ):
         effect, remedy = "an address names a user without proof", "set it to true"
-        yield from _setting(facts, "ottla.verified.email.required", _is("false"), effect, remedy)
+        yield from _check_setting(
+            facts, "ottla.verified.email.required", _is_one_of("false"), effect, remedy
+        )
 
 
-def _same_settings(facts: ClusterFacts) -> Iterator[Finding]:
+def _check_same_settings(facts: ClusterFacts) -> Iterator[Finding]:
     brokers: dict[str, dict[str, list[int]]] = {}
     for broker_id, settings in sorted(facts.settings.items()):
         effective = dict(settings)
@@ -303,14 +321,16 @@ def _same_settings(facts: ClusterFacts) -> Iterator[Finding]:
         for name, value in effective.items():
             brokers.setdefault(name, {}).setdefault(value, []).append(broker_id)
     for name, by_value in sorted(brokers.items()):
-        if len(by_value) > 1 and not _OWN_SETTINGS.fullmatch(name):
-            values = [f"{value or 'not set'} on {_brokers(ids)}" for value, ids in by_value.items()]
+        if len(by_value) > 1 and not _PER_NODE_SETTINGS.fullmatch(name):
+            values = [
+                f"{value or 'not set'} on {_brokers_text(ids)}" for value, ids in by_value.items()
+            ]
             yield Finding.with_steps(
                 FindingKind.SETTINGS_DIFFER,
                 f"{name} differs: {' but '.join(values[:NAMES_MAX])}",
                 manual_step(Action.UPGRADE_NODE, "finish the upgrade")
                 if name == "ottla.version"
-                else _change("set one value on all nodes", facts.settings),
+                else _change_settings_step("set one value on all nodes", facts.settings),
             )
 
 
@@ -323,21 +343,21 @@ class Check:
 
 
 CHECKS: Final = (
-    Check("machines", _machines, is_required=True),
-    Check("defaults", _defaults, is_required=True),
-    Check("replicas", _replicas, is_required=True),
-    Check("elections", _elections, is_required=True),
-    Check("disks", _disks, is_required=True),
+    Check("machines", _check_machines, is_required=True),
+    Check("defaults", _check_defaults, is_required=True),
+    Check("replicas", _check_replicas, is_required=True),
+    Check("elections", _check_elections, is_required=True),
+    Check("disks", _check_disks, is_required=True),
     Check("backup", backup_hints, is_required=True),
-    Check("initialize", _initialize, is_required=True),
-    Check("security", _security, is_required=True),
-    Check("same-settings", _same_settings),
-    Check("racks", _racks),
-    Check("metrics", _metrics),
-    Check("undelete", _undelete),
-    Check("auto-create", _auto_create),
-    Check("limits", _limits),
-    Check("verified-email", _verified_email),
+    Check("initialize", _check_initialize_flag, is_required=True),
+    Check("security", _check_security, is_required=True),
+    Check("same-settings", _check_same_settings),
+    Check("racks", _check_racks),
+    Check("metrics", _check_metrics),
+    Check("undelete", _check_undelete),
+    Check("auto-create", _check_auto_create),
+    Check("limits", _check_client_limits),
+    Check("verified-email", _check_verified_email),
 )
 
 
@@ -348,7 +368,7 @@ def with_checklist(diagnosis: Diagnosis, facts: ClusterFacts, *, is_production: 
     findings = [*diagnosis.findings]
     hints = [hint for hint in diagnosis.hints if hint.check is None]
     required = findings if is_production else hints
-    checks = CHECKS if is_production else _fitting_checks(facts)
+    checks = CHECKS if is_production else _applicable_checks(facts)
     for check in checks:
         unmet = (replace(finding, check=check.name) for finding in check.find(facts))
         (required if check.is_required else hints).extend(unmet)
@@ -371,7 +391,7 @@ def lacks_required(diagnosis: Diagnosis) -> bool:
     return any(hint.check in names for hint in diagnosis.hints)
 
 
-def _fitting_checks(facts: ClusterFacts) -> tuple[Check, ...]:
+def _applicable_checks(facts: ClusterFacts) -> tuple[Check, ...]:
     """Return the checks that apply to this cluster.
 
     A cluster of `ottla up`, or on loopback, is for development. Most checks do not apply to it.
@@ -379,6 +399,6 @@ def _fitting_checks(facts: ClusterFacts) -> tuple[Check, ...]:
     if not facts.nodes and not all(is_loopback(place.host) for place in facts.places.values()):
         return CHECKS
     names = {"backup", "same-settings"}
-    if not facts.nodes and len(facts.places) >= _COPIES:
+    if not facts.nodes and len(facts.places) >= _REPLICAS_MIN:
         names |= {"defaults", "replicas", "elections"}
     return tuple(check for check in CHECKS if check.name in names)

@@ -70,8 +70,10 @@ _POLL_SECONDS = 0.015
 _OUTPUT_LINES_SHOWN = 20
 _KILLED_LINE = "Killed by the command 'ottla kill'."
 # Name each file, since the folder of --data may also contain the user's own files.
-_IGNORED = "/.gitignore\n/cluster.*\n/node-*/\n/certs/\n/clients/\n/client.toml\n/prometheus.yml\n"
-_IGNORED_BEFORE = (  # Earlier releases wrote these.
+_GITIGNORE_TEXT = (
+    "/.gitignore\n/cluster.*\n/node-*/\n/certs/\n/clients/\n/client.toml\n/prometheus.yml\n"
+)
+_OLD_GITIGNORE_TEXTS = (  # Earlier releases wrote these.
     "/.gitignore\n/cluster.*\n/node-*/\n",
     "/.gitignore\n/cluster.*\n/node-*/\n/certs/\n/clients/\n/client.toml\n",
 )
@@ -106,7 +108,7 @@ class LocalCluster:
         cluster = cls(directory, plan)
         cluster.save()
         with contextlib.suppress(OSError), open(directory / IGNORE_FILE, "x") as file:
-            file.write(_IGNORED)
+            file.write(_GITIGNORE_TEXT)
         return cluster
 
     @classmethod
@@ -239,7 +241,7 @@ class LocalCluster:
             if not path.is_relative_to(root) and path.exists()
         ]
 
-    def holds_partitions(self) -> bool:
+    def has_partition_logs(self) -> bool:
         """Return whether any partition log exists, which may have acknowledged records."""
         return any(
             path.is_dir()
@@ -278,7 +280,7 @@ class LocalCluster:
         self._check_node_ports(node)
         if self.plan.secure:
             write_secure_files(self.directory, self.plan)
-        prepared = self._prepare(node, arguments, tied=tied or tied_to is not None)
+        prepared = self._prepare_start(node, arguments, tied=tied or tied_to is not None)
         process = self._processes[node_id] = start_node(node_id, *prepared, tied_to)
         self.save()
         return process
@@ -297,7 +299,7 @@ class LocalCluster:
             write_secure_files(self.directory, self.plan)
         try:
             for node in stopped:
-                prepared = self._prepare(node, arguments, tied=tied)
+                prepared = self._prepare_start(node, arguments, tied=tied)
                 if launcher is None:
                     process = start_node(node.node_id, *prepared)
                 else:
@@ -311,8 +313,8 @@ class LocalCluster:
         """Write the file for Prometheus, and keep it out of git. Raises OSError if that fails."""
         ignore_file = self.directory / IGNORE_FILE
         with contextlib.suppress(OSError, ValueError):
-            if ignore_file.read_text("utf-8") in _IGNORED_BEFORE:
-                ignore_file.write_text(_IGNORED, "utf-8")
+            if ignore_file.read_text("utf-8") in _OLD_GITIGNORE_TEXTS:
+                ignore_file.write_text(_GITIGNORE_TEXT, "utf-8")
         write_prometheus_config(self.directory, self.plan)
 
     def is_initialised(self, node_id: int) -> bool:
@@ -405,7 +407,7 @@ class LocalCluster:
     def kill(self, node_id: int) -> None:
         """SIGKILL a node and wait until it is gone."""
         self.signal(node_id, signal.SIGKILL)
-        self._gone(node_id)
+        self._reap(node_id)
 
     def mark_killed(self, node_id: int) -> None:
         """Note in a node's output that the user killed it. The next start replaces the output."""
@@ -421,11 +423,11 @@ class LocalCluster:
 
         Returns True if it stopped cleanly.
         """
-        return self._end({node_id: self.process(node_id)}, timeout_seconds)
+        return self._terminate({node_id: self.process(node_id)}, timeout_seconds)
 
     def stop_all(self, timeout_seconds: float = STOP_SECONDS_MAX) -> bool:
         """Stop all nodes at once. Return True if all stopped cleanly."""
-        return self._end({n: self.process(n) for n in self.running()}, timeout_seconds)
+        return self._terminate({n: self.process(n) for n in self.running()}, timeout_seconds)
 
     def kill_all(self) -> None:
         """SIGKILL all nodes at once, paused ones too, and wait until they are gone."""
@@ -433,7 +435,7 @@ class LocalCluster:
         for node_id in running:
             self._processes[node_id].send(signal.SIGKILL)  # it may have ended meanwhile
         for node_id in running:
-            self._gone(node_id)
+            self._reap(node_id)
 
     def delete(self) -> None:
         """Delete a stopped cluster, and its folder unless that contains other files."""
@@ -461,10 +463,13 @@ class LocalCluster:
                 "is still there"
             ) from None
         with contextlib.suppress(OSError):
-            if (self.directory / IGNORE_FILE).read_text("utf-8") in (_IGNORED, *_IGNORED_BEFORE):
+            if (self.directory / IGNORE_FILE).read_text("utf-8") in (
+                _GITIGNORE_TEXT,
+                *_OLD_GITIGNORE_TEXTS,
+            ):
                 (self.directory / IGNORE_FILE).unlink()
 
-    def _prepare(
+    def _prepare_start(
         self, node: NodePlan, added: Sequence[str], *, tied: bool
     ) -> tuple[Path, Path, list[str]]:
         """Write a node's settings. Return their file, the file for output, and the arguments."""
@@ -483,7 +488,9 @@ class LocalCluster:
                 arguments += ["--add-user", ADMINISTRATOR, "--password-file", password_file]
         return settings_file.resolve(), folder.resolve() / "output.log", [*arguments, *added]
 
-    def _end(self, processes: Mapping[int, NodeProcess | None], timeout_seconds: float) -> bool:
+    def _terminate(
+        self, processes: Mapping[int, NodeProcess | None], timeout_seconds: float
+    ) -> bool:
         deadline = time.monotonic() + timeout_seconds
         clean = True
         running = {n: process for n, process in processes.items() if process is not None}
@@ -494,11 +501,11 @@ class LocalCluster:
             if not process.wait_ended(max(0.0, deadline - time.monotonic())):
                 clean = False
                 process.send(signal.SIGKILL)
-            self._gone(node_id)
+            self._reap(node_id)
             clean = clean and process.exit_code() in (None, 0)
         return clean
 
-    def _gone(self, node_id: int) -> None:
+    def _reap(self, node_id: int) -> None:
         process = self._processes.pop(node_id)
         if not process.wait_ended(_KILL_SECONDS_MAX):
             raise OttlaError(f"node {node_id} (process {process.identity.pid}) does not end")

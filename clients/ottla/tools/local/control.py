@@ -96,7 +96,7 @@ class Control:
         self._folder: Path | None = None
         self._temporary: TemporaryFolder | None = None
         """The folder's owner, or None if the folder belongs to another process."""
-        self._kept: dict[str, Mapping[str, Any]] = {}
+        self._persistent_commands: dict[str, Mapping[str, Any]] = {}
         self._started: dict[int, ProcessIdentity | None] = {}
         self._paused: dict[int, ProcessIdentity | None] = {}
         self._resumers: dict[int, subprocess.Popen[bytes]] = {}
@@ -107,7 +107,7 @@ class Control:
         if self._folder is None:
             self._temporary = folder_for_sockets()
             self._folder = self._temporary.path
-            self._write_kept({})
+            self._write_persistent_commands({})
         return self._folder
 
     def attach(self, folder: Path) -> None:
@@ -121,16 +121,16 @@ class Control:
             self._end_resumer(node_id)
         if self._temporary is not None:
             self._temporary.remove()
-        self._folder, self._temporary, self._kept = None, None, {}
+        self._folder, self._temporary, self._persistent_commands = None, None, {}
 
     def start(self, node_id: int) -> None:
-        process = self._cluster().start(node_id, tied=True, arguments=self._flag())
+        process = self._cluster().start(node_id, tied=True, arguments=self._control_arguments())
         self._started[node_id] = process.identity
 
     def start_all(self) -> None:
         cluster = self._cluster()
         before = set(cluster.running())
-        cluster.start_all(tied=True, arguments=self._flag())
+        cluster.start_all(tied=True, arguments=self._control_arguments())
         for node_id in set(cluster.running()) - before:
             self._started[node_id] = self._identity(node_id)
 
@@ -146,7 +146,7 @@ class Control:
         self._cluster().signal(node_id, signal.SIGCONT)
         self._paused.pop(node_id, None)
         self._end_resumer(node_id)
-        if self._kept:
+        if self._persistent_commands:
             self._exchange([node_id], {})
 
     def paused(self) -> set[int]:
@@ -176,12 +176,14 @@ class Control:
         when they start or resume. They skip earlier arguments, so the arguments must describe a
         state, not a step.
         """
-        before, awake = self._kept, self.awake()
-        self._write_kept({**before, command: arguments})
+        before, awake = self._persistent_commands, self.awake()
+        self._write_persistent_commands({**before, command: arguments})
         try:
             self._exchange(awake, {})
         except OttlaError:
-            self._write_kept(before)  # else every later command and start would fail too
+            self._write_persistent_commands(
+                before
+            )  # else every later command and start would fail too
             raise
 
     def _end_resumer(self, node_id: int) -> None:
@@ -189,18 +191,18 @@ class Control:
             with resumer:
                 resumer.kill()
 
-    def _flag(self) -> list[str]:
+    def _control_arguments(self) -> list[str]:
         return ["--test-control", str(self.folder)]
 
     def _identity(self, node_id: int) -> ProcessIdentity | None:
         process = self._cluster().process(node_id)
         return None if process is None else process.identity
 
-    def _write_kept(self, kept: dict[str, Mapping[str, Any]]) -> None:
+    def _write_persistent_commands(self, kept: dict[str, Mapping[str, Any]]) -> None:
         new = self.folder / f"{KEPT_FILE}.new"
         new.write_text(json.dumps(kept), "ascii")
         new.replace(self.folder / KEPT_FILE)
-        self._kept = kept
+        self._persistent_commands = kept
 
     def _exchange(self, node_ids: Iterable[int], request: Mapping[str, Any]) -> dict[int, Any]:
         """Send a request to nodes, and return their results.

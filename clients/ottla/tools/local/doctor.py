@@ -14,7 +14,7 @@ from ottla.core.health.definitions import PartitionState
 from ottla.core.health.problems import ReportedProblem
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.health.unseen import Reason
-from ottla.tools.local.diagnosis.addresses import differing_views, failed_addresses
+from ottla.tools.local.diagnosis.addresses import check_addresses, check_metadata_agreement
 from ottla.tools.local.diagnosis.facts import (
     SOME_TOPICS,
     AddressFacts,
@@ -30,7 +30,7 @@ from ottla.tools.local.diagnosis.nodes import (
     silent_voters,
     stopped_nodes,
 )
-from ottla.tools.local.diagnosis.partitions import faulty_partitions, with_safe_order
+from ottla.tools.local.diagnosis.partitions import check_partitions, postpone_unsafe_starts
 from ottla.tools.local.diagnosis.placement import shared_machines, shared_racks
 from ottla.tools.local.findings import Finding, FindingKind
 
@@ -92,19 +92,23 @@ class Diagnosis:
 
 def diagnose(facts: ClusterFacts, pause: Callable[[], None] = lambda: None) -> Diagnosis:
     """Return all findings, causes before consequences. Calls `pause` for each partition."""
-    findings = [*stopped_nodes(facts), *reported_problems(facts), *failed_addresses(facts)]
+    findings = [*stopped_nodes(facts), *reported_problems(facts), *check_addresses(facts)]
     if any(address.error is None for address in facts.addresses):
-        findings += [*differing_views(facts), *fenced_brokers(facts), *silent_voters(facts)]
-        findings += faulty_partitions(facts, pause)
+        findings += [
+            *check_metadata_agreement(facts),
+            *fenced_brokers(facts),
+            *silent_voters(facts),
+        ]
+        findings += check_partitions(facts, pause)
         # One move fixes both.
         findings += [*shared_machines(facts, pause)] or [*shared_racks(facts, pause)]
-    findings += [*_archives(facts), *_disk(facts), *_unseen(facts)]
+    findings += [*_check_archives(facts), *_check_free_space(facts), *_unchecked_findings(facts)]
     return Diagnosis(
-        [*with_safe_order(facts, findings)], [*urgent_hints(facts), *backup_hints(facts)]
+        [*postpone_unsafe_starts(facts, findings)], [*urgent_hints(facts), *backup_hints(facts)]
     )
 
 
-def _archives(facts: ClusterFacts) -> Iterator[Finding]:
+def _check_archives(facts: ClusterFacts) -> Iterator[Finding]:
     lacking = sorted(
         broker_id for broker_id, has_archive in facts.has_archive.items() if not has_archive
     )
@@ -118,7 +122,7 @@ def _archives(facts: ClusterFacts) -> Iterator[Finding]:
         )
 
 
-def _disk(facts: ClusterFacts) -> Iterator[Finding]:
+def _check_free_space(facts: ClusterFacts) -> Iterator[Finding]:
     if facts.free_bytes is not None and facts.free_bytes < FREE_BYTES_LOW:
         text = "free space on that disk, and leave the cluster's own files in place"
         yield Finding.with_steps(
@@ -128,7 +132,7 @@ def _disk(facts: ClusterFacts) -> Iterator[Finding]:
         )
 
 
-def _unseen(facts: ClusterFacts) -> Iterator[Finding]:
+def _unchecked_findings(facts: ClusterFacts) -> Iterator[Finding]:
     for reason in Reason:
         subjects = dict.fromkeys(
             unseen.subject for unseen in facts.unseen if unseen.reason is reason

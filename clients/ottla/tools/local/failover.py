@@ -26,7 +26,7 @@ class Leaders:
     is_electing: bool = False
     """Whether a partition has no leader yet, although one of its in-sync replicas runs."""
 
-    def are_settled_without(self, node_id: int) -> bool:
+    def has_failed_over_from(self, node_id: int) -> bool:
         """Return whether the node leads nothing, and each election that is possible has ended."""
         return (
             self.controller_id not in (None, node_id)
@@ -91,7 +91,7 @@ def watch_failover(cluster: LocalCluster, node_id: int) -> Leaders | None:
     deadline = time.monotonic() + FAILOVER_SECONDS_MAX
     while cluster.has_majority() and time.monotonic() < deadline:
         leaders = read_leaders(cluster)
-        if leaders is not None and leaders.are_settled_without(node_id):
+        if leaders is not None and leaders.has_failed_over_from(node_id):
             return leaders
         time.sleep(_POLL_SECONDS)
     return None

@@ -12,7 +12,7 @@ from ottla.core.health.problems import named
 from ottla.core.health.steps import Action, Step, manual_step, remedy_text
 from ottla.tools.local import procedures
 
-MEND_CAUSES: Final = manual_step(Action.WAIT, "mend the problems above")
+FIX_CAUSES_STEP: Final = manual_step(Action.WAIT, "mend the problems above")
 """The step of a finding that is only the consequence of others."""
 
 
@@ -117,7 +117,7 @@ class Finding:
         return f"{self.problem}; {self.remedy}"
 
 
-def listed(noun: str, node_ids: Collection[int]) -> str:
+def nodes_text(noun: str, node_ids: Collection[int]) -> str:
     """Return a text such as "broker 1", or "brokers 1, 2 and 3"."""
     names = [str(node_id) for node_id in sorted(node_ids)]
     if len(names) < 2:
@@ -126,7 +126,7 @@ def listed(noun: str, node_ids: Collection[int]) -> str:
 
 
 def start_step(noun: str, node_ids: Collection[int], addition: str = "") -> Step:
-    text = f"start {listed(noun, node_ids)}{addition}"
+    text = f"start {nodes_text(noun, node_ids)}{addition}"
     return manual_step(Action.START_NODE, text, node_ids=node_ids)
 
 
@@ -136,6 +136,6 @@ def named_partitions(partitions: Iterable[PartitionState]) -> str:
     return named("partition", sorted(names, key=lambda name: name.startswith("_")))
 
 
-def in_order(topics: Iterable[str]) -> list[str]:
+def sort_user_topics_first(topics: Iterable[str]) -> list[str]:
     """Sort the names of topics, those of users first."""
     return sorted(topics, key=lambda name: (name.startswith("_"), name))

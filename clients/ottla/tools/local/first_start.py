@@ -35,7 +35,7 @@ def left_as_found(directory: Path, made: Sequence[Path]) -> Iterator[None]:
             cluster = LocalCluster.load(directory)
             if cluster is None:
                 (directory / LOCK_FILE).unlink(missing_ok=True)
-            elif not cluster.holds_partitions():
+            elif not cluster.has_partition_logs():
                 cluster.empty()
             for folder in made:
                 folder.rmdir()  # fails if the folder is not empty

@@ -33,7 +33,7 @@ def locked(directory: Path, wait_seconds: float = 0.0) -> Iterator[None]:
         yield
 
 
-def _fault(directory: Path, error: OSError) -> str:
+def _why_unwritable(directory: Path, error: OSError) -> str:
     if directory.is_symlink() and not directory.exists():
         return f"{directory} is a link to {directory.readlink()}, which does not exist"
     if directory.exists() and not directory.is_dir():
@@ -53,7 +53,7 @@ def _try_lock(directory: Path) -> IO[str] | None:
         ) from None
     except OSError as error:
         raise ConfigError(
-            f"{_fault(directory, error)}; fix that, or choose another folder with --data"
+            f"{_why_unwritable(directory, error)}; fix that, or choose another folder with --data"
         ) from None
     try:
         lock_file(file.fileno())

@@ -70,7 +70,7 @@ from ottla.tools.local.readiness import problems_at, report_of_node, why_not_rea
 DIAL_SECONDS_MAX = 3.0
 QUORUM_SECONDS_MAX = 2.0
 QUORUM_ATTEMPTS_MAX = 2
-_OF_CLUSTER = "cluster (dynamic)"
+_CLUSTER_WIDE_SOURCE = "cluster (dynamic)"
 GROUPS_MAX = 1_000
 """The doctor looks for stalled members in this many stable groups."""
 
@@ -81,11 +81,11 @@ def active_controller(address: str, security: Security | None = None) -> int | N
     The controller that DescribeCluster and Metadata name is the broker to which clients send their
     requests. It need not be a controller at all.
     """
-    return _quorum_at(address, security).leader_id
+    return _read_quorum(address, security).leader_id
 
 
 @dataclass(frozen=True, slots=True)
-class _Quorum:
+class _QuorumReport:
     """What one broker reports about the controllers."""
 
     leader_id: int | None = None
@@ -96,7 +96,7 @@ class _Quorum:
     voters: Mapping[int, str] = field(default_factory=dict)
 
 
-def _quorum_at(address: str, security: Security | None) -> _Quorum:
+def _read_quorum(address: str, security: Security | None) -> _QuorumReport:
     try:
         with Admin(address, timeout_seconds=QUORUM_SECONDS_MAX, security=security) as admin:
             try:
@@ -104,11 +104,11 @@ def _quorum_at(address: str, security: Security | None) -> _Quorum:
             except OttlaError as error:
                 if (reason := why_unseen(error)) is Reason.NO_RESPONSE:
                     raise
-                return _Quorum(admin.describe_cluster().controller_id, unseen=reason)
+                return _QuorumReport(admin.describe_cluster().controller_id, unseen=reason)
     except OttlaError:
-        return _Quorum()
+        return _QuorumReport()
     listeners = ([*quorum.listeners.get(voter.node_id, {}).values()] for voter in quorum.voters)
-    return _Quorum(
+    return _QuorumReport(
         quorum.leader_id if quorum.leader_id >= 0 else None,
         [voter.node_id for voter in voter_states(quorum) if is_voter_absent(voter.silent_ms)],
         [addresses[0].rpartition(":")[0].strip("[]") for addresses in listeners if addresses],
@@ -209,7 +209,7 @@ def observe(
             BrokerRow(
                 broker_id=broker_id,
                 address=addresses[broker_id],
-                state=_state(
+                state=_broker_state(
                     local, broker_id, addresses[broker_id], security, member=broker_id in members
                 ),
                 controller=broker_id == controller_id,
@@ -220,8 +220,8 @@ def observe(
                 demoted=broker_id in demoted,
             )
         )
-    start_offsets = _offsets(admin, topics, OffsetSpec.EARLIEST)
-    end_offsets = _offsets(admin, topics, OffsetSpec.LATEST)
+    start_offsets = _list_partition_offsets(admin, topics, OffsetSpec.EARLIEST)
+    end_offsets = _list_partition_offsets(admin, topics, OffsetSpec.LATEST)
     records = {topic.name: 0 for topic in topics}
     for (name, index), end_offset in end_offsets.items():
         records[name] += end_offset - start_offsets[name, index]
@@ -237,7 +237,7 @@ def observe(
     )
 
 
-def _state(
+def _broker_state(
     local: LocalCluster | None,
     broker_id: int,
     address: str,
@@ -286,7 +286,7 @@ def _published_address(url: str, broker_address: str) -> str | None:
     return match[1] if len({machine_of(host.strip("[]")) for host in hosts}) == 1 else None
 
 
-def _offsets(
+def _list_partition_offsets(
     admin: Admin, topics: Sequence[TopicDescription], spec: OffsetSpec
 ) -> dict[tuple[str, int], int]:
     """Return the offset of each partition that has a leader."""
@@ -320,9 +320,9 @@ def observe_for_doctor(
     if not responding:
         return _with_problems(facts, local, http_addresses, security)
     # A broker that is cut off from the quorum has old metadata, so another one is asked.
-    source, quorum = responding[0], _Quorum()
+    source, quorum = responding[0], _QuorumReport()
     for address in responding[:QUORUM_ATTEMPTS_MAX]:
-        if (reported := _quorum_at(address, security)).leader_id is not None:
+        if (reported := _read_quorum(address, security)).leader_id is not None:
             source, quorum = address, reported
             break
     facts = replace(
@@ -335,7 +335,7 @@ def observe_for_doctor(
         unseen=[Unseen("the controllers", quorum.unseen)] if quorum.unseen else [],
     )
     with Admin(source, timeout_seconds=DIAL_SECONDS_MAX, security=security) as admin:
-        facts = _with_topics(_with_fenced(facts, admin, security), admin)
+        facts = _with_topics(_with_fenced_brokers(facts, admin, security), admin)
         members = (probe for probe in facts.addresses if probe.broker_id in facts.places)
         if with_groups and all(probe.error is None for probe in members):
             facts = replace(facts, stalled_members=_stalled_members(admin))
@@ -399,7 +399,7 @@ def _responding_brokers(facts: ClusterFacts) -> dict[int, str]:
 
 
 @contextlib.contextmanager
-def _checking(subject: str, unseen: list[Unseen]) -> Iterator[None]:
+def _record_if_unseen(subject: str, unseen: list[Unseen]) -> Iterator[None]:
     """If a request fails, end the block and note its subject in `unseen`."""
     try:
         yield
@@ -407,10 +407,12 @@ def _checking(subject: str, unseen: list[Unseen]) -> Iterator[None]:
         unseen.append(Unseen(subject, why_unseen(error)))
 
 
-def _with_fenced(facts: ClusterFacts, admin: Admin, security: Security | None) -> ClusterFacts:
+def _with_fenced_brokers(
+    facts: ClusterFacts, admin: Admin, security: Security | None
+) -> ClusterFacts:
     """Add the fenced brokers, which are not advertised. Some may run and be isolated."""
     unseen, fenced = [*facts.unseen], {}
-    with _checking("the fenced brokers", unseen):
+    with _record_if_unseen("the fenced brokers", unseen):
         brokers = _describe_with_fenced(admin).brokers
         fenced = {
             broker.broker_id: str(Address(broker.host, broker.port))
@@ -446,15 +448,15 @@ def _with_topics(facts: ClusterFacts, admin: Admin) -> ClusterFacts:
     topics, moves, targets, settings, has_quotas = [], [], None, {}, None
     with contextlib.suppress(OttlaError):
         moves = admin.list_reassignments()  # a move can end between two requests
-    with _checking("the partitions", unseen):
+    with _record_if_unseen("the partitions", unseen):
         topics = admin.list_topics(internal=True)
         if _has_hidden_topics(admin, {topic.name for topic in topics}, _responding_brokers(facts)):
             unseen.append(Unseen(SOME_TOPICS, Reason.RIGHTS))
-    with _checking("the reassignments", unseen):
+    with _record_if_unseen("the reassignments", unseen):
         current = admin.list_reassignments()
         moves += current
         targets = {(move.topic, move.index): move.target for move in current}
-    with _checking("the settings of topics", unseen):
+    with _record_if_unseen("the settings of topics", unseen):
         settings = topic_settings(
             admin, [topic.name for topic in topics], [MIN_ISR, UNCLEAN, *LISTS]
         )
@@ -506,16 +508,18 @@ def _with_brokers(facts: ClusterFacts, security: Security | None) -> ClusterFact
         if broker_id in facts.fenced_brokers:
             continue  # A fenced broker is a finding already, and a client sends no request to it.
         with (
-            _checking(f"the settings of broker {broker_id}", unseen),
+            _record_if_unseen(f"the settings of broker {broker_id}", unseen),
             Admin(address, timeout_seconds=DIAL_SECONDS_MAX, security=security) as admin,
         ):
             entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker_id)))
             settings[broker_id] = {entry.name: entry.value or "" for entry in entries}
-            run_time_defaults |= {entry.name for entry in entries if entry.source == _OF_CLUSTER}
+            run_time_defaults |= {
+                entry.name for entry in entries if entry.source == _CLUSTER_WIDE_SOURCE
+            }
             throttled += _throttle_owners(admin, broker_id)
-            if load := BrokerLoad.decode(_report(admin, broker_id, LOAD_SETTING)):
+            if load := BrokerLoad.decode(_read_report_setting(admin, broker_id, LOAD_SETTING)):
                 loads[broker_id] = load
-            if host := HostReport.decode(_report(admin, broker_id, HOST_SETTING)):
+            if host := HostReport.decode(_read_report_setting(admin, broker_id, HOST_SETTING)):
                 hosts[broker_id] = host
         if broker_id not in hosts:
             unread.append(f"broker {broker_id}")
@@ -533,12 +537,12 @@ def _with_brokers(facts: ClusterFacts, security: Security | None) -> ClusterFact
 
 
 def _throttle_owners(admin: Admin, broker_id: int) -> list[int | None]:
-    owners = {"broker (dynamic)": broker_id, _OF_CLUSTER: None}
+    owners = {"broker (dynamic)": broker_id, _CLUSTER_WIDE_SOURCE: None}
     entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker_id)), RATES)
     return [owners[entry.source] for entry in entries if entry.source in owners]
 
 
-def _report(admin: Admin, broker_id: int, name: str) -> str:
+def _read_report_setting(admin: Admin, broker_id: int, name: str) -> str:
     entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker_id)), [name])
     return next((entry.value or "" for entry in entries if entry.name == name), "")
 
@@ -621,7 +625,7 @@ def _dial(
             on_isolated(isolation)
             failure = DialFailure.ISOLATED
             return AddressFacts(address, None, failure.value, failure), isolation.others
-        reason = _reason(str(error))
+        reason = _extract_reason(str(error))
         return AddressFacts(address, None, error=reason, failure=failure_of(reason)), ()
     facts = AddressFacts(
         address,
@@ -632,7 +636,7 @@ def _dial(
     return facts, cluster.brokers
 
 
-def _reason(text: str) -> str:
+def _extract_reason(text: str) -> str:
     """Return the part in parentheses of "no cluster answers at X (connection refused): …"."""
     opened, closed = text.find("("), text.find(")")
     return text[opened + 1 : closed] if 0 <= opened < closed else text

@@ -87,7 +87,7 @@ def check_others_are_down(address: str, bootstrap: str, security: Security | Non
         else set()
     )
     with ThreadPoolExecutor() as pool:
-        statuses = pool.map(partial(_standing_at, security=security), sorted(others))
+        statuses = pool.map(partial(_read_isolation_status, security=security), sorted(others))
         confirmed = [
             status.broker_id for status in statuses if status is not None and status.is_confirmed
         ]
@@ -99,7 +99,7 @@ def check_others_are_down(address: str, bootstrap: str, security: Security | Non
         )
 
 
-def _standing_at(address: str, security: Security | None) -> Standing | None:
+def _read_isolation_status(address: str, security: Security | None) -> Standing | None:
     (parsed,) = parse_bootstrap(address)
     options = ClientOptions.make(SECONDS_MAX, security=security)
     with contextlib.suppress(OttlaError), connected(parsed, options) as (_, status):

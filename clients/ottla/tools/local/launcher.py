@@ -37,7 +37,7 @@ from ottla.tools.local.processes import NodeProcess, ProcessIdentity, process_st
 
 REPORT_BYTES_MAX: Final = 32
 
-_open: set[ForkedNode] = set()
+_open_nodes: set[ForkedNode] = set()
 """Keeps the sockets open, or a tied node would stop when its cluster is garbage collected."""
 
 
@@ -62,7 +62,7 @@ class ForkedNode(NodeProcess):
         self._reports = reports
         self._tie = tie
         self._exit_code: int | None = None
-        _open.add(self)
+        _open_nodes.add(self)
 
     def is_alive(self) -> bool:
         return not self._wait_report(0) or (self._exit_code is None and super().is_alive())
@@ -86,7 +86,7 @@ class ForkedNode(NodeProcess):
     def close(self) -> None:
         self._reports.close()
         self._tie.close()
-        _open.discard(self)
+        _open_nodes.discard(self)
 
     def _wait_report(self, timeout_seconds: float) -> bool:
         """Wait for the exit code. Return False if it may still arrive."""

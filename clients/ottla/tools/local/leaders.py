@@ -33,7 +33,7 @@ _POLL_SECONDS = 0.05
 Partitions = dict[tuple[str, int], PartitionDescription]
 
 
-def settle_leaders(cluster: LocalCluster, client_id: str = "ottla") -> list[str]:
+def rebalance_leaders(cluster: LocalCluster, client_id: str = "ottla") -> list[str]:
     """Wait until the replicas are in sync, and move the partitions to their preferred leaders.
 
     Returns the names of the partitions without a leader. Raises OttlaError if a node has ended.
@@ -93,14 +93,14 @@ def _wait_for_brokers(
     for address in parse_bootstrap(cluster.plan.bootstrap):
         with closing(Connection.open(address, options)) as connection:
             while True:
-                partitions = _partitions(connection, admin)
+                partitions = _read_partitions(connection, admin)
                 if is_done(partitions) or time.monotonic() > deadline:
                     break
                 time.sleep(_POLL_SECONDS)
     return partitions
 
 
-def _partitions(connection: Connection, admin: Admin) -> Partitions:
+def _read_partitions(connection: Connection, admin: Admin) -> Partitions:
     response = connection.request(ApiKey.METADATA, MetadataRequest(topics=None), MetadataResponse)
     return {
         (topic.name, partition.index): partition

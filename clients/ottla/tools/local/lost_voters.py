@@ -14,8 +14,8 @@ from ottla.core.errors import OttlaError
 from ottla.core.identifiers import uuid_from_text
 from ottla.tools.local.cluster import LocalCluster
 
-_MARK: Final = "voter.mark"
-_JOINING: Final = "joining"
+_VOTER_MARK_FILE: Final = "voter.mark"
+_JOINING_FILE: Final = "joining"
 
 
 def lost_voters(cluster: LocalCluster) -> list[int]:
@@ -29,7 +29,8 @@ def lost_voters(cluster: LocalCluster) -> list[int]:
     return [
         node.node_id
         for node in cluster.plan.voters
-        if cluster.is_initialised(node.node_id) and not _mark(cluster, node.node_id).exists()
+        if cluster.is_initialised(node.node_id)
+        and not _voter_mark_path(cluster, node.node_id).exists()
     ]
 
 
@@ -46,15 +47,17 @@ def start_lost_voters(cluster: LocalCluster, *, tied: bool) -> None:
     for node_id in lost:
         if cluster.process(node_id) is None:
             cluster.folder(node_id).mkdir(mode=0o700, exist_ok=True)
-            (cluster.folder(node_id) / _JOINING).touch()
+            (cluster.folder(node_id) / _JOINING_FILE).touch()
             cluster.start(node_id, tied=tied, arguments=["--join"])
 
 
 def add_lost_voters(cluster: LocalCluster) -> list[int]:
     """Make the joining controllers voters again, once the cluster runs. Returns their ids."""
-    joining = [n for n in cluster.plan.voters if (cluster.folder(n.node_id) / _JOINING).exists()]
+    joining = [
+        n for n in cluster.plan.voters if (cluster.folder(n.node_id) / _JOINING_FILE).exists()
+    ]
     for node in joining:
-        lines = _mark(cluster, node.node_id).read_text("utf-8").splitlines()
+        lines = _voter_mark_path(cluster, node.node_id).read_text("utf-8").splitlines()
         directory_id = uuid_from_text(dict(line.split("=", 1) for line in lines)["directory.id"])
         with Admin(cluster.plan.bootstrap, security=cluster.security) as admin:
             known = {voter.node_id: voter.directory_id for voter in admin.describe_quorum().voters}
@@ -67,9 +70,9 @@ def add_lost_voters(cluster: LocalCluster) -> list[int]:
                     ("127.0.0.1", node.raft_port),
                     ("127.0.0.1", node.internal_port),
                 )
-        (cluster.folder(node.node_id) / _JOINING).unlink()
+        (cluster.folder(node.node_id) / _JOINING_FILE).unlink()
     return [node.node_id for node in joining]
 
 
-def _mark(cluster: LocalCluster, node_id: int) -> Path:
-    return cluster.folder(node_id) / "metadata" / _MARK
+def _voter_mark_path(cluster: LocalCluster, node_id: int) -> Path:
+    return cluster.folder(node_id) / "metadata" / _VOTER_MARK_FILE

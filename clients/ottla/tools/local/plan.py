@@ -289,14 +289,14 @@ def moved(plan: ClusterPlan, first_port: int) -> ClusterPlan:
 
 def to_toml(values: Mapping[str, Any]) -> str:
     """Return flat TOML. Keys are quoted, since one Kafka name may be the prefix of another."""
-    return "".join(f'"{name}" = {_toml(value)}\n' for name, value in values.items())
+    return "".join(f'"{name}" = {_toml_value(value)}\n' for name, value in values.items())
 
 
-def _toml(value: Any) -> str:
+def _toml_value(value: Any) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, list):
-        return "[" + ", ".join(_toml(item) for item in value) + "]"
+        return "[" + ", ".join(_toml_value(item) for item in value) + "]"
     if isinstance(value, int):
         return str(value)
     # JSON's escapes are a subset of TOML's, except for a lone DEL.

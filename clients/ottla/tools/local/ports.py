@@ -22,7 +22,7 @@ _CLAIMED_MAX = 2_000
 
 # A port is free until its node starts, and whenever the node is stopped. Without this list, another
 # cluster of the same process could receive the port meanwhile.
-_claimed: deque[int] = deque()
+_claimed_ports: deque[int] = deque()
 
 
 def port_is_free(port: int, host: str = "127.0.0.1") -> bool:
@@ -41,16 +41,16 @@ def claim_ports(ports: Sequence[int]) -> bool:
 
     Returns False if a port is in use, or if a live process has claimed it recently.
     """
-    if any(port in _claimed or not port_is_free(port) for port in ports):
+    if any(port in _claimed_ports or not port_is_free(port) for port in ports):
         return False
     try:
         _lock(ports)
     except (BlockingIOError, PermissionError):
         _lock(ports, release=True)
         return False
-    _claimed.extend(ports)
-    while len(_claimed) > _CLAIMED_MAX:
-        _lock([_claimed.popleft()], release=True)
+    _claimed_ports.extend(ports)
+    while len(_claimed_ports) > _CLAIMED_MAX:
+        _lock([_claimed_ports.popleft()], release=True)
     return True
 
 

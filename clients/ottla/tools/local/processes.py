@@ -191,15 +191,15 @@ def lock_holder(lock_file: Path) -> ProcessIdentity | None:
     process ends, for whatever reason. So the lock is reliable even where a recorded process id is
     outdated: after a restart by hand, or after the folder was moved.
     """
-    for pid in _holders(lock_file):
+    for pid in _lock_holder_pids(lock_file):
         started = process_started(pid)
         # The process may have ended in between, and its id may belong to another one by now.
-        if started is not None and pid in _holders(lock_file):
+        if started is not None and pid in _lock_holder_pids(lock_file):
             return ProcessIdentity(pid, started)
     return None
 
 
-def _holders(lock_file: Path) -> list[int]:
+def _lock_holder_pids(lock_file: Path) -> list[int]:
     try:
         return operating_system.lock_holders(lock_file) or []
     except OSError:

@@ -35,16 +35,16 @@ class Explanation(NamedTuple):
     remedy: str
 
 
-def _explained(problem: str, *steps: Step) -> Finding:
+def _unreachable_finding(problem: str, *steps: Step) -> Finding:
     return Finding.with_steps(FindingKind.ADDRESS_UNREACHABLE, problem, *steps)
 
 
-_OTHER_SIDE = manual_step(
+_USE_OTHER_LISTENER_STEP = manual_step(
     Action.CHANGE_CLIENTS,
     "connect to the listener that is meant for clients where you are (docker-compose.yml has "
     "127.0.0.1:9092 for this machine and broker-1:9092 for containers)",
 )
-_PUBLISHED = manual_step(
+_CHECK_PUBLISHED_PORT_STEP = manual_step(
     Action.INVESTIGATE,
     "a published port must lead to the port of a listener that is bound to 0.0.0.0 inside the "
     "container: compare 'ports' with listeners, and see whether the broker runs; a broker at its "
@@ -55,18 +55,18 @@ _PUBLISHED = manual_step(
 def explain_advertised(
     broker_id: int, address: str, failure: DialFailure, asked: Iterable[str]
 ) -> Explanation | None:
-    """Return the texts of `advertised_finding`."""
-    finding = advertised_finding(broker_id, address, failure, asked)
+    """Return the texts of `advertised_address_finding`."""
+    finding = advertised_address_finding(broker_id, address, failure, asked)
     return None if finding is None else Explanation(finding.problem, finding.remedy)
 
 
 def explain_given(address: str, failure: DialFailure) -> Explanation | None:
-    """Return the texts of `given_finding`."""
-    finding = given_finding(address, failure)
+    """Return the texts of `bootstrap_address_finding`."""
+    finding = bootstrap_address_finding(address, failure)
     return None if finding is None else Explanation(finding.problem, finding.remedy)
 
 
-def advertised_finding(
+def advertised_address_finding(
     broker_id: int, address: str, failure: DialFailure, asked: Iterable[str]
 ) -> Finding | None:
     """Explain why a broker's advertised address does not work here.
@@ -84,20 +84,20 @@ def advertised_finding(
     match failure:
         case DialFailure.UNRESOLVED:
             advertise = change("set advertised.listeners to a name that clients can resolve")
-            return _explained(
+            return _unreachable_finding(
                 f"{subject}, a name that does not resolve here (the name of a container resolves "
                 "only in its own network)",
-                _OTHER_SIDE,
+                _USE_OTHER_LISTENER_STEP,
                 advertise.only_if("if there is none"),
             )
         case DialFailure.REFUSED | DialFailure.SILENT if is_loopback(host) and not any(
             map(is_loopback, asked_hosts)
         ):
             advertise = change("set advertised.listeners to an address that clients can reach")
-            return _explained(
+            return _unreachable_finding(
                 f"{subject}, which works only on the broker's own machine: here it refers to this "
                 "machine",
-                _OTHER_SIDE,
+                _USE_OTHER_LISTENER_STEP,
                 advertise.only_if("if there is none"),
             )
         case DialFailure.SILENT if _is_private(host) and host not in asked_hosts:
@@ -106,7 +106,7 @@ def advertised_finding(
                 "machine's name there: advertised.listeners=INSIDE://broker-1:9092,"
                 "OUTSIDE://machine.example:9094"
             )
-            return _explained(
+            return _unreachable_finding(
                 f"{subject}, an address of a private network that cannot be reached from here; it "
                 "may be inside a container's network",
                 start_step("broker", [broker_id]),
@@ -114,17 +114,19 @@ def advertised_finding(
             )
         case DialFailure.REFUSED:
             publish = change("publish the port under the advertised number")
-            return _explained(
+            return _unreachable_finding(
                 f"{subject}, where the port is closed",
                 start_step("broker", [broker_id]),
                 publish.only_if("if it runs in a container"),
             )
         case DialFailure.CLOSED:
-            return _explained(f"{subject}, where connections are closed at once", _PUBLISHED)
+            return _unreachable_finding(
+                f"{subject}, where connections are closed at once", _CHECK_PUBLISHED_PORT_STEP
+            )
     return None
 
 
-def given_finding(address: str, failure: DialFailure) -> Finding | None:
+def bootstrap_address_finding(address: str, failure: DialFailure) -> Finding | None:
     """Explain why an address from the user does not work. Returns None if no reason is known."""
     match failure:
         case DialFailure.UNRESOLVED:
@@ -133,18 +135,18 @@ def given_finding(address: str, failure: DialFailure) -> Finding | None:
                 "correct it; names of containers resolve only in their own network, where "
                 "'docker run --network ottla_default …' starts a container",
             )
-            return _explained(f"{address} is a name that does not resolve here", correct)
+            return _unreachable_finding(f"{address} is a name that does not resolve here", correct)
         case DialFailure.CLOSED:
             read_log = manual_step(
                 Action.INVESTIGATE,
                 "the broker's log shows whether it needs or refuses a client certificate "
                 "(--tls-cert)",
             )
-            return _explained(
+            return _unreachable_finding(
                 f"{address} closes connections at once",
                 manual_step(Action.CHANGE_CLIENTS, "if the port uses TLS, add --tls-ca"),
                 read_log.only_if("if you did"),
-                _PUBLISHED.only_if("if it uses none"),
+                _CHECK_PUBLISHED_PORT_STEP.only_if("if it uses none"),
             )
     return None
 

@@ -64,7 +64,7 @@ def restart(
         )
     for current_id in stopped:
         on_step(f"Starting node {current_id}")
-        _start(cluster, current_id)
+        _start_node(cluster, current_id)
         result.started.append(current_id)
     if stopped and not cluster.has_majority():
         result.waiting = True
@@ -73,19 +73,19 @@ def restart(
         _wait_ready(cluster, current_id, timeout_seconds, remaining, on_delay)
     while remaining:
         on_step("Waiting until the other nodes are ready")
-        current_id = _next(cluster, remaining, force=force)
+        current_id = _next_node_to_restart(cluster, remaining, force=force)
         remaining.remove(current_id)
         on_step(f"Restarting node {current_id}")
-        with _uninterrupted():
+        with _defer_signals():
             if not cluster.stop(current_id):
                 result.killed.append(current_id)
-            _start(cluster, current_id)
+            _start_node(cluster, current_id)
         _wait_ready(cluster, current_id, timeout_seconds, remaining, on_delay)
         result.restarted.append(current_id)
     return result
 
 
-def _start(cluster: LocalCluster, node_id: int) -> None:
+def _start_node(cluster: LocalCluster, node_id: int) -> None:
     """Start a node. If an `ottla up` watches the cluster, the node ends with it."""
     with contextlib.ExitStack() as stack:
         tied_to = parent_pipe.tied_input(cluster.directory)
@@ -94,7 +94,7 @@ def _start(cluster: LocalCluster, node_id: int) -> None:
         cluster.start(node_id, tied_to=tied_to)
 
 
-def _next(cluster: LocalCluster, remaining: Sequence[int], *, force: bool) -> int:
+def _next_node_to_restart(cluster: LocalCluster, remaining: Sequence[int], *, force: bool) -> int:
     """Wait until all nodes are ready, and return the next to restart.
 
     The active controller is last. If exactly one node does not become ready, it is first, because
@@ -122,7 +122,7 @@ def _next(cluster: LocalCluster, remaining: Sequence[int], *, force: bool) -> in
             )
             raise OttlaError(
                 f"the cluster is not healthy: node {node_id} is not ready "
-                f"({'; '.join(unready[node_id])}); {_left(remaining)}. "
+                f"({'; '.join(unready[node_id])}); {_not_restarted_text(remaining)}. "
                 "'ottla doctor' says how to fix it, --force restarts anyway"
             )
         time.sleep(_POLL_SECONDS)
@@ -143,7 +143,7 @@ def _wait_ready(
     is_explained = False
     while reasons := cluster.reasons(node_id):
         if cluster.process(node_id) is None:
-            raise OttlaError(f"{cluster.why_ended(node_id)}; {_left(remaining)}")
+            raise OttlaError(f"{cluster.why_ended(node_id)}; {_not_restarted_text(remaining)}")
         waited_seconds = time.monotonic() - began
         if waited_seconds > EXPLAIN_AFTER_SECONDS and not is_explained:
             is_explained = True
@@ -151,13 +151,13 @@ def _wait_ready(
         if waited_seconds > timeout_seconds:
             raise OttlaError(
                 f"node {node_id} is not ready {timeout_seconds:.0f} s after its start "
-                f"({'; '.join(reasons)}); {_left(remaining)}. "
+                f"({'; '.join(reasons)}); {_not_restarted_text(remaining)}. "
                 f"'ottla logs {node_id}' shows what it does"
             )
         time.sleep(_POLL_SECONDS)
 
 
-def _left(remaining: Sequence[int]) -> str:
+def _not_restarted_text(remaining: Sequence[int]) -> str:
     if not remaining:
         return "no other node was to be restarted"
     noun = "node" if len(remaining) == 1 else "nodes"
@@ -166,7 +166,7 @@ def _left(remaining: Sequence[int]) -> str:
 
 
 @contextlib.contextmanager
-def _uninterrupted() -> Iterator[None]:
+def _defer_signals() -> Iterator[None]:
     """Delay Ctrl-C and SIGTERM until the block ends, so that a stopped node is started again."""
     received: list[int] = []
     numbers = (signal.SIGINT, signal.SIGTERM)

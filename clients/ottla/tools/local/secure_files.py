@@ -54,10 +54,10 @@ def write_secure_files(directory: Path, plan: ClusterPlan) -> None:
     files = client_files(plan.bootstrap, urls, password, authority)
     ignore_in_git(directory / CLIENTS, Path(PASSWORD_FILE).name, *files)
     for name, text in files.items():
-        _write(directory / CLIENTS / name, text)
+        _replace_private_file(directory / CLIENTS / name, text)
     if _REGISTRY_FILE not in files:
         (directory / CLIENTS / _REGISTRY_FILE).unlink(missing_ok=True)
-    _write(
+    _replace_private_file(
         directory / CLIENT_FILE,
         "# Written at every start. 'ottla' reads it for the cluster in this folder.\n"
         f'user = "{ADMINISTRATOR}"\n'
@@ -72,7 +72,7 @@ def administrator_password(directory: Path) -> str:
     file.parent.mkdir(mode=0o700, exist_ok=True)
     if not file.exists():
         ignore_in_git(file.parent, file.name)
-        _write(file, secrets.token_urlsafe(_PASSWORD_BYTES) + "\n")
+        _replace_private_file(file, secrets.token_urlsafe(_PASSWORD_BYTES) + "\n")
     return file.read_text("utf-8").strip()
 
 
@@ -119,7 +119,7 @@ def client_files(bootstrap: str, urls: str, password: str, authority: str) -> di
         "java.properties": _java_properties(java | serializers | failover_settings.JAVA),
         "application.yml": _spring_settings(java | serializers),
         "python.json": json.dumps(librdkafka | failover_settings.LIBRDKAFKA, indent=2) + "\n",
-        "librdkafka.conf": _lines(librdkafka | failover_settings.LIBRDKAFKA),
+        "librdkafka.conf": _key_value_lines(librdkafka | failover_settings.LIBRDKAFKA),
         "admin.properties": _java_properties(java),
         "admin.json": json.dumps(librdkafka, indent=2) + "\n",
     }
@@ -158,7 +158,7 @@ def _java_registry_settings(urls: str, login: str, authority: str) -> dict[str, 
 
 def _java_properties(settings: Mapping[str, str]) -> str:
     """Return the text of a properties file. Java reads Latin-1, with backslash escapes."""
-    text = _lines(settings).replace("\\", "\\\\")
+    text = _key_value_lines(settings).replace("\\", "\\\\")
     utf_16 = text.encode("utf-16-be")
     units = (int.from_bytes(utf_16[at : at + 2]) for at in range(0, len(utf_16), 2))
     return "".join(chr(unit) if unit < 0x80 else f"\\u{unit:04x}" for unit in units)
@@ -183,11 +183,11 @@ def _spring_properties(settings: Mapping[str, str], indent: str) -> str:
     return f"{indent}properties:\n{''.join(lines)}"
 
 
-def _lines(settings: Mapping[str, str]) -> str:
+def _key_value_lines(settings: Mapping[str, str]) -> str:
     return "".join(f"{name}={value}\n" for name, value in settings.items())
 
 
-def _write(path: Path, text: str) -> None:
+def _replace_private_file(path: Path, text: str) -> None:
     """Replace a file in one step, readable only by its owner."""
     new = path.with_name(f"{path.name}.new")
     with open(new, "w", encoding="utf-8", opener=private) as file:

@@ -22,7 +22,7 @@ class Follower:
     def __init__(self, path: Path) -> None:
         self.path = path
         self._file: BinaryIO | None = None
-        self._rest = b""
+        self._partial_line = b""
         self._open()
 
     def last_lines(self, count: int) -> list[str]:
@@ -34,16 +34,16 @@ class Follower:
             if line.endswith(b"\n"):
                 last.append(line)
             else:
-                self._rest = line
+                self._partial_line = line
         return [line.rstrip(b"\n").decode("utf-8", "replace") for line in last]
 
     def read_lines(self) -> list[str]:
         """Return the whole lines that were added since the last call."""
-        lines = self._take()
+        lines = self._read_whole_lines()
         if self._is_rotated():
-            lines += self._take()  # lines added between reading and rotation
+            lines += self._read_whole_lines()  # lines added between reading and rotation
             self._open()
-            lines += self._take()
+            lines += self._read_whole_lines()
         return lines
 
     def _open(self) -> None:
@@ -64,10 +64,10 @@ class Follower:
         opened = os.fstat(self._file.fileno())
         return (opened.st_dev, opened.st_ino) != (now.st_dev, now.st_ino)
 
-    def _take(self) -> list[str]:
+    def _read_whole_lines(self) -> list[str]:
         if self._file is None:
             return []
-        *whole, self._rest = (self._rest + self._file.read()).split(b"\n")
+        *whole, self._partial_line = (self._partial_line + self._file.read()).split(b"\n")
         return [line.decode("utf-8", "replace") for line in whole]
 
 

@@ -13,7 +13,12 @@ from ottla.core.errors import ConfigError
 from ottla.tools.search.json_text import parse
 from ottla.tools.search.sieve import folded
 
-_ORDERS: Final = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
+_ORDERING_OPERATORS: Final = {
+    "<": operator.lt,
+    "<=": operator.le,
+    ">": operator.gt,
+    ">=": operator.ge,
+}
 _DECIMAL: Final = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?")
 _DIGITS: Final = re.compile(r"[-+]?[0-9]+(?:\.[0-9]+)?")
 _DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
@@ -34,11 +39,16 @@ class Comparison:
         self._value = parse(text)
         is_quoted = isinstance(self._value, str)
         self.string: str = self._value if is_quoted else text
-        self._time = _time(self.string)
+        self._time = _as_time(self.string)
         self.is_instant = bool(self._time and _DATE_AND_TIME.match(text))
         """Whether `=` accepts every spelling of a time. In quotes, a time is only a string."""
-        self._number = None if is_quoted else _number(self._value)
-        if sign in _ORDERS and not is_quoted and self._time is None and self._number is None:
+        self._number = None if is_quoted else _as_number(self._value)
+        if (
+            sign in _ORDERING_OPERATORS
+            and not is_quoted
+            and self._time is None
+            and self._number is None
+        ):
             raise ConfigError(
                 f"'{sign}' needs a number, a time such as 2026-01-31T12:00, or a text in quotes, "
                 f"not '{text[:40]}'"
@@ -56,30 +66,30 @@ class Comparison:
         if self.sign in ("=", "!="):
             return self._equals(value, kind) == (self.sign == "=")
         if self.sign == "contains":
-            return self._is_in(value)
+            return self._is_contained_in(value)
         if not self.sign:
             return True
         wanted: Any = self.string
         if self._number is not None:
-            value, wanted = _number(value), self._number
+            value, wanted = _as_number(value), self._number
         elif self._time is not None:
-            value, wanted = _time(value), self._time
+            value, wanted = _as_time(value), self._time
         elif not isinstance(value, str):
             return False
-        return value is not None and bool(_ORDERS[self.sign](value, wanted))
+        return value is not None and bool(_ORDERING_OPERATORS[self.sign](value, wanted))
 
     def _equals(self, value: Any, kind: str) -> bool:
         if value == self.text:
             return True
         if self.is_instant:
-            return _time(value) == self._time
+            return _as_time(value) == self._time
         if kind == "Avro" and self._number is not None and isinstance(value, str):
             # Avro's decimals are shown as strings, with all digits of their scale.
             return bool(_DECIMAL.fullmatch(value)) and Decimal(value) == self._number
         is_same_type = isinstance(value, bool) == isinstance(self._value, bool)
         return is_same_type and bool(value == self._value)
 
-    def _is_in(self, value: Any) -> bool:
+    def _is_contained_in(self, value: Any) -> bool:
         wanted, pending = folded(self.string), [value]
         while pending:
             item = pending.pop()
@@ -92,7 +102,7 @@ class Comparison:
         return False
 
 
-def _number(value: Any) -> Decimal | None:
+def _as_number(value: Any) -> Decimal | None:
     """Return a value as a number, or None if it is no number or is NaN, which has no order.
 
     Strings of digits count, since decimals, headers and Protobuf's 64-bit integers are strings.
@@ -103,7 +113,7 @@ def _number(value: Any) -> Decimal | None:
     return None if number is None or number.is_nan() else number
 
 
-def _time(value: Any) -> tuple[datetime, str] | None:
+def _as_time(value: Any) -> tuple[datetime, str] | None:
     """Parse a time. Return it with the digits of its fraction that `datetime` drops, or None."""
     if not isinstance(value, str) or not _DATE.match(value):
         return None

@@ -139,7 +139,7 @@ class Field(Condition):
         for place in locate(text, self.steps):
             value = parse(text[place.start : place.stop])
             if value is not NOT_JSON and self.comparison.accepts(value, part.shown.kind):
-                yield from _compared(self.comparison, text, place)
+                yield from _matched_ranges(self.comparison, text, place)
 
 
 @dataclass(frozen=True)
@@ -149,7 +149,7 @@ class Header(Condition):
 
     def test(self, candidate: Candidate) -> bool:
         headers = (header for header in candidate.record.headers if header[0] == self.name)
-        values = [_scalar(candidate.decoder.header(*header)) for header in headers]
+        values = [_comparable_value(candidate.decoder.header(*header)) for header in headers]
         return self.comparison.holds(values, "text")
 
     def narrow(self, sieve: Sieve) -> None:
@@ -158,8 +158,8 @@ class Header(Condition):
 
     def marks(self, part: Part, text: str) -> Iterator[range]:
         is_named = part.role == "header" and part.name == self.name
-        if is_named and self.comparison.accepts(_scalar(part.shown), "text"):
-            yield from _compared(self.comparison, text, range(len(text)))
+        if is_named and self.comparison.accepts(_comparable_value(part.shown), "text"):
+            yield from _matched_ranges(self.comparison, text, range(len(text)))
 
 
 @dataclass(frozen=True)
@@ -167,7 +167,7 @@ class Key(Condition):
     comparison: Comparison
 
     def test(self, candidate: Candidate) -> bool:
-        is_stored = self.comparison.sign == "=" and candidate.record.key == self._stored
+        is_stored = self.comparison.sign == "=" and candidate.record.key == self._key_bytes
         return is_stored or self._accepts(candidate.decoder.key(candidate.record))
 
     def narrow(self, sieve: Sieve) -> None:
@@ -177,10 +177,10 @@ class Key(Condition):
 
     def marks(self, part: Part, text: str) -> Iterator[range]:
         if part.role == "key" and self._accepts(part.shown):
-            yield from _compared(self.comparison, text, range(len(text)))
+            yield from _matched_ranges(self.comparison, text, range(len(text)))
 
     @cached_property
-    def _stored(self) -> bytes:
+    def _key_bytes(self) -> bytes:
         try:
             return self.comparison.string.encode(errors="surrogateescape")
         except UnicodeEncodeError:
@@ -192,15 +192,15 @@ class Key(Condition):
             return (wanted.sign, wanted.text) == ("=", "null")
         if wanted.sign in ("=", "!="):
             return self._equals(shown, wanted.string) == (wanted.sign == "=")
-        return wanted.accepts(_scalar(shown), shown.kind)
+        return wanted.accepts(_comparable_value(shown), shown.kind)
 
     def _equals(self, shown: Shown, key: str) -> bool:
-        if shown.data == self._stored:
+        if shown.data == self._key_bytes:
             return True
         if shown.kind == "hex":
             return shown.data == hex_bytes(key)
         if shown.is_json:
-            is_same = _squeezed(shown.text) == _squeezed(key)
+            is_same = _strip_json_spacing(shown.text) == _strip_json_spacing(key)
             return is_same or parse(shown.source) == key  # a string, without its quotes
         return shown.source == key
 
@@ -211,12 +211,12 @@ class Contains(Condition):
     def __init__(self, text: str) -> None:
         self._text = text
         self._folded = folded(text)
-        self._squeezed = _squeezed(self._folded) or self._folded
+        self._squeezed = _strip_json_spacing(self._folded) or self._folded
         self._hex = hex_bytes(text)
         self._is_spacing_relevant = bool(re.search(r"[][{},:\s]", text))
 
     def test(self, candidate: Candidate) -> bool:
-        return any(map(self._has_text, self._fields(candidate)))
+        return any(map(self._has_text, self._searchable_parts(candidate)))
 
     def narrow(self, sieve: Sieve) -> None:
         if _is_unicode(self._text):
@@ -233,7 +233,7 @@ class Contains(Condition):
                 pattern = r"\s*+".join(map(re.escape, words))
                 yield from (range(*match.span()) for match in re.finditer(pattern, text, re.I))
 
-    def _fields(self, candidate: Candidate) -> Iterator[Shown]:
+    def _searchable_parts(self, candidate: Candidate) -> Iterator[Shown]:
         record, decoder = candidate.record, candidate.decoder
         yield (value := candidate.value())
         if self._hex and value.kind != "hex":
@@ -258,19 +258,19 @@ class Contains(Condition):
             texts += (readable(texts[0]), unescaped(texts[0]))
         is_spaced = shown.is_json and self._is_spacing_relevant
         return any(
-            self._folded in text or (is_spaced and self._squeezed in _squeezed(text))
+            self._folded in text or (is_spaced and self._squeezed in _strip_json_spacing(text))
             for text in map(folded, texts)
         )
 
 
-def _scalar(shown: Shown) -> Any:
+def _comparable_value(shown: Shown) -> Any:
     """Return the text of a key or header for a comparison, without a JSON string's quotes."""
     if shown.is_json and isinstance(value := parse(shown.source), str):
         return value
     return None if shown.kind == "null" else shown.text
 
 
-def _compared(comparison: Comparison, text: str, place: range) -> Iterator[range]:
+def _matched_ranges(comparison: Comparison, text: str, place: range) -> Iterator[range]:
     """Yield the parts of an accepted value that the comparison has matched."""
     if comparison.sign == "contains":
         for occurrence in _occurrences(comparison.string, text[place.start : place.stop]):
@@ -293,7 +293,7 @@ def _occurrences(wanted: str, text: str) -> Iterator[range]:
             yield range(start, stop)
 
 
-def _squeezed(text: str) -> str:
+def _strip_json_spacing(text: str) -> str:
     """Return `text` without the optional spacing of JSON."""
     return _SPACING.sub("", " ".join(text.split()))
 

@@ -40,10 +40,10 @@ NUMBER_HEADERS: Final = frozenset(
 
 _BYTE_ORDER_MARK: Final = b"\xef\xbb\xbf"
 _SNIFFED_BYTES: Final = 2_048
-_MISSED: Final = "so a search can miss Avro and Protobuf records"
+_SEARCH_CAN_MISS_NOTE: Final = "so a search can miss Avro and Protobuf records"
 _REFRESH_BURST: Final = 10
 """How many unknown ids are looked up without a pause. After that, the limit is one per second."""
-_REMEMBERED_MAX: Final = 1_000
+_CACHED_LOOKUPS_MAX: Final = 1_000
 
 
 class Decoder:
@@ -74,24 +74,24 @@ class Decoder:
         self._fault: str | None = None
         """Why the registry's schemas cannot be used."""
         self._next_refresh: float | None = None
-        self._found: dict[int | str, Version | str | None] = {}
+        self._lookups: dict[int | str, Version | str | None] = {}
         """By id or GUID: the schema, why the user cannot use it, or None if it is unknown."""
-        self._found_changes = 0
+        self._lookups_change_count = 0
         self._schemas = schemas or Schemas()
         self._format = value_format
-        self._pasted = None
+        self._explicit_schema = None
         if schema_text.strip():
             from ottla.tools.search.avro_format import parse_schema
 
             try:
-                self._pasted = parse_schema(schema_text)
+                self._explicit_schema = parse_schema(schema_text)
             except FormatError as error:
                 raise ConfigError(str(error)) from None
 
     @property
-    def is_unmarked(self) -> bool:
+    def may_be_unframed(self) -> bool:
         """Whether values may be in a binary format that no header announces."""
-        return self._pasted is not None or self._topic == OFFSETS_TOPIC
+        return self._explicit_schema is not None or self._topic == OFFSETS_TOPIC
 
     @property
     def schema_changes(self) -> int:
@@ -111,12 +111,14 @@ class Decoder:
         try:
             if not self._source.refresh(self._schemas):
                 self._is_incomplete = True
-                self.warning = f"only a part of topic '{topic}' is read, {_MISSED}"
+                self.warning = f"only a part of topic '{topic}' is read, {_SEARCH_CAN_MISS_NOTE}"
         except FormatError as error:
             self._fault = str(error)
         except OttlaError as error:
             self._is_incomplete = True
-            self.warning = f"the schemas of topic '{topic}' cannot be read, {_MISSED}: {error}"
+            self.warning = (
+                f"the schemas of topic '{topic}' cannot be read, {_SEARCH_CAN_MISS_NOTE}: {error}"
+            )
             if not self._schemas.all_versions():
                 self._fault = self.warning
         # Look-ups that find nothing use at most a tenth of the time. A useful look-up causes no
@@ -129,50 +131,56 @@ class Decoder:
     def key(self, record: ConsumerRecord) -> Shown:
         data = record.key
         if data is None or self._format == "hex":
-            return _plain(data, "hex")
+            return _show_text_or_hex(data, "hex")
         if self._topic == OFFSETS_TOPIC:
-            return _internal(data, None)
+            return _decode_offsets_record(data, None)
         framed = unframe(data, record.headers, is_key=True)
         if framed is None and len(data) == 4 and data[0] == 0:  # IntegerSerializer
-            return _number(data)
-        return self._guess(data, framed, None, is_key=True)
+            return _decode_number(data)
+        return self._detect_and_decode(data, framed, None, is_key=True)
 
     def value(self, record: ConsumerRecord, value_format: str | None = None) -> Shown:
         data, chosen_format = record.value, value_format or self._format
         if data is None or chosen_format in ("hex", "text"):
-            return _plain(data, chosen_format)
+            return _show_text_or_hex(data, chosen_format)
         if self._topic == OFFSETS_TOPIC and chosen_format != "avro":
-            return _internal(record.key or b"", data)
+            return _decode_offsets_record(record.key or b"", data)
         framed = unframe(data, record.headers)
         if chosen_format == "json":
-            as_json = _json(data, data if framed is None else framed.payload)
-            if as_json is None and framed and (decoded := self._guess(data, framed, None)).version:
+            as_json = _decode_json(data, data if framed is None else framed.payload)
+            if (
+                as_json is None
+                and framed
+                and (decoded := self._detect_and_decode(data, framed, None)).version
+            ):
                 return decoded
-            return as_json or _plain(data, "text", _size_note(data) or "the value is not JSON")
+            return as_json or _show_text_or_hex(
+                data, "text", _size_note(data) or "the value is not JSON"
+            )
         note = None
-        if chosen_format == "avro" or self._pasted is not None:
+        if chosen_format == "avro" or self._explicit_schema is not None:
             try:
-                return self._avro(data, framed)
+                return self._decode_avro(data, framed)
             except FormatError as error:
                 note = str(error)
         return (
-            _plain(data, "hex", note)
+            _show_text_or_hex(data, "hex", note)
             if chosen_format == "avro"
-            else self._guess(data, framed, note)
+            else self._detect_and_decode(data, framed, note)
         )
 
     def header(self, name: str, data: bytes | None) -> Shown:
         if data and name in NUMBER_HEADERS and len(data) <= 8 and not data.isdigit():
             is_time = name.endswith("timestamp") and data[0] < 0x80
-            return _number(data, time_text(int.from_bytes(data)) if is_time else None)
-        return _plain(data, "auto")
+            return _decode_number(data, time_text(int.from_bytes(data)) if is_time else None)
+        return _show_text_or_hex(data, "auto")
 
-    def _guess(
+    def _detect_and_decode(
         self, data: bytes, framed: Framed | None, note: str | None, *, is_key: bool = False
     ) -> Shown:
         if framed is None:
-            return _unframed(data, note)
-        lookup = self._find(framed.schema)
+            return _decode_unframed(data, note)
+        lookup = self._find_schema(framed.schema)
         version = lookup if isinstance(lookup, Version) else None
         kind = version and version.content.kind
         reason = None
@@ -184,31 +192,31 @@ class Decoder:
             except FormatError as error:
                 reason, is_lacking = str(error), isinstance(error, LibraryNeeded)
         is_json_likely = kind == "JSON" or framed.payload[:1] in (b"{", b"[")
-        if is_json_likely and (shown := _json(data, framed.payload)):
+        if is_json_likely and (shown := _decode_json(data, framed.payload)):
             shown.version = version if kind == "JSON" else None
             return shown
         has_prefix = len(framed.payload) < len(data)
         if kind == "JSON":
             note = _size_note(data) or "the value names a JSON Schema, but is not JSON"
         elif version is None and (not has_prefix or _is_likely_id(framed.schema)):
-            note = reason = lookup if isinstance(lookup, str) else self._unknown(framed.schema)
+            note = reason = lookup if isinstance(lookup, str) else self._why_unknown(framed.schema)
         is_long = has_prefix and len(data) == 8 and data[1] == 0  # LongSerializer
-        is_long = is_long and not self._is_of_topic(framed.schema, is_key)
+        is_long = is_long and not self._is_topic_schema(framed.schema, is_key)
         if reason and (is_lacking or not is_long) and self.warning is None:
             self.warning = f"some records are not decoded, so a search can miss them: {reason}"
         if is_long:
-            return _number(data, reason if is_lacking else None)
+            return _decode_number(data, reason if is_lacking else None)
         note = note or reason
         is_prefix = has_prefix and (version is not None or data[0] == 0)
-        return _plain(data, "hex", note) if is_prefix else _unframed(data, note)
+        return _show_text_or_hex(data, "hex", note) if is_prefix else _decode_unframed(data, note)
 
-    def _unknown(self, schema: int | str) -> str:
+    def _why_unknown(self, schema: int | str) -> str:
         if self._is_incomplete:
             return f"schema {schema} is not among those that are loaded so far"
         reason = self._source.unknown(self._schemas, schema)
-        return reason if schema in self._found else f"{reason}, unless it is very new"
+        return reason if schema in self._lookups else f"{reason}, unless it is very new"
 
-    def _is_of_topic(self, schema: int | str, is_key: bool) -> bool:
+    def _is_topic_schema(self, schema: int | str, is_key: bool) -> bool:
         subject = f"{self._topic}-{'key' if is_key else 'value'}"
         return not self._fault and any(
             version.subject == subject for version in self._schemas.find(schema)
@@ -222,34 +230,39 @@ class Decoder:
             "Avro" if version.content.kind == "AVRO" else "Protobuf", data, text, None, version
         )
 
-    def _avro(self, data: bytes, framed: Framed | None) -> Shown:
+    def _decode_avro(self, data: bytes, framed: Framed | None) -> Shown:
         from ottla.tools.search.avro_format import decode
 
         if note := _size_note(data):
             raise FormatError(note)
-        if self._pasted is not None:
+        if self._explicit_schema is not None:
             if framed is not None:
                 with contextlib.suppress(FormatError):
-                    return Shown("Avro", data, decode(data, self._pasted))
-            return Shown("Avro", data, decode(framed.payload if framed else data, self._pasted))
+                    return Shown("Avro", data, decode(data, self._explicit_schema))
+            return Shown(
+                "Avro", data, decode(framed.payload if framed else data, self._explicit_schema)
+            )
         if framed is None:
             raise FormatError("the value does not name a schema of a registry; paste its schema")
-        lookup = self._find(framed.schema)
+        lookup = self._find_schema(framed.schema)
         if isinstance(lookup, str):
             raise FormatError(lookup)
         if lookup is None and self._is_incomplete:
-            raise FormatError(self._unknown(framed.schema))
+            raise FormatError(self._why_unknown(framed.schema))
         if lookup is None or lookup.content.kind != "AVRO":
             topic = self._schemas.topic
             raise FormatError(f"topic '{topic}' has no Avro schema with id {framed.schema}")
         return self._decode(data, framed, lookup)
 
-    def _find(self, schema: int | str) -> Version | str | None:
+    def _find_schema(self, schema: int | str) -> Version | str | None:
         """Return the schema, or why the user cannot use it, or None if it is unknown."""
-        if self._found_changes != self._schemas.changes or len(self._found) > _REMEMBERED_MAX:
-            self._found, self._found_changes = {}, self._schemas.changes
-        if schema in self._found:
-            return self._found[schema]
+        if (
+            self._lookups_change_count != self._schemas.changes
+            or len(self._lookups) > _CACHED_LOOKUPS_MAX
+        ):
+            self._lookups, self._lookups_change_count = {}, self._schemas.changes
+        if schema in self._lookups:
+            return self._lookups[schema]
         # A schema is registered before its first record, so one more refresh finds any id that
         # exists.
         is_final = True
@@ -265,10 +278,10 @@ class Decoder:
             versions = sorted(
                 versions, key=lambda version: [version.subject != name for name in topic_subjects]
             )
-            lookup = self._source.readable(versions) or str(self._schemas.no_right())
+            lookup = self._source.readable(versions) or str(self._schemas.not_authorized_error())
         elif not is_final or self._is_incomplete:
             return lookup
-        self._found[schema] = lookup
+        self._lookups[schema] = lookup
         return lookup
 
 
@@ -277,10 +290,12 @@ def _is_likely_id(schema: int | str) -> bool:
     return isinstance(schema, int) and 0 < schema < 2**24
 
 
-def _unframed(data: bytes, note: str | None) -> Shown:
+def _decode_unframed(data: bytes, note: str | None) -> Shown:
     is_likely = data[:64].removeprefix(_BYTE_ORDER_MARK).lstrip()[:1] in (b"{", b"[")
-    as_json = _json(data, data) if is_likely else None
-    return as_json or _plain(data, "auto", note or (is_likely and _size_note(data)) or None)
+    as_json = _decode_json(data, data) if is_likely else None
+    return as_json or _show_text_or_hex(
+        data, "auto", note or (is_likely and _size_note(data)) or None
+    )
 
 
 def _size_note(data: bytes) -> str | None:
@@ -288,17 +303,17 @@ def _size_note(data: bytes) -> str | None:
     return f"only values of up to {PARSED_BYTES_MAX:,} bytes are decoded" if is_large else None
 
 
-def _json(data: bytes, payload: bytes) -> Shown | None:
+def _decode_json(data: bytes, payload: bytes) -> Shown | None:
     text = payload.removeprefix(_BYTE_ORDER_MARK)
     is_valid = len(data) <= PARSED_BYTES_MAX and is_json(text)
     return Shown("JSON", data, text.decode()) if is_valid else None
 
 
-def _number(data: bytes, note: str | None = None) -> Shown:
+def _decode_number(data: bytes, note: str | None = None) -> Shown:
     return Shown("number", data, str(int.from_bytes(data, signed=True)), note)
 
 
-def _plain(data: bytes | None, value_format: str, note: str | None = None) -> Shown:
+def _show_text_or_hex(data: bytes | None, value_format: str, note: str | None = None) -> Shown:
     r"""Show bytes as text or hex. In text, a byte that is not UTF-8 is shown like \xff."""
     if data is None:
         return Shown("null", b"")
@@ -307,11 +322,11 @@ def _plain(data: bytes | None, value_format: str, note: str | None = None) -> Sh
     return Shown("text", data, data.decode(errors="backslashreplace"), note)
 
 
-def _internal(key: bytes, value: bytes | None) -> Shown:
+def _decode_offsets_record(key: bytes, value: bytes | None) -> Shown:
     from ottla.tools.search.offsets_format import decode_key, decode_value
 
     data = key if value is None else value
     try:
         return Shown("Kafka", data, decode_key(key) if value is None else decode_value(key, value))
     except FormatError as error:
-        return _plain(data, "hex", str(error))
+        return _show_text_or_hex(data, "hex", str(error))

@@ -67,19 +67,19 @@ class Filter:
             conditions.append(Field(parse_path(path), Comparison("=" if equals else "", equals)))
         conditions += (parse_filter(expression) for expression in expressions if expression.strip())
         conditions += (parse_where(condition) for condition in where if condition.strip())
-        self._all = Joined("and", conditions)
+        self._root_condition = Joined("and", conditions)
 
     def __bool__(self) -> bool:
-        return bool(self._all.conditions)
+        return bool(self._root_condition.conditions)
 
     @cached_property
     def sieve(self) -> Sieve | None:
         """The test that rules out bytes without decoding, or None if all must be decoded."""
-        if not self or self.decoder.is_unmarked:
+        if not self or self.decoder.may_be_unframed:
             return None
         self._schema_changes = self.decoder.schema_changes
         sieve = Sieve(self.decoder.versions())
-        self._all.narrow(sieve)
+        self._root_condition.narrow(sieve)
         return sieve
 
     def refresh(self) -> None:
@@ -96,7 +96,7 @@ class Filter:
 
     def matches(self, record: ConsumerRecord) -> bool:
         candidate = Candidate(record, self.decoder)
-        result = self._all.test(candidate)
+        result = self._root_condition.test(candidate)
         self.too_large += result is None and candidate.is_too_large
         return bool(result)
 
@@ -104,7 +104,7 @@ class Filter:
         """Return the places that match in `text`, which shows `part`, sorted and disjoint."""
         merged: list[range] = []
         for mark in sorted(
-            islice(self._all.marks(part, text), MARKS_MAX), key=lambda span: span.start
+            islice(self._root_condition.marks(part, text), MARKS_MAX), key=lambda span: span.start
         ):
             if merged and mark.start <= merged[-1].stop:
                 merged[-1] = range(merged[-1].start, max(merged[-1].stop, mark.stop))

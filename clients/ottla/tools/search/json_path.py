@@ -21,7 +21,7 @@ _STEP: Final = re.compile(
     r"""\[(-?[0-9]{1,9})\]|(\[\*?\]|\.\*)|\["([^"]*)"\]|\['([^']*)'\]|\.([^][.]+)"""
 )
 _SEPARATORS: Final = re.compile(r"[\s,:]*")
-_SKIPPER: Final = json.JSONDecoder(parse_float=len, parse_int=len, object_pairs_hook=len)
+_SKIPPING_DECODER: Final = json.JSONDecoder(parse_float=len, parse_int=len, object_pairs_hook=len)
 
 
 def parse_path(text: str) -> tuple[Step, ...]:
@@ -76,11 +76,11 @@ def locate(text: str, steps: tuple[Step, ...], place: range | None = None) -> It
     if not steps:
         yield place
         return
-    for member in select(_members(text, place.start), steps[:1]):
+    for member in select(_member_ranges(text, place.start), steps[:1]):
         yield from locate(text, steps[1:], member)
 
 
-def _members(text: str, start: int) -> dict[str, range] | list[range]:
+def _member_ranges(text: str, start: int) -> dict[str, range] | list[range]:
     """Return the places of the values in the object or list that begins at `start`."""
     opening, stop = text[start : start + 1], start + 1
     places, names = [], []
@@ -88,7 +88,7 @@ def _members(text: str, start: int) -> dict[str, range] | list[range]:
         while opening in ("{", "[") and (gap := _SEPARATORS.match(text, stop)):
             if text.startswith(("}", "]"), gap.end()):  # an error would count the text's lines
                 break
-            name, stop = _SKIPPER.raw_decode(text, gap.end())
+            name, stop = _SKIPPING_DECODER.raw_decode(text, gap.end())
             places.append(range(gap.end(), stop))
             names.append(name if isinstance(name, str) else "")
     return dict(zip(names[::2], places[1::2], strict=False)) if opening == "{" else places

@@ -25,13 +25,13 @@ _INVISIBLE: Final = ("Cc", "Cf", "Cs", "Zl", "Zp")
 _JOINERS: Final = "\u200c\u200d"  # parts of words in Persian, and of emojis
 
 
-def _refuse(name: str) -> None:
+def _reject_constant(name: str) -> None:
     raise ValueError(f"{name} is not JSON")
 
 
 _PARSER: Final = json.JSONDecoder(parse_float=Decimal)
 _CHECKER: Final = json.JSONDecoder(
-    parse_float=len, parse_int=len, parse_constant=_refuse, object_pairs_hook=len
+    parse_float=len, parse_int=len, parse_constant=_reject_constant, object_pairs_hook=len
 )
 
 
@@ -74,16 +74,16 @@ def formatted(text: str, *, indent: bool) -> Iterator[str]:
 
 def readable(text: str) -> str:
     r"""Replace ``\u00fc`` by ``ü``. JSON stays valid, and invisible characters stay escaped."""
-    return _ESCAPE.sub(lambda match: _readable(match[0]), text) if "\\" in text else text
+    return _ESCAPE.sub(lambda match: _readable_escape(match[0]), text) if "\\" in text else text
 
 
 def unescaped(text: str) -> str:
     """Replace every escape by its character."""
-    return _ESCAPE.sub(lambda match: _character(match[0]), text) if "\\" in text else text
+    return _ESCAPE.sub(lambda match: _decode_escape(match[0]), text) if "\\" in text else text
 
 
 @lru_cache(4_096)
-def _character(escape: str) -> str:
+def _decode_escape(escape: str) -> str:
     try:
         return str(json.loads(f'"{escape}"'))
     except ValueError:
@@ -91,8 +91,8 @@ def _character(escape: str) -> str:
 
 
 @lru_cache(4_096)
-def _readable(escape: str) -> str:
-    character = _character(escape)
+def _readable_escape(escape: str) -> str:
+    character = _decode_escape(escape)
     if character in ('"', "\\"):
         return "\\" + character
     if unicodedata.category(character[0]) in _INVISIBLE and character not in _JOINERS:

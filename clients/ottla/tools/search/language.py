@@ -66,7 +66,7 @@ class _Parser:
     def joined(self, word: Literal["and", "or"]) -> Condition:
         conditions: list[Condition] = []
         while not conditions or self._accept(word + _WORD_END):
-            conditions.append(self.joined("and") if word == "or" else self._one())
+            conditions.append(self.joined("and") if word == "or" else self._parse_term())
         return Joined(word, conditions) if len(conditions) > 1 else conditions[0]
 
     def fail(self, expected: str) -> NoReturn:
@@ -75,32 +75,32 @@ class _Parser:
             f"the filter is not valid at {place if self.rest else 'its end'}: write {expected}"
         )
 
-    def _one(self) -> Condition:
+    def _parse_term(self) -> Condition:
         self._terms += 1
         if self._terms > TERMS_MAX:
             self.fail(f"at most {TERMS_MAX} conditions, negations and parentheses")
         if self._accept("not" + _WORD_END):
-            return Not(self._one())
+            return Not(self._parse_term())
         if self._accept(r"\("):
             inner = self.joined("or")
             self._expect(r"\)", "'and', 'or' or ')'")
             return inner
         if self._accept("contains" + _WORD_END):
-            return Contains(self._compared("contains").string)
+            return Contains(self._parse_compared_value("contains").string)
         if self._accept(r"key\(\s*\)"):
-            return Key(self._comparison())
+            return Key(self._parse_comparison())
         if self._accept(r"header\("):
-            name = self._compared("=").string
+            name = self._parse_compared_value("=").string
             self._expect(r"\)", "')'")
-            return Header(name, self._comparison())
+            return Header(name, self._parse_comparison())
         path = self._expect(_PATH, 'a condition, such as total > 100 or contains "some text"')
-        return Field(parse_path(path), self._comparison())
+        return Field(parse_path(path), self._parse_comparison())
 
-    def _comparison(self) -> Comparison:
+    def _parse_comparison(self) -> Comparison:
         sign = self._accept(_SIGN).casefold().replace("==", "=")
-        return self._compared(sign) if sign else Comparison()
+        return self._parse_compared_value(sign) if sign else Comparison()
 
-    def _compared(self, sign: str) -> Comparison:
+    def _parse_compared_value(self, sign: str) -> Comparison:
         before = self.rest
         text = self._expect(_VALUE, 'a value, such as 42, paid or "New York"')
         if text[0] == "'":

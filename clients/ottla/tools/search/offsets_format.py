@@ -16,7 +16,7 @@ from ottla.core.identifiers import uuid_text
 from ottla.protocol.message import Message
 from ottla.tools.search.shown import FormatError
 
-_KINDS: Final = {
+_RECORD_KINDS: Final = {
     0: "offset_commit",
     1: "offset_commit",
     2: "group_metadata",
@@ -43,13 +43,13 @@ _KINDS: Final = {
 
 def decode_key(key: bytes) -> str:
     """Return a record's key as JSON. Raises FormatError if it cannot be decoded."""
-    kind = _kind(key)
+    kind = _record_kind(key)
     return json.dumps({"type": kind, **_decode(f"{kind}_key", key)}, ensure_ascii=False)
 
 
 def decode_value(key: bytes, value: bytes) -> str:
     """Return a record's value as JSON. Raises FormatError if it cannot be decoded."""
-    fields = _decode(f"{_kind(key)}_value", value)
+    fields = _decode(f"{_record_kind(key)}_value", value)
     if fields.get("protocol_type") == "consumer":  # other protocols have their own formats
         for member in fields["members"]:
             for name in ("subscription", "assignment"):
@@ -58,8 +58,8 @@ def decode_value(key: bytes, value: bytes) -> str:
     return json.dumps(fields, ensure_ascii=False)
 
 
-def _kind(key: bytes) -> str:
-    kind = _KINDS.get(int.from_bytes(key[:2])) if len(key) >= 2 else None
+def _record_kind(key: bytes) -> str:
+    kind = _RECORD_KINDS.get(int.from_bytes(key[:2])) if len(key) >= 2 else None
     if kind is None:
         raise FormatError("the key is of no kind that Kafka's group coordinator writes")
     return kind
@@ -69,17 +69,20 @@ def _decode(name: str, data: bytes) -> Any:
     module = importlib.import_module(f"ottla.protocol.messages.{name}")
     message: type[Message] = getattr(module, name.title().replace("_", ""))
     try:
-        return _plain(message.decode(data, int.from_bytes(data[:2]), 2), "")
+        return _to_json_value(message.decode(data, int.from_bytes(data[:2]), 2), "")
     except DecodeError as error:
         raise FormatError(f"the record cannot be decoded: {error}") from None
 
 
-def _plain(value: Any, name: str) -> Any:
+def _to_json_value(value: Any, name: str) -> Any:
     if dataclasses.is_dataclass(value):
         names = (field.name for field in dataclasses.fields(value))
-        return {field_name: _plain(getattr(value, field_name), field_name) for field_name in names}
+        return {
+            field_name: _to_json_value(getattr(value, field_name), field_name)
+            for field_name in names
+        }
     if isinstance(value, list):
-        return [_plain(item, name) for item in value]
+        return [_to_json_value(item, name) for item in value]
     if isinstance(value, bytes):
         return uuid_text(value) if name.endswith(("_id", "_ids")) else value.hex()
     return value

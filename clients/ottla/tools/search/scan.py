@@ -56,10 +56,10 @@ def size_of(record: ConsumerRecord) -> int:
 
 
 @dataclass(slots=True)
-class _Partition:
+class _PartitionScan:
     index: int
     unread: range
-    is_likely: bool
+    is_key_partition: bool
     """Whether the wanted key belongs here."""
     timestamp: float
     """The timestamp at the place that was read last."""
@@ -81,13 +81,13 @@ class Scan:
         newest_first: bool = False,
     ) -> None:
         self._log = log
-        self._wanted = wanted or None
+        self._filter = wanted or None
         self._backwards = newest_first
         likely = wanted.key_partitions(len(log.partitions)) if wanted else set()
         timestamp = math.inf if newest_first else -math.inf
         window_bytes = WINDOW_BYTES_MIN * (4 if wanted else 1)
         self._partitions = [
-            _Partition(index, offsets, index in likely, timestamp, window_bytes)
+            _PartitionScan(index, offsets, index in likely, timestamp, window_bytes)
             for index, offsets in ranges.items()
         ]
         self._total = self.left
@@ -95,7 +95,9 @@ class Scan:
     @property
     def cursor(self) -> dict[int, int]:
         """Where each partition continues: the start of its range, or the stop if newest first."""
-        ranges = {partition.index: self._rest(partition) for partition in self._partitions}
+        ranges = {
+            partition.index: self._remaining_offsets(partition) for partition in self._partitions
+        }
         return {
             index: offsets.stop if self._backwards else offsets.start
             for index, offsets in ranges.items()
@@ -106,7 +108,7 @@ class Scan:
         """The number of offsets left to search. With compaction or transactions, it exceeds the
         number of records.
         """
-        return sum(len(self._rest(partition)) for partition in self._partitions)
+        return sum(len(self._remaining_offsets(partition)) for partition in self._partitions)
 
     @property
     def searched(self) -> int:
@@ -124,9 +126,11 @@ class Scan:
         Every step makes progress. It overruns its time by at most one window or one record. Raises
         DecodeError at an unreadable batch, after the matches before it have been returned.
         """
-        deadline = time.monotonic() + (seconds if self._wanted else UNFILTERED_SECONDS)
+        deadline = time.monotonic() + (seconds if self._filter else UNFILTERED_SECONDS)
         queue = [
-            self._entry(n) for n, partition in enumerate(self._partitions) if self._rest(partition)
+            self._heap_entry(n)
+            for n, partition in enumerate(self._partitions)
+            if self._remaining_offsets(partition)
         ]
         heapq.heapify(queue)
         records: list[ConsumerRecord] = []
@@ -150,24 +154,24 @@ class Scan:
                         break
                 is_late = time.monotonic() >= deadline
             if partition.pending or partition.unread:
-                heapq.heappush(queue, self._entry(number))
+                heapq.heappush(queue, self._heap_entry(number))
         return records
 
-    def _entry(self, number: int) -> tuple[bool, float, bool, int]:
+    def _heap_entry(self, number: int) -> tuple[bool, float, bool, int]:
         """Return a partition's entry in the heap. The partition with the least entry is next."""
         partition = self._partitions[number]
         timestamp = partition.pending[0].timestamp if partition.pending else partition.timestamp
         timestamp = -timestamp if self._backwards else timestamp
-        return not partition.is_likely, timestamp, not partition.pending, number
+        return not partition.is_key_partition, timestamp, not partition.pending, number
 
-    def _rest(self, partition: _Partition) -> range:
+    def _remaining_offsets(self, partition: _PartitionScan) -> range:
         unread = partition.unread
         if not partition.pending:
             return unread
         offset = partition.pending[0].offset
         return range(unread.start, offset + 1) if self._backwards else range(offset, unread.stop)
 
-    def _passed(self, partition: _Partition, start: int, stop: int) -> None:
+    def _mark_searched(self, partition: _PartitionScan, start: int, stop: int) -> None:
         """Note that the search has gone through these offsets."""
         unread = partition.unread
         if self._backwards:
@@ -175,18 +179,18 @@ class Scan:
         else:
             partition.unread = range(min(unread.stop, max(stop, unread.start)), unread.stop)
 
-    def _search(self, partition: _Partition, limit: int, deadline: float) -> None:
+    def _search(self, partition: _PartitionScan, limit: int, deadline: float) -> None:
         """Search one window, or the part of it for which there is time and memory."""
         window, batches = (self._last_window if self._backwards else self._first_window)(partition)
         if batches and not partition.is_sampled:
-            self._sample(partition, batches[0])
+            self._decode_sample(partition, batches[0])
         before = partition.unread
         bytes_left = PENDING_BYTES // len(self._partitions)
-        for group, payloads in self._groups(batches):
+        for group, payloads in self._unpack_in_groups(batches):
             for record in self._candidates(partition, group, payloads):
-                self._passed(partition, record.offset, record.offset + 1)
+                self._mark_searched(partition, record.offset, record.offset + 1)
                 partition.timestamp = record.timestamp
-                if self._wanted is None or self._wanted.matches(record):
+                if self._filter is None or self._filter.matches(record):
                     partition.pending.append(record)
                     bytes_left -= size_of(record)
                 if len(partition.pending) >= limit or bytes_left <= 0:
@@ -195,21 +199,21 @@ class Scan:
                 if time.monotonic() >= deadline:
                     return
             last = read_header(group[-1])
-            self._passed(partition, last.base_offset, last.next_offset)
-            if self._wanted is not None:
+            self._mark_searched(partition, last.base_offset, last.next_offset)
+            if self._filter is not None:
                 partition.timestamp = last.base_timestamp if self._backwards else last.max_timestamp
             if time.monotonic() >= deadline and partition.unread != before:
                 return
-        self._passed(partition, window.start, window.stop)
+        self._mark_searched(partition, window.start, window.stop)
         partition.window_bytes = min(WINDOW_BYTES_MAX, partition.window_bytes * 4)
 
-    def _sample(self, partition: _Partition, batch: Batch) -> None:
+    def _decode_sample(self, partition: _PartitionScan, batch: Batch) -> None:
         """Decode one value, so that an unknown schema causes a warning.
 
         The sieve drops records with an unknown schema silently.
         """
         partition.is_sampled = True
-        if self._wanted is None or self._wanted.sieve is None:
+        if self._filter is None or self._filter.sieve is None:
             return
         with contextlib.suppress(DecodeError):  # the scan reports it, if the batch can match
             payload = bytes(self._log.unpack(batch))
@@ -217,17 +221,17 @@ class Scan:
                 partition.index, batch, payload, partition.unread, backwards=False, passes=None
             )
             if (first := next(iter(records), None)) is not None:
-                self._wanted.decoder.value(first, "auto")
+                self._filter.decoder.value(first, "auto")
 
-    def _fetch(self, partition: _Partition, offsets: range, bytes_max: int) -> Fetched:
-        sieve = self._wanted.sieve if self._wanted else None
+    def _fetch(self, partition: _PartitionScan, offsets: range, bytes_max: int) -> Fetched:
+        sieve = self._filter.sieve if self._filter else None
         return self._log.fetch(partition.index, offsets, bytes_max, sieve.passes if sieve else None)
 
-    def _first_window(self, partition: _Partition) -> tuple[range, list[Batch]]:
+    def _first_window(self, partition: _PartitionScan) -> tuple[range, list[Batch]]:
         fetched = self._fetch(partition, partition.unread, partition.window_bytes)
         return fetched.offsets, fetched.batches
 
-    def _last_window(self, partition: _Partition) -> tuple[range, list[Batch]]:
+    def _last_window(self, partition: _PartitionScan) -> tuple[range, list[Batch]]:
         """Fetch the last unread batches, and return their offsets and the batches in reverse.
 
         The window's width is a guess, because compaction leaves gaps of any length.
@@ -258,12 +262,12 @@ class Scan:
             width = max(1, min((reached - low) // 2, unread.stop - reached))
             partition.bytes_per_offset = size_bytes / (reached - start) or 1.0
 
-    def _groups(self, batches: list[Batch]) -> Iterator[tuple[list[Batch], list[Buffer]]]:
+    def _unpack_in_groups(self, batches: list[Batch]) -> Iterator[tuple[list[Batch], list[Buffer]]]:
         """Yield batches with their unpacked records, about GROUP_BYTES at a time.
 
         Batches that cannot have a match may come without their records.
         """
-        bytes_max = GROUP_BYTES if self._wanted else 0
+        bytes_max = GROUP_BYTES if self._filter else 0
         for start in range(0, len(batches), RUN_BATCHES):
             run = batches[start : start + RUN_BATCHES]
             if self._is_ruled_out(run):
@@ -281,7 +285,7 @@ class Scan:
 
     def _is_ruled_out(self, run: list[Batch]) -> bool:
         """Test many small batches with one call of each codec. Each call costs about 10 µs."""
-        sieve = self._wanted.sieve if self._wanted else None
+        sieve = self._filter.sieve if self._filter else None
         if sieve is None or len(run) < RUN_BATCHES // 8 or sum(map(len, run)) > GROUP_BYTES:
             return False
         payloads = []
@@ -298,9 +302,9 @@ class Scan:
         return not sieve.passes(b"".join(payloads))
 
     def _candidates(
-        self, partition: _Partition, group: list[Batch], payloads: list[Buffer]
+        self, partition: _PartitionScan, group: list[Batch], payloads: list[Buffer]
     ) -> Iterator[ConsumerRecord]:
-        sieve = self._wanted.sieve if self._wanted else None
+        sieve = self._filter.sieve if self._filter else None
         passes = sieve.passes if sieve else None
 
         def part_passes(part: range) -> bool:

@@ -53,15 +53,15 @@ class Schemas:
         self.changes = 0
         """A counter that grows whenever the schemas may have changed."""
         self._lock = threading.RLock()
-        self._forget(b"")
+        self._reset(b"")
 
-    def _forget(self, log_id: bytes) -> None:
+    def _reset(self, log_id: bytes) -> None:
         self.changes += 1
         self.place = (log_id, 0)
         """The log that is read, and the offset of its next record."""
         self._size_bytes = 0
         self._state = RegistryState()
-        self._unkeyed = RegistryState()
+        self._keyless_state = RegistryState()
         """Schemas in records without a valid key. No registry serves them, but they decode."""
         self._compiled: dict[tuple[str, str, _Texts], Decode | FormatError] = {}
         """The compiled schemas by kind, text and referenced texts. A version is no key, because it
@@ -95,7 +95,7 @@ class Schemas:
             if asked[0] != self.place[0] or asked[1] > self.place[1]:
                 return  # another thread has found a new log
             if log_id != self.place[0]:
-                self._forget(log_id)
+                self._reset(log_id)
             for offset, key, value in records:
                 if offset >= self.place[1]:
                     self._note(value, key, offset)
@@ -113,15 +113,15 @@ class Schemas:
             return self._read(TopicLog(cluster, self.topic), log_id)
         except ProtocolError as error:
             if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                raise self.no_topic() from None
+                raise self.missing_topic_error() from None
             if error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-                raise self.no_right() from None
+                raise self.not_authorized_error() from None
             raise
 
-    def no_topic(self) -> FormatError:
+    def missing_topic_error(self) -> FormatError:
         return FormatError(f"there is no topic '{self.topic}' with schemas; paste a schema")
 
-    def no_right(self) -> FormatError:
+    def not_authorized_error(self) -> FormatError:
         return TopicNotReadable(
             f"you need the right to read the schema's subject or topic '{self.topic}', "
             "or paste a schema"
@@ -132,17 +132,17 @@ class Schemas:
         with self._lock:
             if isinstance(schema, str):
                 return self._state.with_guid(schema)
-            return self._state.with_id(schema) or self._unkeyed.with_id(schema)
+            return self._state.with_id(schema) or self._keyless_state.with_id(schema)
 
     def all_versions(self) -> list[Version]:
         with self._lock:
-            return [*self._unkeyed.all_versions(), *self._state.all_versions()]
+            return [*self._keyless_state.all_versions(), *self._state.all_versions()]
 
     def referenced_texts(self, content: Content) -> dict[str, str]:
         """Return the texts that a schema refers to. Raises LookupError if one is missing."""
         with self._lock:
             with contextlib.suppress(LookupError):
-                return self._unkeyed.referenced_texts(content)
+                return self._keyless_state.referenced_texts(content)
             return self._state.referenced_texts(content)
 
     def decoder(self, version: Version) -> Decode:
@@ -181,7 +181,7 @@ class Schemas:
         offsets = log.ranges([0])[0]
         with self._lock:
             if log_id != self.place[0] or not offsets:
-                self._forget(log_id)
+                self._reset(log_id)
         # The last record is always fetched, so that the broker checks this user's right.
         start = max(offsets.start, min(self.place[1], offsets.stop - 1))
         for record in log.read(0, range(start, offsets.stop)):
@@ -199,7 +199,7 @@ class Schemas:
         self.changes += 1
         self._size_bytes += len(value or b"") + 500
         if self._state.replay(offset, key, value) is not None and value:
-            self._unkeyed.replay(offset, schema_key(parse(value)), value)
+            self._keyless_state.replay(offset, schema_key(parse(value)), value)
         self._referenced.clear()
 
 
@@ -216,7 +216,7 @@ class SchemaSource:
         the moment.
         """
         if self._cluster is None:
-            raise schemas.no_right()
+            raise schemas.not_authorized_error()
         return schemas.refresh(self._cluster)
 
     def readable(self, versions: Sequence[Version]) -> Version | None:

@@ -54,18 +54,20 @@ class Shown:
     def line(self, characters_max: int) -> tuple[str, bool]:
         """Return the start of `text`, and whether it is cut."""
         if self.is_json:
-            return _cut(formatted(self.source, indent=False), characters_max)
+            return _truncate(formatted(self.source, indent=False), characters_max)
         whole = self.data[: characters_max + 1].hex(" ") if self.kind == "hex" else self.source
-        return _cut([whole], characters_max)
+        return _truncate([whole], characters_max)
 
     def indented(self, characters_max: int) -> tuple[str, bool]:
         """Return the start of the content and whether it is cut, with JSON indented, hex dumped."""
         if self.is_json:
-            return _cut(formatted(self.source, indent=True), characters_max)
-        return _cut(_hex_lines(self.data) if self.kind == "hex" else [self.source], characters_max)
+            return _truncate(formatted(self.source, indent=True), characters_max)
+        return _truncate(
+            _hex_lines(self.data) if self.kind == "hex" else [self.source], characters_max
+        )
 
 
-def _cut(source: Iterable[str], characters_max: int) -> tuple[str, bool]:
+def _truncate(source: Iterable[str], characters_max: int) -> tuple[str, bool]:
     pieces = []
     left = characters_max
     for piece in source:

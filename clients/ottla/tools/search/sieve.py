@@ -35,7 +35,7 @@ WORDS_MAX: Final = 8
 """The most words that are taken from one text. The longest words are used."""
 
 _SEPARATOR: Final = re.compile(r'\\(?:u[0-9a-f]{0,4}|x[0-9a-f]{0,2}|.)?|[][{},:"\s\0-\x1f]', re.I)
-_RUN: Final = re.compile(r"[\0-\x7f]+|[^\0-\x7f]+")
+_ASCII_OR_NON_ASCII_RUN: Final = re.compile(r"[\0-\x7f]+|[^\0-\x7f]+")
 _AVRO_SCALAR: Final = re.compile(r"[-+.0-9a-f]+")
 _AVRO_CONSTANTS: Final = "null true false nan -infinity"
 _HEADER_NUMBER: Final = re.compile(r"[-.0-9]+|u?tc?|u|c")
@@ -57,14 +57,14 @@ def hex_bytes(text: str) -> bytes | None:
 
 @dataclass(slots=True)
 class _Word:
-    spelled: Test
+    find_in: Test
     """Finds the word in bytes whose ASCII letters are in lower case."""
     may_be_in_avro: bool
     may_be_in_header: bool
 
 
 @dataclass(slots=True)
-class _Text:
+class _RequiredText:
     words: list[_Word]
     literals: list[bytes]
     may_have_exponent: bool
@@ -77,12 +77,12 @@ class Sieve:
     """
 
     def __init__(self, versions: Sequence[Version]) -> None:
-        self._texts: list[_Text] = []
+        self._texts: list[_RequiredText] = []
         self._choices: list[list[Sieve]] = []
         avro = [version for version in versions if version.content.kind == "AVRO"]
         self._schema_words = folded(unescaped(" ".join({version.content.text for version in avro})))
-        self._names_avro = _schema_finder(avro)
-        self._names_protobuf = _schema_finder(
+        self._has_avro_schema_id = _schema_finder(avro)
+        self._has_protobuf_schema_id = _schema_finder(
             [version for version in versions if version.content.kind == "PROTOBUF"]
         )
 
@@ -98,7 +98,7 @@ class Sieve:
                 literals.append(data)
             if re.fullmatch(r"[0-9]{1,18}", text := text.strip()):
                 literals.append(int(text).to_bytes(4 if int(text) < 2**32 else 8))
-        self._texts.append(_Text(self._words(text, may_be_binary), literals, False))
+        self._texts.append(_RequiredText(self._words(text, may_be_binary), literals, False))
 
     def require_value(self, text: str) -> None:
         """Require a value inside JSON: the string `text`, or the JSON value that `text` spells."""
@@ -106,7 +106,7 @@ class Sieve:
         if type(value) in (int, Decimal):  # 12.50 may be written as 12.5 or as 1.25e1
             digits = re.fullmatch(r"-?([0-9]+(?:\.[0-9]*[1-9])?)\.?0*", text.strip())
             if digits:
-                self._texts.append(_Text(self._words(digits[1], False), [], True))
+                self._texts.append(_RequiredText(self._words(digits[1], False), [], True))
         elif not isinstance(value, dict | list):
             self.require(text)
 
@@ -119,7 +119,7 @@ class Sieve:
         return sieves
 
     def passes(self, data: bytes) -> bool:
-        return self._may_match(data, data.lower()) or bool(self._names_protobuf(data))
+        return self._may_match(data, data.lower()) or bool(self._has_protobuf_schema_id(data))
 
     def _may_match(self, data: bytes, lowered: bytes) -> bool:
         for text in self._texts:
@@ -136,13 +136,15 @@ class Sieve:
 
     def _may_have(self, word: _Word, data: bytes, lowered: bytes) -> bool:
         return bool(
-            word.spelled(lowered)
-            or (word.may_be_in_avro and self._names_avro(data))
+            word.find_in(lowered)
+            or (word.may_be_in_avro and self._has_avro_schema_id(data))
             or (word.may_be_in_header and any(name in lowered for name in _HEADER_NAMES))
         )
 
     def _words(self, text: str, may_be_in_header: bool) -> list[_Word]:
-        runs = [run for part in _SEPARATOR.split(text) for run in _RUN.findall(part)]
+        runs = [
+            run for part in _SEPARATOR.split(text) for run in _ASCII_OR_NON_ASCII_RUN.findall(part)
+        ]
         # ASCII is found fastest, and long words are the rarest.
         runs.sort(key=lambda run: (not run.isascii(), -len(run)))
         words = []
@@ -154,19 +156,19 @@ class Sieve:
                 or all(part in self._schema_words for part in word.split("."))  # a full name
             )
             is_number = may_be_in_header and bool(_HEADER_NUMBER.fullmatch(word))
-            words.append(_Word(_finder(run[-WORD_CHARACTERS_MAX:]), may_be_in_avro, is_number))
+            words.append(_Word(_word_finder(run[-WORD_CHARACTERS_MAX:]), may_be_in_avro, is_number))
         return words
 
 
-def _finder(word: str) -> Test:
+def _word_finder(word: str) -> Test:
     spellings = [_spellings(character) for character in word]
-    any_way = re.compile(b"".join(map(_one_of, spellings))).search
+    any_way = re.compile(b"".join(map(_alternation_pattern, spellings))).search
     if not word.isascii():
         return any_way
     # A regular expression is ten times slower than a literal, and few producers escape ASCII.
     literal = word.lower().encode()
     escapes = {spelling for ways in spellings for spelling in ways if len(spelling) > 1}
-    has_escape = re.compile(_one_of(escapes)).search
+    has_escape = re.compile(_alternation_pattern(escapes)).search
     return lambda data: literal in data or (b"\\" in data and has_escape(data) and any_way(data))
 
 
@@ -179,7 +181,7 @@ def _spellings(character: str) -> set[bytes]:
     return spellings
 
 
-def _one_of(literals: Iterable[bytes]) -> bytes:
+def _alternation_pattern(literals: Iterable[bytes]) -> bytes:
     return b"(?:%b)" % b"|".join(map(re.escape, sorted(literals)))
 
 
@@ -188,12 +190,12 @@ def _schema_finder(versions: Sequence[Version]) -> Test:
     if not versions:
         return lambda data: False
     guids = (hex_bytes(version.guid.replace("-", "")) for version in versions)
-    has_id = _any_of(b"\0", {version.id.to_bytes(4) for version in versions}, 3)
-    has_guid = _any_of(b"\1", {guid[:4] for guid in guids if guid}, 1)
+    has_id = _prefixed_literal_finder(b"\0", {version.id.to_bytes(4) for version in versions}, 3)
+    has_guid = _prefixed_literal_finder(b"\1", {guid[:4] for guid in guids if guid}, 1)
     return lambda data: has_id(data) or has_guid(data)
 
 
-def _any_of(first: bytes, literals: set[bytes], shared: int) -> Test:
+def _prefixed_literal_finder(first: bytes, literals: set[bytes], shared: int) -> Test:
     """Return a test that finds `first` followed by one of `literals`.
 
     The literals are grouped by their first `shared` bytes.
@@ -201,5 +203,7 @@ def _any_of(first: bytes, literals: set[bytes], shared: int) -> Test:
     ends: dict[bytes, list[bytes]] = defaultdict(list)
     for literal in sorted(literals):
         ends[literal[:shared]].append(literal[shared:])
-    choices = b"|".join(re.escape(start) + _one_of(rest) for start, rest in ends.items())
+    choices = b"|".join(
+        re.escape(start) + _alternation_pattern(rest) for start, rest in ends.items()
+    )
     return re.compile(b"%b(?:%b)" % (re.escape(first), choices or b"(?!)")).search

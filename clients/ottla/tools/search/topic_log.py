@@ -47,8 +47,8 @@ Passes: TypeAlias = Callable[[bytes], bool]
 
 _READ_BYTES: Final = 512 * 1024
 _WAIT_MS: Final = 500
-_PARTS: Final = 16
-_START: Final = Struct(">8xi4xb4xh")  # length, magic, attributes
+_SUBRANGE_COUNT: Final = 16
+_BATCH_PREFIX: Final = Struct(">8xi4xb4xh")  # length, magic, attributes
 _LENGTH_MIN: Final = HEADER_SIZE - LENGTH_OVERHEAD
 
 
@@ -127,7 +127,9 @@ class TopicLog:
         return {
             index: ranges[index].stop
             if offset is None
-            else min(max(offset, ranges[index].start), ranges[index].stop + self._held(index))
+            else min(
+                max(offset, ranges[index].start), ranges[index].stop + self._held_back_count(index)
+            )
             for index, offset in targets.items()
         }
 
@@ -172,7 +174,7 @@ class TopicLog:
         try:
             return decompress(batch[HEADER_SIZE:], header.compression, self.batch_bytes_max)
         except TooLarge as error:
-            raise self._too_large(header, error) from None
+            raise self._too_large_error(header, error) from None
 
     def records(
         self,
@@ -208,7 +210,7 @@ class TopicLog:
             try:
                 (record,) = records_in(data, single, headers_max=self.headers_max)
             except TooLarge as error:
-                raise self._too_large(header, error) from None
+                raise self._too_large_error(header, error) from None
             yield ConsumerRecord(
                 self.topic,
                 index,
@@ -219,10 +221,10 @@ class TopicLog:
                 record.headers,
             )
 
-    def _held(self, index: int) -> int:
+    def _held_back_count(self, index: int) -> int:
         return self.held_back.get(index, 0)
 
-    def _too_large(self, header: BatchHeader, error: TooLarge) -> TooLarge:
+    def _too_large_error(self, header: BatchHeader, error: TooLarge) -> TooLarge:
         return TooLarge(
             f"cannot read offsets {header.base_offset} to {header.last_offset} of topic "
             f"'{self.topic}': {error}; use a Kafka client for them"
@@ -278,7 +280,7 @@ def split_batches(
     If no batch is compressed and the bytes do not pass, only the first and the last are returned,
     for their timestamps. With one record in each batch, making the others costs most of a search.
     """
-    bounds, unpack = [0], _START.unpack_from
+    bounds, unpack = [0], _BATCH_PREFIX.unpack_from
     position, flags, last_start = 0, 0, len(data) - HEADER_SIZE
     while position <= last_start:
         length, magic, attributes = unpack(data, position)
@@ -306,12 +308,12 @@ def split_batches(
         places = (0, bounds[1]), (bounds[-2], position)
     batches = [data[first:last] for first, last in places]
     if aborted or flags & CONTROL_BIT:
-        batches = [*_committed(batches, aborted)]
+        batches = [*_committed_batches(batches, aborted)]
     start = min(offsets.start, read_header(data).base_offset)
     return Fetched(batches, range(start, min(reached, offsets.stop)), position)
 
 
-def _committed(batches: list[Batch], aborted: list[tuple[int, int]]) -> Iterator[Batch]:
+def _committed_batches(batches: list[Batch], aborted: list[tuple[int, int]]) -> Iterator[Batch]:
     transactions = AbortedTransactions(aborted)
     for batch in batches:
         header = read_header(batch)
@@ -322,7 +324,7 @@ def _committed(batches: list[Batch], aborted: list[tuple[int, int]]) -> Iterator
 
 def narrow(numbers: range, passes: Callable[[range], bool], backwards: bool) -> Iterator[int]:
     """Yield the numbers that pass alone. A range that does not pass is left out as a whole."""
-    width = -(-len(numbers) // _PARTS) or 1
+    width = -(-len(numbers) // _SUBRANGE_COUNT) or 1
     starts = range(0, len(numbers), width)
     for start in reversed(starts) if backwards else starts:
         part = numbers[start : start + width]

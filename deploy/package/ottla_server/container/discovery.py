@@ -18,7 +18,7 @@ from typing import Final
 
 from broker.ports.addresses import is_loopback
 from broker.server.settings.kafka.conversion import Conversion
-from broker.server.settings.kafka.draft import Draft
+from broker.server.settings.kafka.draft import ConversionDraft
 from broker.server.settings.kafka.listeners import convert_listeners
 from broker.server.settings.kafka.quorum import default_to_one_replica
 from ottla.core.errors import ConfigError
@@ -38,12 +38,12 @@ Convert = Callable[[Mapping[str, str]], Conversion]
 """Converts Kafka's properties to a node's settings. Raises ConfigError for wrong settings."""
 
 
-def with_quorum(
+def convert_with_quorum(
     properties: Mapping[str, str], folders: Mapping[str, str], convert: Convert, *, joins: bool
 ) -> Conversion:
     """Convert `properties`. Without `joins`, neither ZooKeeper nor the folders are touched."""
     file = Path(folders["metadata.log.dir"]).with_name(FILE_NAME)
-    saved, node_id = _load(file), _given_id(properties)
+    saved, node_id = _load_member(file), _configured_node_id(properties)
     if saved and node_id not in (None, saved.node_id):
         raise ConfigError(
             f"{file.parent} has the data of broker {saved.node_id}, not {node_id}; correct "
@@ -87,7 +87,7 @@ def with_quorum(
 
     def learn(members: list[Member]) -> Member:
         nonlocal member, saved
-        if member.voters and (member := member.knowing(members)) != saved:
+        if member.voters and (member := member.with_voters_from(members)) != saved:
             with contextlib.suppress(ConfigError):  # a full disk; the quorum has the voters too
                 replace_file(file, member.encode())
                 saved = member
@@ -104,7 +104,7 @@ def _convert(
     identity = {"cluster.id": member.cluster_id, "node.id": str(member.node_id)}
     if not member.voters:
         return convert({**properties, **identity} if is_saved else properties)
-    draft = Draft({**properties, **identity, **member.settings()})
+    draft = ConversionDraft({**properties, **identity, **member.settings()})
     draft.notes.append(
         "the brokers of one ZooKeeper form one cluster, and each is a controller too; a majority "
         f"of them must run (known so far: {draft.values['controller.quorum.voters']})"
@@ -115,9 +115,9 @@ def _convert(
     return replace(conversion, notes=(*draft.notes, *conversion.notes), unused=unused)
 
 
-def _given_id(properties: Mapping[str, str]) -> int | None:
+def _configured_node_id(properties: Mapping[str, str]) -> int | None:
     """Return the configured node id, or None. The conversion reports an id that is not a number."""
-    draft = Draft(dict(properties))
+    draft = ConversionDraft(dict(properties))
     node_id = max(draft.number("node.id", -1), draft.number("broker.id", -1))
     return node_id if node_id >= 0 else None
 
@@ -129,7 +129,7 @@ def _own_voter(
 
     That is the case if open ports between nodes would bypass what protects Kafka's listener.
     """
-    listeners = convert_listeners(Draft(dict(properties)), None)
+    listeners = convert_listeners(ConversionDraft(dict(properties)), None)
     inter_broker = listeners.inter_broker
     needs_tls = listeners.protects_nodes or properties.get("allow.plaintext", "").lower() == "false"
     lacks_tls = needs_tls and "internal.ssl.certificate.location" not in properties
@@ -146,7 +146,7 @@ def _own_voter(
     return Voter(host, internal_port=next(ports), raft_port=next(ports))
 
 
-def _load(file: Path) -> Member | None:
+def _load_member(file: Path) -> Member | None:
     try:
         return Member.decode(file.read_bytes())
     except FileNotFoundError:

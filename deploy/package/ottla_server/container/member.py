@@ -20,10 +20,10 @@ from ottla.core.identifiers import random_uuid, uuid_text
 FIRST_GENERATED_ID: Final = 1001
 """The first generated broker id, as in Kafka."""
 CONNECT_SECONDS_MAX: Final = 2.0
-_ADVICE: Final = "set the same controller.quorum.voters on all brokers"
+_STATIC_QUORUM_ADVICE: Final = "set the same controller.quorum.voters on all brokers"
 
 
-class Obstacle(Exception):
+class CannotJoin(Exception):
     """A broker cannot join. This may be temporary, since a stopped broker is listed for some
     seconds.
     """
@@ -65,7 +65,7 @@ class Member:
         except (AttributeError, KeyError, TypeError) as error:
             raise ValueError(error) from None
 
-    def knowing(self, members: list[Member]) -> Member:
+    def with_voters_from(self, members: list[Member]) -> Member:
         """Add the voters of the same cluster. Each broker knows its own address best."""
         peers = [member for member in (*members, self) if member.cluster_id == self.cluster_id]
         reported_by_peers = {
@@ -90,7 +90,7 @@ class Member:
 
 def new_member(node_id: int | None, own: Voter | None, members: list[Member]) -> Member:
     """Return a broker without data, in the cluster of the running `members` or in a new one."""
-    known_voters = members[0].knowing(members).voters if members else {}
+    known_voters = members[0].with_voters_from(members).voters if members else {}
     if node_id is None:  # a recreated container replaces itself
         unused = max(FIRST_GENERATED_ID - 1, *known_voters, 0) + 1
         node_id = next(
@@ -100,22 +100,24 @@ def new_member(node_id: int | None, own: Voter | None, members: list[Member]) ->
     if not members:
         return Member(uuid_text(random_uuid(random.SystemRandom())), node_id, voters)
     if any(member.node_id == node_id for member in members):
-        raise Obstacle(f"a running broker has the id {node_id} too; change broker.id")
+        raise CannotJoin(f"a running broker has the id {node_id} too; change broker.id")
     if len({member.cluster_id for member in members}) > 1:
-        raise Obstacle("the brokers there are several clusters; stop all clusters but one")
+        raise CannotJoin("the brokers there are several clusters; stop all clusters but one")
     if own is None or not known_voters:
-        raise Obstacle(
+        raise CannotJoin(
             f"broker {members[0].node_id} runs there, but it or this broker accepts no other nodes "
             "(it began without ZooKeeper, listens on loopback, or needs TLS or SASL between "
-            f"brokers); {_ADVICE}"
+            f"brokers); {_STATIC_QUORUM_ADVICE}"
         )
     if len(known_voters | voters) > VOTERS_MAX:
-        raise Obstacle(f"at most {VOTERS_MAX} brokers can find each other there; {_ADVICE}")
+        raise CannotJoin(
+            f"at most {VOTERS_MAX} brokers can find each other there; {_STATIC_QUORUM_ADVICE}"
+        )
     addresses = [known_voters[member.node_id].internal for member in members]
     if not any(map(accepts_connections, addresses)):
-        raise Obstacle(
+        raise CannotJoin(
             f"the brokers there do not respond at {', '.join(map(str, addresses))}; put all "
-            f"brokers into one network, or {_ADVICE}"
+            f"brokers into one network, or {_STATIC_QUORUM_ADVICE}"
         )
     return Member(members[0].cluster_id, node_id, known_voters | voters)
 

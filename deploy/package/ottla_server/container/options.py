@@ -47,10 +47,12 @@ class ToolParser(argparse.ArgumentParser):
         if unknown:  # a value may be a secret
             self.error(f"{unknown[0].partition('=')[0]} is not supported")
         if options.zookeeper is not None:
-            options.bootstrap_server = _own_broker(options.zookeeper, os.environ)
+            options.bootstrap_server = _local_broker_address(options.zookeeper, os.environ)
         options.bootstrap_server = re.sub(r"[\w-]+://", "", options.bootstrap_server)
         options.bootstrap_server = re.sub(r"^:", "localhost:", options.bootstrap_server)
-        options.security = _security(options.command_config) if options.command_config else None
+        options.security = (
+            _load_security(options.command_config) if options.command_config else None
+        )
         return options
 
     def error(self, message: str) -> NoReturn:
@@ -82,7 +84,7 @@ def connect(options: argparse.Namespace, brokers: int = 1, seconds: float | None
     return admin
 
 
-def _own_broker(zookeeper: str, environment: Mapping[str, str]) -> str:
+def _local_broker_address(zookeeper: str, environment: Mapping[str, str]) -> str:
     """Return the first listener without TLS and SASL of the broker that these variables describe.
 
     Raises ConfigError if `zookeeper` may be another cluster's, so that --delete never affects the
@@ -113,7 +115,7 @@ def _own_broker(zookeeper: str, environment: Mapping[str, str]) -> str:
     )
 
 
-def _security(file: str) -> Security:
+def _load_security(file: str) -> Security:
     properties = parse_properties(read_text_file(file, "latin-1"))
     protocol = properties.get("security.protocol", "").upper()
     context = None

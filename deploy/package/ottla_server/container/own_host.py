@@ -23,15 +23,15 @@ def own_host(preferred: Iterable[str], neighbours: Iterable[Address]) -> str:
     localhost or the Docker host, where Ottla's ports are not published.
     """
     for name in preferred:
-        if not _CONTAINER_ID.fullmatch(name) and _is_own(name):
+        if not _CONTAINER_ID.fullmatch(name) and _names_this_container(name):
             return name
     routes = map(_source_address, (*neighbours, Address(socket.gethostname(), 1)))
     address = next(filter(None, routes), "127.0.0.1")
     name = _name_in_docker(address)
-    return name if _is_own(name) else address
+    return name if _names_this_container(name) else address
 
 
-def _is_own(name: str) -> bool:
+def _names_this_container(name: str) -> bool:
     with contextlib.suppress(OSError, UnicodeError), socket.socket() as probe:
         addresses = socket.gethostbyname_ex(name)[2]
         probe.bind((addresses[0], 0))

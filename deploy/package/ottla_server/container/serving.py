@@ -22,8 +22,8 @@ logger = logging.getLogger(__name__)
 RETRY_SECONDS: Final = 3
 RETRIES_MAX: Final = 200
 """A topic waits ten minutes for further brokers."""
-_RETRIED: Final = (ErrorCode.INVALID_REPLICATION_FACTOR, ErrorCode.LEADER_NOT_AVAILABLE)
-_SOURCE: Final = "KAFKA_CREATE_TOPICS"
+_RETRIABLE_ERRORS: Final = (ErrorCode.INVALID_REPLICATION_FACTOR, ErrorCode.LEADER_NOT_AVAILABLE)
+_TOPICS_VARIABLE: Final = "KAFKA_CREATE_TOPICS"
 
 
 async def announce_and_create_topics(parts: NodeParts, topics: Sequence[NewTopic]) -> None:
@@ -37,24 +37,26 @@ async def announce_and_create_topics(parts: NodeParts, topics: Sequence[NewTopic
         services.topic_creation.declared = {topic.name: topic for topic in topics}
 
     parts.on_broker = declare
-    while not parts.has_formed():  # noqa: ASYNC110  (readiness has no event)
+    while not parts.has_joined_cluster():  # noqa: ASYNC110  (readiness has no event)
         await asyncio.sleep(0.05)
     if services is None:  # the node is only a controller
-        _announce(parts.settings)
+        _print_startup_lines(parts.settings)
         return
     waiting = await _create(services, topics, parts.settings)
     # Many single brokers declare three replicas, and rely on clients to create the topic.
     services.topic_creation.declared = {}
     for topic, error in waiting:
-        logger.warning("%s: the topic %s is not created yet: %s", _SOURCE, topic.name, error)
-    _announce(parts.settings)
+        logger.warning(
+            "%s: the topic %s is not created yet: %s", _TOPICS_VARIABLE, topic.name, error
+        )
+    _print_startup_lines(parts.settings)
     for _ in range(RETRIES_MAX):
         if not waiting:
             return
         await asyncio.sleep(RETRY_SECONDS)
         waiting = await _create(services, [topic for topic, _ in waiting], parts.settings)
     for topic, error in waiting:
-        logger.error("%s: the topic %s is not created: %s", _SOURCE, topic.name, error)
+        logger.error("%s: the topic %s is not created: %s", _TOPICS_VARIABLE, topic.name, error)
 
 
 async def _create(
@@ -63,17 +65,19 @@ async def _create(
     """Try each topic once. Return those for which a retry may succeed, with the cause."""
     waiting = []
     for topic in topics:
-        errors = await services.topic_creation.create_topics(services.controller, [topic], _SOURCE)
+        errors = await services.topic_creation.create_topics(
+            services.controller, [topic], _TOPICS_VARIABLE
+        )
         if (error := errors.get(topic.name)) is None:
             _print(f"Created topic {topic.name}.", settings)
-        elif error.code in _RETRIED:
+        elif error.code in _RETRIABLE_ERRORS:
             waiting.append((topic, error))
         elif error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
-            logger.error("%s: the topic %s is not created: %s", _SOURCE, topic.name, error)
+            logger.error("%s: the topic %s is not created: %s", _TOPICS_VARIABLE, topic.name, error)
     return waiting
 
 
-def _announce(settings: NodeSettings) -> None:
+def _print_startup_lines(settings: NodeSettings) -> None:
     """Print Kafka's startup lines. Each phrase ends its line, because patterns rely on that."""
     node_id = settings.node_id
     for line in (

@@ -14,14 +14,18 @@ from typing import Final
 from broker.main import EXIT_USAGE, main
 from broker.server.settings import NodeSettings
 from broker.server.settings.kafka.conversion import Conversion, convert
-from broker.server.settings.kafka.variables import BITNAMI_CERTIFICATES, SECRETS, properties_of
-from broker.settings.declared import declared
+from broker.server.settings.kafka.variables import (
+    BITNAMI_CERTIFICATES,
+    SECRETS_FOLDER,
+    properties_of,
+)
+from broker.settings.declared import declared_settings
 from controller.generated.metadata_pb2 import ScramCredentialRecord
-from controller.quorum.first_users import new_user
+from controller.quorum.first_users import new_user_credentials
 from ottla.core.errors import ConfigError
 from ottla.core.text.properties import parse_properties, property_value
 from ottla.core.text.text_files import read_text_file
-from ottla_server.container.discovery import with_quorum
+from ottla_server.container.discovery import convert_with_quorum
 from ottla_server.container.serving import announce_and_create_topics
 from ottla_server.container.volumes import folder_settings
 from ottla_server.container.wurstmeister import declared_topics, with_command_results
@@ -33,7 +37,9 @@ IMAGE_VARIABLES: Final = {
 }
 """The Dockerfile sets these."""
 _DEFAULTS: Final = {"cluster.id": "b3R0bGEtY29udGFpbmVyMQ", "node.id": "1"}
-_HEADING: Final = "Ottla cannot start in Kafka's place (a setting a.b is the variable KAFKA_A_B):"
+_ERROR_HEADING: Final = (
+    "Ottla cannot start in Kafka's place (a setting a.b is the variable KAFKA_A_B):"
+)
 _SETTINGS_FOLDERS: Final = (
     "/mnt/shared/config",
     "/bitnami/kafka/config",
@@ -51,11 +57,13 @@ def start(arguments: Sequence[str]) -> None:
     parser.add_argument("--check", action="store_true", help="print the settings, and end")
     options = parser.parse_args(arguments)
     flags = ["--check"] if options.check else []
-    if has_own_settings(os.environ):
+    if has_ottla_variables(os.environ):
         main(flags)
         return
     try:
-        conversion = converted(os.environ, options.file, options.override, joins=not options.check)
+        conversion = convert_environment(
+            os.environ, options.file, options.override, joins=not options.check
+        )
     except ConfigError as error:
         parser.exit(EXIT_USAGE, f"error: {error}\n")
     topics, topic_notes = declared_topics(os.environ)
@@ -66,7 +74,9 @@ def start(arguments: Sequence[str]) -> None:
     os.environ.update(conversion.environment())
 
     def first_users() -> list[ScramCredentialRecord]:
-        return [record for user in conversion.users.items() for record in new_user(*user)]
+        return [
+            record for user in conversion.users.items() for record in new_user_credentials(*user)
+        ]
 
     main(
         flags,
@@ -87,9 +97,9 @@ def notes_on_users(conversion: Conversion) -> list[str]:
     ]
 
 
-def has_own_settings(environment: Mapping[str, str]) -> bool:
+def has_ottla_variables(environment: Mapping[str, str]) -> bool:
     """Return whether the user has given a node's setting as an OTTLA_ variable."""
-    known = {environment_name(name) for name in declared(NodeSettings)}
+    known = {environment_name(name) for name in declared_settings(NodeSettings)}
     return any(
         name in known or name.startswith(environment_name(LISTENER_PREFIX))
         for name, value in environment.items()
@@ -97,7 +107,7 @@ def has_own_settings(environment: Mapping[str, str]) -> bool:
     )
 
 
-def converted(
+def convert_environment(
     environment: Mapping[str, str],
     file: str | None = None,
     overrides: Sequence[str] = (),
@@ -109,7 +119,7 @@ def converted(
     With `joins`, a broker that uses ZooKeeper looks for its cluster there, and stays registered.
     """
     environment = with_command_results(environment)
-    file = file or _mounted("server.properties")
+    file = file or _find_mounted_file("server.properties")
     file_properties = parse_properties(read_text_file(file, "latin-1")) if file else {}
     properties = properties_of(environment, file_properties) | parse_properties(
         "\n".join(overrides)
@@ -120,7 +130,7 @@ def converted(
     hostname = socket.gethostname() if properties else "localhost"
     problems, folders = [], {}
     try:
-        if logins := _server_logins(environment):
+        if logins := _read_jaas_server_sections(environment):
             properties.setdefault("sasl.jaas.config", logins)
     except ConfigError as error:
         problems.append(str(error))
@@ -132,12 +142,12 @@ def converted(
     def checked(properties: Mapping[str, str]) -> Conversion:
         conversion = convert(properties, hostname=hostname, defaults=_DEFAULTS, overrides=folders)
         if all_problems := dict.fromkeys([*problems, *conversion.problems]):
-            raise ConfigError("\n- ".join([_HEADING, *all_problems]))
+            raise ConfigError("\n- ".join([_ERROR_HEADING, *all_problems]))
         return conversion
 
     if not folders:
         return checked(properties)
-    return with_quorum(properties, folders, checked, joins=joins)
+    return convert_with_quorum(properties, folders, checked, joins=joins)
 
 
 def _read_store_passwords(properties: dict[str, str]) -> None:
@@ -148,7 +158,9 @@ def _read_store_passwords(properties: dict[str, str]) -> None:
     for part in ("ssl.keystore", "ssl.key", "ssl.truststore"):
         if name := properties.pop(f"{part}.credentials", ""):
             try:
-                properties[f"{part}.password"] = property_value(read_text_file(f"{SECRETS}/{name}"))
+                properties[f"{part}.password"] = property_value(
+                    read_text_file(f"{SECRETS_FOLDER}/{name}")
+                )
             except ConfigError as error:
                 sys.stderr.write(f"note: {part}.credentials: {error}\n")
 
@@ -164,7 +176,7 @@ def _find_bitnami_stores(properties: dict[str, str]) -> None:
             properties[name] = mounted
 
 
-def _mounted(name: str) -> str | None:
+def _find_mounted_file(name: str) -> str | None:
     """Return the path of a mounted settings file with this name, or None.
 
     The image's own files are empty and do not count. They exist because scripts edit and name them.
@@ -173,11 +185,11 @@ def _mounted(name: str) -> str | None:
     return next((file for file in files if os.path.isfile(file) and os.path.getsize(file)), None)
 
 
-def _server_logins(environment: Mapping[str, str]) -> str:
+def _read_jaas_server_sections(environment: Mapping[str, str]) -> str:
     """Return the KafkaServer sections of the JAAS file, without comments."""
     options = environment.get("KAFKA_OPTS", "")
     match = re.search(r"java\.security\.auth\.login\.config=+([^\s\"']+)", options)
-    file = match[1] if match else _mounted("kafka_jaas.conf")
+    file = match[1] if match else _find_mounted_file("kafka_jaas.conf")
     if file is None:
         return ""
     quoted = r'"(?:[^"\\]|\\.)*"'

@@ -31,7 +31,7 @@ def run(name: str, arguments: Sequence[str]) -> None:
     TOOLS[name](arguments)
 
 
-def _topics(arguments: Sequence[str]) -> None:
+def _run_kafka_topics(arguments: Sequence[str]) -> None:
     parser = ToolParser("kafka-topics", "ottla topic")
     actions = parser.add_mutually_exclusive_group(required=True)
     for action in ("--list", "--describe", "--create", "--alter", "--delete"):
@@ -40,7 +40,7 @@ def _topics(arguments: Sequence[str]) -> None:
     parser.add_argument("--topic")
     parser.add_argument("--partitions", type=int, default=-1)
     parser.add_argument("--replication-factor", type=int, default=-1)
-    parser.add_argument("--config", action="append", type=_pair, default=[])
+    parser.add_argument("--config", action="append", type=_parse_name_value, default=[])
     options = parser.parse(arguments)
     if not (options.topic or options.list or options.describe):
         parser.error("--topic is missing")
@@ -48,27 +48,27 @@ def _topics(arguments: Sequence[str]) -> None:
         parser.error("--config and --replication-factor need --create")
     with connect(options) as admin:
         if options.create:
-            _create(admin, options)
+            _create_topic(admin, options)
             return
-        for topic in _matching(admin, options):
+        for topic in _matching_topics(admin, options):
             if options.list:
                 print(topic.name)
             elif options.describe:
-                _describe(admin, topic)
+                _describe_topic(admin, topic)
             elif options.alter:
                 admin.create_partitions(topic.name, options.partitions)
             else:
                 admin.delete_topic(topic.name)
 
 
-def _pair(text: str) -> tuple[str, str]:
+def _parse_name_value(text: str) -> tuple[str, str]:
     name, separator, value = text.partition("=")
     if not separator:
         raise argparse.ArgumentTypeError("expected NAME=VALUE")
     return name, value
 
 
-def _create(admin: Admin, options: argparse.Namespace) -> None:
+def _create_topic(admin: Admin, options: argparse.Namespace) -> None:
     try:
         admin.create_topic(
             options.topic, options.partitions, options.replication_factor, dict(options.config)
@@ -79,7 +79,7 @@ def _create(admin: Admin, options: argparse.Namespace) -> None:
             raise
 
 
-def _matching(admin: Admin, options: argparse.Namespace) -> list[TopicDescription]:
+def _matching_topics(admin: Admin, options: argparse.Namespace) -> list[TopicDescription]:
     """Return the topics that --topic selects.
 
     --topic is a regular expression, unless it is a valid name: a.b must not delete a-b.
@@ -99,7 +99,7 @@ def _matching(admin: Admin, options: argparse.Namespace) -> list[TopicDescriptio
     return matching
 
 
-def _describe(admin: Admin, topic: TopicDescription) -> None:
+def _describe_topic(admin: Admin, topic: TopicDescription) -> None:
     entries = admin.describe_configs(ConfigResource(ResourceKind.TOPIC, topic.name))
     print(
         f"Topic: {topic.name}\tTopicId: {uuid_text(topic.topic_id)}",
@@ -118,7 +118,7 @@ def _describe(admin: Admin, topic: TopicDescription) -> None:
         )
 
 
-def _api_versions(arguments: Sequence[str]) -> None:
+def _run_api_versions(arguments: Sequence[str]) -> None:
     """List the brokers, without their versions."""
     with connect(ToolParser("kafka-broker-api-versions", "ottla status").parse(arguments)) as admin:
         for broker in admin.describe_cluster().brokers:
@@ -126,7 +126,7 @@ def _api_versions(arguments: Sequence[str]) -> None:
             print(f"{broker.host}:{broker.port} (id: {broker.broker_id} rack: {rack})")
 
 
-def _cluster(arguments: Sequence[str]) -> None:
+def _run_kafka_cluster(arguments: Sequence[str]) -> None:
     parser = ToolParser("kafka-cluster", "ottla status")
     parser.add_argument("action", choices=["cluster-id"])
     parser.add_argument("--config", dest="command_config")
@@ -134,7 +134,7 @@ def _cluster(arguments: Sequence[str]) -> None:
         print(f"Cluster ID: {admin.describe_cluster().cluster_id}")
 
 
-def _quorum(arguments: Sequence[str]) -> None:
+def _run_metadata_quorum(arguments: Sequence[str]) -> None:
     parser = ToolParser("kafka-metadata-quorum", "ottla quorum")
     parser.add_argument("action", choices=["describe"])
     parser.flags("--status")
@@ -147,7 +147,7 @@ def _quorum(arguments: Sequence[str]) -> None:
         print(f"CurrentVoters:          {[voter.node_id for voter in quorum.voters]}")
 
 
-def _groups(arguments: Sequence[str]) -> None:
+def _run_consumer_groups(arguments: Sequence[str]) -> None:
     from ottla.cli.terminal.output import visible
 
     parser = ToolParser("kafka-consumer-groups", "ottla group")
@@ -157,7 +157,7 @@ def _groups(arguments: Sequence[str]) -> None:
             print(visible(group.group_id) if sys.stdout.isatty() else group.group_id)
 
 
-def _cub(arguments: Sequence[str]) -> None:
+def _run_confluent_cub(arguments: Sequence[str]) -> None:
     if "zk-ready" in arguments[:1]:
         print("Ottla needs no ZooKeeper, so there is nothing to wait for.")
         return
@@ -169,12 +169,14 @@ def _cub(arguments: Sequence[str]) -> None:
     connect(options, options.brokers, options.seconds).close()
 
 
-def _produce(arguments: Sequence[str]) -> None:
+def _run_console_producer(arguments: Sequence[str]) -> None:
     from ottla.client.producer import Producer
 
     parser = ToolParser("kafka-console-producer", "ottla produce")
     parser.add_argument("--topic", required=True)
-    parser.add_argument("--property", "--reader-property", action="append", type=_pair, default=[])
+    parser.add_argument(
+        "--property", "--reader-property", action="append", type=_parse_name_value, default=[]
+    )
     options = parser.parse(arguments)
     properties = dict(options.property)
     has_keys = properties.pop("parse.key", "").lower() == "true"
@@ -197,7 +199,7 @@ def _produce(arguments: Sequence[str]) -> None:
                 producer.flush()  # the next line may never come
 
 
-def _storage(arguments: Sequence[str]) -> None:
+def _run_kafka_storage(arguments: Sequence[str]) -> None:
     match arguments:
         case ["random-uuid"]:
             print(uuid_text(random_uuid(random.SystemRandom())))
@@ -212,20 +214,20 @@ def _storage(arguments: Sequence[str]) -> None:
             )
 
 
-def _zookeeper(_: Sequence[str]) -> None:
+def _skip_zookeeper_start(_: Sequence[str]) -> None:
     print("Ottla needs no ZooKeeper, so none is started.")
 
 
 TOOLS: Final[dict[str, Callable[[Sequence[str]], None]]] = {
-    "cub": _cub,
-    "kafka-broker-api-versions": _api_versions,
-    "kafka-cluster": _cluster,
-    "kafka-console-producer": _produce,
-    "kafka-consumer-groups": _groups,
-    "kafka-metadata-quorum": _quorum,
-    "kafka-storage": _storage,
-    "kafka-topics": _topics,
-    "zookeeper-server-start": _zookeeper,
+    "cub": _run_confluent_cub,
+    "kafka-broker-api-versions": _run_api_versions,
+    "kafka-cluster": _run_kafka_cluster,
+    "kafka-console-producer": _run_console_producer,
+    "kafka-consumer-groups": _run_consumer_groups,
+    "kafka-metadata-quorum": _run_metadata_quorum,
+    "kafka-storage": _run_kafka_storage,
+    "kafka-topics": _run_kafka_topics,
+    "zookeeper-server-start": _skip_zookeeper_start,
 }
 REPLACED: Final = {
     "kafka-acls": "'ottla acl'",

@@ -14,8 +14,8 @@ from broker.server.settings.folders import refuse_kafka_data
 from ottla.core.errors import ConfigError
 from ottla.core.system.operating_system import mount_of
 
-OWN_VOLUME: Final = Path("/var/lib/ottla")
-USUAL_FOLDERS: Final = (
+OTTLA_VOLUME: Final = Path("/var/lib/ottla")
+KAFKA_DEFAULT_FOLDERS: Final = (
     Path("/var/lib/kafka/data"),
     Path("/bitnami/kafka/data"),
     Path("/tmp/kraft-combined-logs"),
@@ -31,11 +31,11 @@ def folder_settings(properties: Mapping[str, str]) -> dict[str, str]:
     Writes nothing. Raises ConfigError if a volume has Kafka's data, or if this user cannot write to
     it.
     """
-    configured = _paths(properties.get("log.dirs") or properties.get("log.dir", ""))
-    configured_metadata = _paths(properties.get("metadata.log.dir", ""))
+    configured = _parse_paths(properties.get("log.dirs") or properties.get("log.dir", ""))
+    configured_metadata = _parse_paths(properties.get("metadata.log.dir", ""))
     # wurstmeister/kafka appends the container's name to its folder.
-    by_container = [path for usual in USUAL_FOLDERS for path in usual.glob("kafka-logs-*")]
-    for folder in (*configured, *configured_metadata, *USUAL_FOLDERS, *by_container):
+    by_container = [path for usual in KAFKA_DEFAULT_FOLDERS for path in usual.glob("kafka-logs-*")]
+    for folder in (*configured, *configured_metadata, *KAFKA_DEFAULT_FOLDERS, *by_container):
         refuse_kafka_data("log.dirs", str(folder))
     logs = _log_folders(configured)
     choices = [path / "ottla" for path in configured_metadata if _volume_type(path)] + logs
@@ -51,18 +51,24 @@ def folder_settings(properties: Mapping[str, str]) -> dict[str, str]:
 def _log_folders(configured: list[Path]) -> list[Path]:
     mounted = [path / "ottla" for path in configured if _volume_type(path)]
     # Many services mount a usual folder, although their log.dirs names another one.
-    usual = [path / "ottla" for path in USUAL_FOLDERS if _volume_type(path) not in (None, "tmpfs")]
-    choices = [mounted, *([folder] for folder in usual), [OWN_VOLUME]]
+    usual = [
+        path / "ottla"
+        for path in KAFKA_DEFAULT_FOLDERS
+        if _volume_type(path) not in (None, "tmpfs")
+    ]
+    choices = [mounted, *([folder] for folder in usual), [OTTLA_VOLUME]]
     for folders in choices:  # a further mount must not hide the data
         if any(os.path.exists(path / part) for path in folders for part in ("log", "metadata")):
             return folders
     if mounted or usual:
         return mounted or usual[:1]
     # Only the image's own user can write to its volume.
-    return [OWN_VOLUME if os.access(OWN_VOLUME, os.W_OK) else USUAL_FOLDERS[0] / "ottla"]
+    return [
+        OTTLA_VOLUME if os.access(OTTLA_VOLUME, os.W_OK) else KAFKA_DEFAULT_FOLDERS[0] / "ottla"
+    ]
 
 
-def _paths(text: str) -> list[Path]:
+def _parse_paths(text: str) -> list[Path]:
     return [Path(part.strip()).absolute() for part in text.split(",") if part.strip()]
 
 

@@ -37,13 +37,13 @@ def main(arguments: list[str]) -> None:
         case ["wait-to-stop", ready_service, seconds_max]:
             from ottla_server.kubernetes.stopping import wait_to_stop
 
-            _log_with_node()
+            _log_to_container_output()
             wait_to_stop(_NODE_URL, ready_service, float(seconds_max))
         case _:
             raise ConfigError("unknown arguments; use an image of the same version as the chart")
 
 
-def _log_with_node() -> None:
+def _log_to_container_output() -> None:
     """Log to the container's output, because Kubernetes discards the output of a hook."""
     with contextlib.suppress(OSError):
         os.dup2(os.open(_NODE_LOG, os.O_WRONLY | os.O_APPEND), sys.stderr.fileno())

@@ -18,7 +18,7 @@ from ottla.core.errors import OttlaError
 
 logger = logging.getLogger(__name__)
 
-_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+_SERVICE_ACCOUNT_FOLDER: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _ATTEMPTS_MAX: Final = 10
 _TIMEOUT_SECONDS: Final = 15
 
@@ -80,21 +80,21 @@ class Api:
 
 
 def _path(resource: str, group: str = "api") -> str:
-    namespace = (_ACCOUNT / "namespace").read_text("ascii")
+    namespace = (_SERVICE_ACCOUNT_FOLDER / "namespace").read_text("ascii")
     return f"/{group}/v1/namespaces/{namespace}/{resource}"
 
 
 def _send(method: str, path: str, body: object) -> tuple[int, bytes]:
     # The default context refuses the authorities of older clusters from Python 3.13 on.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.load_verify_locations(_ACCOUNT / "ca.crt")
+    context.load_verify_locations(_SERVICE_ACCOUNT_FOLDER / "ca.crt")
     connection = http.client.HTTPSConnection(
         os.environ["KUBERNETES_SERVICE_HOST"],
         int(os.environ["KUBERNETES_SERVICE_PORT"]),
         timeout=_TIMEOUT_SECONDS,
         context=context,
     )
-    token = (_ACCOUNT / "token").read_text("ascii")
+    token = (_SERVICE_ACCOUNT_FOLDER / "token").read_text("ascii")
     headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
     with contextlib.closing(connection):
         connection.request(method, path, None if body is None else json.dumps(body), headers)

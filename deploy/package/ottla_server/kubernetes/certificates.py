@@ -22,8 +22,8 @@ from ottla.core.errors import ConfigError
 from ottla_server.kubernetes.api import Api
 from ottla_server.kubernetes.release import Release
 
-VALID: Final = timedelta(days=365)
-AUTHORITY_VALID: Final = 10 * VALID
+CERTIFICATE_LIFETIME: Final = timedelta(days=365)
+AUTHORITY_LIFETIME: Final = 10 * CERTIFICATE_LIFETIME
 _PEM: Final = serialization.Encoding.PEM
 _REMEDY: Final = "restore the secrets from a copy, or set certificates.source=existing"
 
@@ -32,7 +32,7 @@ def issue(api: Api, release: Release, now: datetime) -> None:
     """Issue each certificate that is missing, lacks a name, or is in the last third of its life."""
     for authority_name, hosts_by_secret in release.certificates.items():
         stored = {name: data for name in hosts_by_secret if (data := api.secret(name))}
-        authority = _authority(api, release, authority_name, list(stored), now)
+        authority = _ensure_authority(api, release, authority_name, list(stored), now)
         trusted = authority.certificate.public_bytes(_PEM)
         for name, hosts in hosts_by_secret.items():
             if name in stored:
@@ -40,7 +40,7 @@ def issue(api: Api, release: Release, now: datetime) -> None:
                 _check_issuer(name, old, authority_name, authority)
                 if (
                     {*hosts} <= {*signing.names_of(old)}
-                    and now + VALID / 3 < old.not_valid_after_utc
+                    and now + CERTIFICATE_LIFETIME / 3 < old.not_valid_after_utc
                     and stored[name].get("ca.crt") == trusted
                 ):
                     continue
@@ -50,24 +50,26 @@ def issue(api: Api, release: Release, now: datetime) -> None:
                 key = signing.new_key()
             # The first name becomes the common name, which has at most 64 characters.
             hosts = sorted(dict.fromkeys(hosts), key=len)
-            new = signing.node_certificate(hosts, key.public_key(), authority, now, VALID)
-            api.store_secret(name, _data(new, key) | {"ca.crt": trusted}, release.name)
+            new = signing.node_certificate(
+                hosts, key.public_key(), authority, now, CERTIFICATE_LIFETIME
+            )
+            api.store_secret(name, _to_secret_data(new, key) | {"ca.crt": trusted}, release.name)
 
 
-def _authority(
+def _ensure_authority(
     api: Api, release: Release, name: str, signed: Sequence[str], now: datetime
 ) -> Authority:
     if data := api.secret(name):
         authority = Authority(*_parse(name, data))
-        if now + AUTHORITY_VALID / 3 < authority.certificate.not_valid_after_utc:
+        if now + AUTHORITY_LIFETIME / 3 < authority.certificate.not_valid_after_utc:
             return authority
-        authority = signing.renewed_authority(authority, now, AUTHORITY_VALID)
+        authority = signing.renewed_authority(authority, now, AUTHORITY_LIFETIME)
     elif signed:
         raise ConfigError(f"the secret {signed[0]} exists without its authority {name}; {_REMEDY}")
     else:
         subject = f"Ottla {name.rpartition('-')[2]}"
-        authority = signing.new_authority(subject, signing.new_key(), now, AUTHORITY_VALID)
-    api.store_secret(name, _data(authority.certificate, authority.key), release.name)
+        authority = signing.new_authority(subject, signing.new_key(), now, AUTHORITY_LIFETIME)
+    api.store_secret(name, _to_secret_data(authority.certificate, authority.key), release.name)
     return authority
 
 
@@ -94,6 +96,8 @@ def _parse(
     raise ConfigError(f"the secret {name} has no tls.crt with its EC key in tls.key; {_REMEDY}")
 
 
-def _data(certificate: x509.Certificate, key: EllipticCurvePrivateKey) -> dict[str, bytes]:
+def _to_secret_data(
+    certificate: x509.Certificate, key: EllipticCurvePrivateKey
+) -> dict[str, bytes]:
     plain = key.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     return {"tls.crt": certificate.public_bytes(_PEM), "tls.key": plain}

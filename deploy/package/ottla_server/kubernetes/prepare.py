@@ -19,7 +19,7 @@ from ottla_server.kubernetes.certificates import issue
 from ottla_server.kubernetes.release import Release
 
 
-def _ask_for_brokers_with_replicas() -> set[int]:
+def _fetch_brokers_with_replicas() -> set[int]:
     from ottla.cli.options.common import admin
 
     with admin(None, timeout=60) as client:
@@ -36,7 +36,7 @@ def prepare(
     api: Api,
     release: Release,
     now: datetime,
-    brokers_with_replicas: Callable[[], set[int]] = _ask_for_brokers_with_replicas,
+    brokers_with_replicas: Callable[[], set[int]] = _fetch_brokers_with_replicas,
 ) -> None:
     """Create the missing secrets. Raises ConfigError if the change would harm the cluster."""
     own_claim = re.compile(rf"data-{re.escape(release.name)}-(broker|controller)-\d+")
@@ -53,7 +53,7 @@ def prepare(
         _check_drained(release, brokers_with_replicas)
     elif running_count == 0:
         _check_no_volume_is_left_out(release, claims)
-    _keep_identity(api, release, has_data=bool(claims))
+    _store_cluster_identity(api, release, has_data=bool(claims))
     if release.is_secure:
         _create_passwords(api, release, has_data=bool(claims))
     issue(api, release, now)
@@ -97,7 +97,10 @@ def _check_retention(api: Api, release: Release, new: Mapping[str, str]) -> None
 def _check_storage(release: Release, role: str, claim: Any) -> None:
     size, class_name = claim["resources"]["requests"]["storage"], claim.get("storageClassName", "")
     wanted = release.storage[role]
-    if (_bytes(size), class_name) != (_bytes(wanted["size"]), wanted["className"]):
+    if (_parse_quantity(size), class_name) != (
+        _parse_quantity(wanted["size"]),
+        wanted["className"],
+    ):
         raise ConfigError(
             f"Kubernetes cannot change the volumes of a StatefulSet; set {role}s.storage to the "
             f"size {size} and the className '{class_name}', or follow 'A larger volume' in "
@@ -105,7 +108,7 @@ def _check_storage(release: Release, role: str, claim: Any) -> None:
         )
 
 
-def _bytes(quantity: str) -> int | None:
+def _parse_quantity(quantity: str) -> int | None:
     """Return a quantity in bytes, or None for a form that the chart does not accept.
 
     Sizes cannot be compared as text, because Kubernetes stores 1024Gi as 1Ti.
@@ -147,7 +150,7 @@ def _check_no_volume_is_left_out(release: Release, claims: Sequence[str]) -> Non
         )
 
 
-def _keep_identity(api: Api, release: Release, *, has_data: bool) -> None:
+def _store_cluster_identity(api: Api, release: Release, *, has_data: bool) -> None:
     """Store the cluster's id and voters, and refuse to change them while volumes contain them."""
     name = f"{release.name}-cluster"
     stored = {key: value.decode() for key, value in (api.secret(name) or {}).items()}

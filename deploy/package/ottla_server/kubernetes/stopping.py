@@ -17,9 +17,9 @@ from typing import Final
 
 logger = logging.getLogger(__name__)
 
-PAUSE_SECONDS: Final = 1.0
-SILENT_ATTEMPTS_MAX: Final = 3
-ALONE_ATTEMPTS_MAX: Final = 15
+POLL_SECONDS: Final = 1.0
+FAILED_REQUESTS_MAX: Final = 3
+CHECKS_WITHOUT_PEERS_MAX: Final = 15
 """How many checks in a row must find no other ready pod before this pod stops.
 
 Other pods can be unready for some seconds, for example during an election.
@@ -31,26 +31,26 @@ def wait_to_stop(node_url: str, ready_service: str, seconds_max: float) -> None:
     silent_count, alone_count, logged = 0, 0, None
     while time.monotonic() < deadline:
         try:
-            reasons = _reasons(node_url)
+            reasons = _reasons_not_to_stop(node_url)
         except (OSError, http.client.HTTPException):
             silent_count += 1
-            if silent_count == SILENT_ATTEMPTS_MAX:
+            if silent_count == FAILED_REQUESTS_MAX:
                 return
         else:
             if reasons is None:
                 return
             silent_count = 0
             alone_count = 0 if _may_have_pods(ready_service) else alone_count + 1
-            if alone_count == ALONE_ATTEMPTS_MAX:
+            if alone_count == CHECKS_WITHOUT_PEERS_MAX:
                 logger.warning("this pod stops, because all others are unready or stop too")
                 return
             if reasons != logged:
                 logger.warning("this pod delays its stop: %s", logged := reasons)
-        time.sleep(PAUSE_SECONDS)
+        time.sleep(POLL_SECONDS)
     logger.warning("this pod stops, because it has waited %g s (stopWaitSeconds)", seconds_max)
 
 
-def _reasons(node_url: str) -> str | None:
+def _reasons_not_to_stop(node_url: str) -> str | None:
     """Return why the node must not stop yet, or None if it may stop."""
     without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:

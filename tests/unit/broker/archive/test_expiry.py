@@ -17,10 +17,10 @@ class Points:
 
     def make(self, count=1, is_damaged=False, **fields):
         for _ in range(count):
-            self.manifest = manifest = planning.successor(self.manifest)
+            self.manifest = manifest = planning.next_manifest(self.manifest)
             self.wall_ms = manifest.timestamp_ms = self.wall_ms + self.step_ms
             manifest.points.add(generation=manifest.generation, timestamp_ms=self.wall_ms, **fields)
-            expiry.advance(
+            expiry.advance_expiry(
                 manifest, self.policy, self.step_ms, is_hurried=False, is_damaged=is_damaged
             )
 

@@ -7,7 +7,7 @@ import pytest
 from crc32c import crc32c
 
 from broker.archive.uploads import extent_copy
-from broker.archive.uploads.extent_copy import ExtentCopy, Pauses
+from broker.archive.uploads.extent_copy import ExtentCopy, UploadThrottle
 from broker.replication.leader.cold_reads import ColdReads
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -47,7 +47,7 @@ class Segments(ColdReads):
     async def copy(self, cached_bytes, check_leader=lambda: None):
         self.cache.cached = {(one.fileno(), n) for one in self.slices for n in range(cached_bytes)}
         target = memoryview(bytearray(len(self.data)))
-        copy = ExtentCopy(self.slices, target, self, Pauses(ManualClock(), 0), check_leader)
+        copy = ExtentCopy(self.slices, target, self, UploadThrottle(ManualClock(), 0), check_leader)
         crc = await Work(copy.run)
         return bytes(target), crc, Scanner(0).add(target, 0).end_offset
 

@@ -7,7 +7,7 @@ import pytest
 from broker.archive import membership
 from broker.archive.manifests import retiring
 from broker.archive.manifests.repacking import Repacker
-from broker.archive.points.point_choice import choose
+from broker.archive.points.point_choice import choose_point
 from broker.archive.view import ArchiveView
 from controller.metadata.state import ArchiveHead, ClusterState
 from ottla.core.errors import ProtocolError
@@ -46,7 +46,7 @@ def lose(store, part):
 
 
 def chosen(store, **fields):
-    return choose(ArchiveView(store, lambda: None), "", RestoreRequest(**fields))
+    return choose_point(ArchiveView(store, lambda: None), "", RestoreRequest(**fields))
 
 
 @pytest.mark.parametrize(
@@ -62,7 +62,7 @@ def chosen(store, **fields):
 @in_loop
 async def test_a_cluster_whose_head_is_not_the_archives_may_not_write(head, lost, error):
     lose(store := archive(3), lost)
-    assert head is None or not await membership.is_highest(store, head)
+    assert head is None or not await membership.is_highest_head(store, head)
     with pytest.raises(error):
         await membership.check_owner(store, "c", head)
 
@@ -84,13 +84,13 @@ async def test_a_retirement_uses_the_owners_settings_and_notices_its_return():
     store = archive(2, deletions=Deletions(policy=policy), retired_cluster_ids=["older"])
     state, own = ClusterState(), Manifest(cluster_id="new")
     with pytest.raises(ProtocolError, match="has just written"):
-        await retiring.plan(store, state, own, "c", lambda _: 1_799)
-    planned = await retiring.plan(store, state, own, "c", lambda _: 1_800)
+        await retiring.plan_retirement(store, state, own, "c", lambda _: 1_799)
+    planned = await retiring.plan_retirement(store, state, own, "c", lambda _: 1_800)
     assert (planned.cluster_ids, planned.due_ms) == (["c", "older"], 5_000)
-    assert "written" in await retiring.objection(archive(3), state, own, planned)
+    assert "written" in await retiring.reason_still_in_use(archive(3), state, own, planned)
     await membership.pin(store, key_of(1), "new.1")
-    assert "still reads" in await retiring.objection(store, state, own, planned)
-    assert await membership.is_used(store, "older")
+    assert "still reads" in await retiring.reason_still_in_use(store, state, own, planned)
+    assert await membership.is_history_id_used(store, "older")
 
 
 @pytest.mark.parametrize(("lost", "newest"), [(key_of(3), 2), ("/heads/", 3)])
@@ -131,7 +131,7 @@ async def test_an_object_that_cannot_be_read_stops_only_its_repacking():
     manifest.topics[0].partitions[0].extents[0].end_offset = 1
     await repacker.survey(manifest)
     store.fail("get", "/data/", times=10)
-    assert await repacker.repacked(manifest, lambda: "c/data/new", lambda: True) == manifest
+    assert await repacker.repack(manifest, lambda: "c/data/new", lambda: True) == manifest
     assert "cannot get" in repacker.error
     assert not repacker.has_work
 

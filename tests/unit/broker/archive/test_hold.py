@@ -8,10 +8,10 @@ import pytest
 
 from broker.archive.uploads import planning
 from broker.replication.without_archive import NoRemoteTier
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import Restore
 from storage.config import LogConfig
-from storage.log.retention import NO_HOLD
+from storage.log.retention import NO_ARCHIVE_HOLD
 from tests.support.archive.tiered_broker import COMPACTED, TIERED, TieredBroker, compact, write
 from tests.support.broker.partitions import TOPIC_ID, lead
 from tests.support.in_loop import in_loop
@@ -143,7 +143,7 @@ async def test_the_start_in_the_archive_removes_local_segments() -> None:
     partition = broker.partition({**TIERED, "local.retention.bytes": "-1"})
     write(partition, 20)
     await broker.upload(partition)
-    planning.raise_start(broker.archived(), 13)
+    planning.raise_start_offset(broker.archived(), 13)
     await broker.tier_all(partition)
     assert (partition.log_start_offset, partition.usable_log.segments[0].base_offset) == (13, 10)
 
@@ -170,7 +170,7 @@ async def test_records_of_an_unclean_leader_do_not_count_as_uploaded() -> None:
     await broker.upload(partition)
     lead(partition, 2, 1)
     partition.usable_log.truncate_to(10)
-    partition.truncated()
+    partition.on_truncated()
     lead(partition, 1, 2)
     write(partition, 10)
     await broker.apply_retention()
@@ -252,17 +252,17 @@ async def test_only_what_belongs_into_the_archive_is_held() -> None:
     def is_held(name: str, is_backed_up: bool) -> bool:
         topic_id = f"{is_backed_up}{name}".ljust(16)[:16].encode()
         log = logs.open_log(name, int(is_backed_up), topic_id, LogConfig(is_backed_up=is_backed_up))
-        return logs.hold(log) != NO_HOLD
+        return logs.hold(log) != NO_ARCHIVE_HOLD
 
     assert is_held("orders", True)
     assert not is_held("orders", False)
     assert is_held("__consumer_offsets", False)
     assert is_held("_schemas", False)
-    broker.state.features[RULES_FEATURE] = 28
+    broker.state.features[METADATA_VERSION_FEATURE] = 28
     assert is_held("__transaction_state", False)
-    broker.state.features[RULES_FEATURE] = 27
+    broker.state.features[METADATA_VERSION_FEATURE] = 27
     assert not is_held("__transaction_state", True)
-    broker.state.features[RULES_FEATURE] = 26
+    broker.state.features[METADATA_VERSION_FEATURE] = 26
     assert not is_held("orders", True)
 
 
@@ -270,7 +270,7 @@ async def test_only_what_belongs_into_the_archive_is_held() -> None:
 @in_loop
 async def test_a_broker_without_an_archive_keeps_tiered_and_restored_topics(is_restored) -> None:
     broker = TieredBroker()
-    broker.host.logs.set_holds(NoRemoteTier(broker.fake_broker.metadata).hold)
+    broker.host.logs.set_hold_provider(NoRemoteTier(broker.fake_broker.metadata).hold)
     broker.state.restores = {TOPIC_ID: RESTORE} if is_restored else {}
     partition = broker.partition({**({} if is_restored else TIERED), **EXPIRING})
     write(partition, 10)

@@ -8,7 +8,7 @@ import random
 
 import pytest
 
-from broker.archive.cuts import Position
+from broker.archive.cuts import LeaderOffsets
 from broker.archive.uploads import planning
 from broker.archive.uploads.planning import DAY_MS
 from ottla.core.errors import DecodeError
@@ -55,7 +55,7 @@ class Model:
             self.append(marker(producer_id, commit=is_commit))
 
     async def upload(self, batches_max: int = 40) -> None:
-        position = Position(1, self.leader_epoch, 0, self.end, 0)
+        position = LeaderOffsets(1, self.leader_epoch, 0, self.end, 0)
         wanted = planning.next_range(self.partition, position, compacts=False, timestamp_ms=0)
         if wanted is None:
             return
@@ -68,7 +68,9 @@ class Model:
             self.uploaded_bytes += len(data)
             scanner.add(data, 0).location.CopyFrom(await packer.add(data))
         planning.add_uploaded(self.partition, wanted, scanner.partition, 0)
-        await move_to_pages(self.partition, packer, planning.open_extents(self.partition))
+        await move_to_pages(
+            self.partition, packer, planning.count_mergeable_extents(self.partition)
+        )
         await packer.finish()
 
     async def check(self) -> list[Extent]:
@@ -194,10 +196,10 @@ def test_retention_removes_only_a_prefix(config: LogConfig, start_offset: int) -
 
 def test_a_start_inside_an_extent_keeps_it_and_one_beyond_the_end_moves_the_end() -> None:
     partition = extents(0, 0)
-    planning.raise_start(partition, 15)
-    planning.raise_start(partition, 3)
+    planning.raise_start_offset(partition, 15)
+    planning.raise_start_offset(partition, 3)
     assert (partition.start_offset, len(partition.extents)) == (15, 1)
-    planning.raise_start(partition, 70)
+    planning.raise_start_offset(partition, 70)
     assert partition == Partition(start_offset=70, end_offset=70)
 
 
@@ -206,7 +208,7 @@ def test_a_compacted_log_is_uploaded_anew_when_it_has_shrunk() -> None:
     partition.extents[0].records_bytes = 10_000_000
 
     def is_whole(size: int, timestamp_ms: int) -> bool:
-        position = Position(1, 0, 0, 11, size)
+        position = LeaderOffsets(1, 0, 0, 11, size)
         wanted = planning.next_range(partition, position, compacts=True, timestamp_ms=timestamp_ms)
         return wanted.is_whole
 
@@ -215,9 +217,9 @@ def test_a_compacted_log_is_uploaded_anew_when_it_has_shrunk() -> None:
 
 
 def test_a_new_leader_compares_its_log_even_if_it_ends_where_the_archive_does() -> None:
-    partition, position = extents(0), Position(1, 4, 0, 10, 0)
+    partition, position = extents(0), LeaderOffsets(1, 4, 0, 10, 0)
     partition.epochs.add(leader_epoch=3)
     wanted = planning.next_range(partition, position, compacts=False, timestamp_ms=0)
-    assert (wanted.archived_leader_epoch, planning.is_at(partition, position)) == (3, False)
+    assert (wanted.archived_leader_epoch, planning.is_caught_up(partition, position)) == (3, False)
     planning.add_uploaded(partition, wanted, Partition(start_offset=10, end_offset=10), 0)
     assert planning.next_range(partition, position, compacts=False, timestamp_ms=0) is None

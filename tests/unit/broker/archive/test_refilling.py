@@ -10,19 +10,19 @@ from typing import Any
 
 import pytest
 
-from broker.archive.cuts import Cut, Cutter, Position
-from broker.archive.manifests.draft import Draft
-from broker.archive.manifests.repairing import Repair
+from broker.archive.cuts import Cut, CutReader, LeaderOffsets
+from broker.archive.manifests.draft import ManifestDraft
+from broker.archive.manifests.repairing import ManifestRepair
 from broker.archive.refill import refilling
 from broker.archive.refill.refill_copy import RefillCopy
 from broker.archive.refill.refilling import Refills
-from broker.archive.uploads.continuity import Comparisons, first_difference
+from broker.archive.uploads.continuity import LogComparisons, first_difference
 from broker.archive.uploads.planning import DAY_MS, next_range
 from broker.archive.uploads.uploader import Uploader
 from broker.generated import archiving_pb2 as pb
 from broker.replication.interfaces import TransactionMarker
 from broker.replication.partition import Partition
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import ClusterState, PartitionMetadata, TopicMetadata
 from ottla.core.errors import ProtocolError
 from ottla.record.batch import iter_headers
@@ -40,7 +40,7 @@ TRANSACTION = {"producer_id": 7, "producer_epoch": 0, "sequence": 0, "transactio
 def cut(partition: Partition, offset: int) -> None:
     partition.suspend()
     partition.usable_log.truncate_to(offset)
-    partition.truncated()
+    partition.on_truncated()
 
 
 def offsets(partition: Partition) -> list[int]:
@@ -93,20 +93,20 @@ def uploader_of(broker: TieredBroker, partition: Partition) -> Uploader:
 
 async def upload_next(
     broker: TieredBroker, partition: Partition, uploader: Uploader | None = None, level: int = 28
-) -> Draft:
+) -> ManifestDraft:
     """One round of the coordinator, which changes `broker.archived()`."""
     uploader, state = uploader or uploader_of(broker, partition), ClusterState()
-    state.features[RULES_FEATURE] = level
+    state.features[METADATA_VERSION_FEATURE] = level
     info = PartitionMetadata(TOPIC_ID, 0, (1,), (1,), 1, partition.leader_epoch, 0)
     topics = [TopicMetadata("topic", TOPIC_ID, (info,), False)]
-    cutter = Cutter(
+    cutter = CutReader(
         call=lambda _id, request, _ms: uploader.serve(request),
         state=lambda: state,
         catch_up=lambda _: asyncio.sleep(0),
         topics=lambda: topics,
         is_backed_up=bool,
     )
-    draft, config = Draft(broker.manifest, broker.store), partition.usable_log.config
+    draft, config = ManifestDraft(broker.manifest, broker.store), partition.usable_log.config
     wanted = await draft.begin(state, topics, await cutter.take(0, 0), lambda _: config)
     upload = pb.Upload(ranges=[one.range for one in wanted], duration_ms_max=60_000)
     await draft.add(wanted, (await uploader.upload(upload)).results)
@@ -116,8 +116,8 @@ async def upload_next(
 
 
 async def repair(broker: TieredBroker, local_start: int) -> None:
-    positions = {(TOPIC_ID, 0): Position(1, 0, local_start, broker.archived().end_offset, 0)}
-    await Repair(broker.store).apply(broker.manifest, Cut(0, positions))
+    positions = {(TOPIC_ID, 0): LeaderOffsets(1, 0, local_start, broker.archived().end_offset, 0)}
+    await ManifestRepair(broker.store).apply(broker.manifest, Cut(0, positions))
     broker.commit()
 
 
@@ -237,7 +237,7 @@ async def test_uncommitted_records_of_a_stale_leader_give_way_to_the_archive() -
 
 @in_loop
 async def test_each_lost_object_is_reported_and_awaited_up_to_a_limit(monkeypatch) -> None:
-    monkeypatch.setattr(refilling, "LOST_WAITS_MAX", 2)
+    monkeypatch.setattr(refilling, "LOST_OBJECT_WAITS_MAX", 2)
     broker = TieredBroker()
     partition = broker.partition({})
     for _ in range(5):
@@ -249,7 +249,7 @@ async def test_each_lost_object_is_reported_and_awaited_up_to_a_limit(monkeypatc
     async with refills_of(broker) as refills:
         elect(refills, partition)
         await async_wait_until(lambda: keys[0] in str([*refills.problems()]))
-        broker.host.clock.advance(refilling.LOST_WAIT_MS)
+        broker.host.clock.advance(refilling.LOST_OBJECT_WAIT_MS)
         await async_wait_until(lambda: partition.is_leader or keys[1] in str([*refills.problems()]))
         broker.store.objects[keys[1]] = lost[1]
     assert offsets(partition) == [0, 1, 4, 5, 8, 9]
@@ -258,7 +258,7 @@ async def test_each_lost_object_is_reported_and_awaited_up_to_a_limit(monkeypatc
 @pytest.mark.parametrize("is_repaired", [False, True])
 @in_loop
 async def test_a_refill_replaces_a_lost_abort_marker(monkeypatch, is_repaired: bool) -> None:
-    monkeypatch.setattr(refilling, "LOST_WAIT_MS", 0)
+    monkeypatch.setattr(refilling, "LOST_OBJECT_WAIT_MS", 0)
     broker = TieredBroker()
     partition = broker.partition({})
     await lose_an_abort_marker(broker, partition)
@@ -292,7 +292,7 @@ async def test_a_repair_does_not_wait_for_a_leader_that_waits_for_its_manifest()
     broker = TieredBroker()
     await lose_an_abort_marker(broker, broker.partition())
     waiting, before = Cut(0, refilling={(TOPIC_ID, 0): 0}), str(broker.archived())
-    (sentence,) = await Repair(broker.store).apply(broker.manifest, waiting)
+    (sentence,) = await ManifestRepair(broker.store).apply(broker.manifest, waiting)
     assert "repair again" in sentence
     assert str(broker.archived()) == before
 
@@ -309,8 +309,8 @@ async def test_a_leader_that_has_not_waited_is_refilled_unless_it_has_appended()
     lead(diverged, 1, 2)
     write(diverged, 1)
     async with refills_of(broker) as refills:
-        assert not refills.begin_late(diverged)
-        assert refills.begin_late(partition)
+        assert not refills.begin_late_refill(diverged)
+        assert refills.begin_late_refill(partition)
     assert partition.usable_log.epochs.entries == ((0, 0), (2, 8))
 
 
@@ -386,7 +386,7 @@ async def test_a_log_with_a_lost_start_does_not_replace_a_compacted_archive() ->
         partition.append(keyed((b"%d" % number, b"v")), acks=1)
     await broker.upload(partition)
     lose_start(partition.usable_log, 4)
-    position = Position(1, 0, 4, 6, size=0, unproven_count=4)
+    position = LeaderOffsets(1, 0, 4, 6, size=0, unproven_count=4)
     wanted = next_range(broker.archived(), position, compacts=True, timestamp_ms=2 * DAY_MS)
     assert wanted is None or not wanted.is_whole
     whole = pb.Range(topic_id=TOPIC_ID, to_offset=6, archived_offset=6, is_whole=True)
@@ -418,7 +418,7 @@ async def test_retention_waits_until_the_bytes_are_compared() -> None:
     write(twin, 10, timestamp_ms=5)
     await broker.upload(partition)
     broker.state.partition = lambda *_: SimpleNamespace(leader_epoch=2)
-    broker.tier._comparisons = comparisons = Comparisons(broker.store, READER)
+    broker.tier._comparisons = comparisons = LogComparisons(broker.store, READER)
     running = asyncio.create_task(comparisons.run())
     assert [broker.tier.hold(one.log).end_offset for one in (twin, partition)] == [0, 0]
     async with asyncio.timeout(30):

@@ -259,7 +259,7 @@ async def test_gaps_of_earlier_compaction_are_skipped() -> None:
 async def test_offsets_below_the_start_are_out_of_range_in_both_tiers() -> None:
     broker, _ = await tiered()
     for start_offset in (7, 21):
-        planning.raise_start(broker.archived(), start_offset)
+        planning.raise_start_offset(broker.archived(), start_offset)
         broker.commit()
         found = await broker.fetch(start_offset - 1)
         assert found.error_code == ErrorCode.OFFSET_OUT_OF_RANGE

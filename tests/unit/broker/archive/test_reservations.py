@@ -7,8 +7,12 @@ import pytest
 
 from broker.archive.restore import reservations
 from broker.archive.restore.empty_topics import remove_empty
-from broker.archive.restore.reservations import BLIND_MS_MAX, JOINED_MS_MAX, Reservations
-from broker.control.producer_ranges import end_of_history
+from broker.archive.restore.reservations import (
+    RESERVE_AFTER_JOIN_MS,
+    RESERVE_ALL_MS_MAX,
+    Reservations,
+)
+from broker.control.producer_ranges import estimate_issued_id_bound
 from controller.metadata.state import TOPIC, ArchiveHead, ConfigsChanged
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -55,15 +59,15 @@ async def test_names_and_producer_ids_are_reserved_until_the_cluster_has_a_backu
     new = EmptyCluster()
     await new.reserved.run()
     (next_producer_id,) = new.changes
-    assert next_producer_id >= end_of_history(5)
+    assert next_producer_id >= estimate_issued_id_bound(5)
     assert not [*new.reserved.problems()]
-    new.clock.advance(10 * BLIND_MS_MAX)
+    new.clock.advance(10 * RESERVE_ALL_MS_MAX)
     assert await new.reserved.names_among(NAMES) == {"orders"}
     assert "orders" in str(*new.reserved.problems())
     new.state.replay(ArchiveHead(1, "key"))
     new.notify(None)
     assert await new.reserved.names_among(NAMES) == {"orders"}
-    new.clock.advance(JOINED_MS_MAX + 1)
+    new.clock.advance(RESERVE_AFTER_JOIN_MS + 1)
     assert not await new.reserved.names_among(NAMES)
 
 
@@ -75,7 +79,7 @@ async def test_before_the_first_look_everything_waits_for_a_bounded_time(monkeyp
     with pytest.raises(ProtocolError) as caught:
         await new.reserved.check_producer_ids()
     assert caught.value.retriable
-    new.clock.advance(BLIND_MS_MAX)
+    new.clock.advance(RESERVE_ALL_MS_MAX)
     assert not await new.reserved.names_among(NAMES)
     await new.reserved.check_producer_ids()
 

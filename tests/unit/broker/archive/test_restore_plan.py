@@ -11,7 +11,7 @@ import pytest
 
 from broker.archive.notes import Notes
 from broker.archive.points import cluster_settings
-from broker.archive.points.point_choice import SEARCHED_POINTS, choose
+from broker.archive.points.point_choice import SEARCHED_POINTS_MAX, choose_point
 from broker.archive.restore.restore_plan import plan_topic
 from broker.archive.view import ArchiveView
 from controller.metadata.state import (
@@ -99,7 +99,7 @@ def test_restored_settings_replace_nothing_and_fit_the_brokers() -> None:
         ConfigsChanged(BROKER, "", {"log.retention.ms": "9"}),
     )
     notes = Notes()
-    assert cluster_settings.missing(old, own, 2, notes) == state_of(
+    assert cluster_settings.missing_settings(old, own, 2, notes) == state_of(
         user("alice", b"a", SHA_512), ConfigsChanged(BROKER, "", {"min.insync.replicas": "2"})
     )
     assert len(notes.sentences()) == 4
@@ -170,7 +170,9 @@ def add_cluster(store: MemoryStore, cluster_id: str, count: int, has_t: Containe
 
 
 def chosen(store: MemoryStore, **fields: Any) -> tuple[str, int]:
-    source = asyncio.run(choose(ArchiveView(store, lambda: None), "own", RestoreRequest(**fields)))
+    source = asyncio.run(
+        choose_point(ArchiveView(store, lambda: None), "own", RestoreRequest(**fields))
+    )
     return source.manifest.cluster_id, source.point.generation
 
 
@@ -195,7 +197,7 @@ def test_a_deleted_topic_comes_from_the_last_point_that_has_it(last: int) -> Non
     store = MemoryStore()
     add_cluster(store, "own", 100, range(last + 1))
     assert chosen(store, topic="t") == ("own", last)
-    assert store.requests["get"] < SEARCHED_POINTS + 20
+    assert store.requests["get"] < SEARCHED_POINTS_MAX + 20
 
 
 def test_a_topic_that_existed_briefly_is_found_among_the_recent_points() -> None:

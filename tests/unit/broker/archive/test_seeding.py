@@ -12,7 +12,7 @@ import pytest
 from crc32c import crc32c
 
 from broker.archive.restore import seeding
-from broker.archive.restore.seeding import Seeder
+from broker.archive.restore.seeding import RestoredLogBuilder
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import ReplicaState
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
@@ -77,7 +77,7 @@ class Broker:
         )
         self.logs.mark_running(1)
         self.replicas = ReplicaLogs(1, self.logs, cast(Any, self), lambda: None, lambda _: None)
-        self.seeder = Seeder(
+        self.seeder = RestoredLogBuilder(
             self.store, self.metadata, self.replicas, self.logs, self.log_config, self.clock
         )
 
@@ -125,7 +125,7 @@ class Broker:
         asyncio.run(story())
         return cast(Log, self.opened[0])
 
-    def wanted(self, key: PartitionKey) -> TopicMetadata | None:
+    def assigned_topic(self, key: PartitionKey) -> TopicMetadata | None:
         return self.metadata.state.topics.get(key[0])
 
     def allows_unclean_election(self, topic: TopicMetadata) -> bool:
@@ -140,10 +140,10 @@ class Broker:
     def log_config(self, topic: TopicMetadata) -> LogConfig:
         return CONFIG
 
-    def take_up(self, topic: TopicMetadata, index: int, log: Log | None) -> None:
+    def add_replica(self, topic: TopicMetadata, index: int, log: Log | None) -> None:
         self.opened[index] = log
 
-    def let_go(self, key: PartitionKey) -> None:
+    def drop_replica(self, key: PartitionKey) -> None:
         self.opened.pop(key[1], None)
 
     def causes(self) -> str:
@@ -232,7 +232,7 @@ def test_a_damaged_object_is_named_and_stalls_only_its_partition(is_uploaded_so:
     broker = Broker()
     whole = of_producer(0)
     damaged = whole.replace(b"value", b"va1ue")
-    for _ in range(seeding.SEEDS_MAX + 1):
+    for _ in range(seeding.CONCURRENT_SEEDS_MAX + 1):
         key = broker.archive(damaged if is_uploaded_so else whole).extents[0].location.key
         broker.store.objects[key] = damaged
     broker.archive(batch(0))
@@ -241,7 +241,7 @@ def test_a_damaged_object_is_named_and_stalls_only_its_partition(is_uploaded_so:
         async with broker.restoring():
             await async_wait_until(lambda: broker.opened and "5 restored" in broker.causes())
             assert "old/data/0 of the archive has a" in broker.causes()
-            assert [*broker.opened] == [seeding.SEEDS_MAX + 1]
+            assert [*broker.opened] == [seeding.CONCURRENT_SEEDS_MAX + 1]
             if not is_uploaded_so:
                 broker.store.objects["old/data/0"] = whole
                 await async_wait_until(lambda: 0 in broker.opened)

@@ -6,10 +6,10 @@ import random
 import pytest
 
 from broker.archive import membership
-from broker.archive.cuts import Cut, Position
+from broker.archive.cuts import Cut, LeaderOffsets
 from broker.archive.manifests import ancestry
 from broker.archive.manifests.ancestry import Ancestry, shared_generation
-from broker.archive.manifests.takeover import inherit
+from broker.archive.manifests.takeover import plan_inheritance
 from broker.archive.uploads import planning
 from controller.metadata.state import ArchiveHead, ClusterState, Restore, TopicMetadata
 from ottla.core.errors import ProtocolError
@@ -30,7 +30,7 @@ def after(head, *lengths, process=None):
     for length in lengths:
         writer = process or Ancestry()
         for _ in range(length):
-            manifest = planning.successor(manifest)
+            manifest = planning.next_manifest(manifest)
             unique = writer.extend(manifest, key, f"2147483647-{next(NUMBERS):016x}")
             key = layout.manifest_key("c", manifest.generation, unique)
     return key, manifest
@@ -66,7 +66,7 @@ def test_a_manifest_without_terms_is_proven_only_by_its_successors():
 
 def test_the_longest_pin_has_a_valid_file_name():
     key, _ = after(("", Manifest(generation=10**11)), *[1] * 20)
-    pin = membership.pin_key(key, f"{'c' * 22}.12345678", membership.SEEDING)
+    pin = membership.pin_key(key, f"{'c' * 22}.12345678", membership.SEEDING_PIN_SUFFIX)
     assert len(pin.rpartition("/")[2]) <= 255
 
 
@@ -88,12 +88,12 @@ async def inherited(own, other, cut, *, repacked=(), truncated_generation=0, res
     await move_to_pages(partition, packer, kept=0)
     await packer.finish()
     assert partition.extents[0].is_page
-    found = await inherit(store, state, [topic], cut, Manifest(), {key: manifest})
+    found = await plan_inheritance(store, state, [topic], cut, Manifest(), {key: manifest})
     return [one.partitions[0].end_offset for one in found.topics], " ".join(found.sentences)
 
 
 def led_from(offset):
-    return Cut(0, {(TOPIC_ID, 0): Position(1, 0, offset, offset, 0)})
+    return Cut(0, {(TOPIC_ID, 0): LeaderOffsets(1, 0, offset, offset, 0)})
 
 
 @pytest.mark.parametrize(

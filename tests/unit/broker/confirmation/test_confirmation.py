@@ -173,7 +173,7 @@ async def test_an_operator_lets_a_survivor_with_silent_peers_serve_reads_until_i
     async with doubting_broker() as broker:
         broker.peers = {2: "silent", 3: "silent"}
         await lose_patience()
-        broker.confirmation.assume_survivor()
+        broker.confirmation.declare_silent_brokers_dead()
         assert not broker.confirmation.is_isolated
         assert "its data may be old" in next(broker.confirmation.problems()).cause
         assert (await broker.served())[0] == ALL
@@ -188,7 +188,7 @@ async def test_the_consent_of_an_operator_ends_when_a_silent_broker_responds():
     async with doubting_broker() as broker:
         broker.peers = {2: "silent", 3: "silent"}
         await lose_patience()
-        broker.confirmation.assume_survivor()
+        broker.confirmation.declare_silent_brokers_dead()
         broker.peers[2] = "responds"
         await lose_patience()
         broker.peers[2] = "silent"
@@ -247,7 +247,7 @@ async def test_the_consent_at_one_of_two_survivors_allows_reads_and_no_writes():
         await lose_patience()
         assert confirmation.is_refusing
         assert confirmation.standing.waits_for_silent_replica(broker.state)
-        confirmation.assume_survivor()
+        confirmation.declare_silent_brokers_dead()
         assert (confirmation.is_refusing, [*confirmation.serving_reasons()]) == (False, [])
         assert (await broker.served())[0] == ALL
         assert (await broker.served(is_read=False))[0] == {"single"}

@@ -8,7 +8,7 @@ import pytest
 
 from broker.control.admin import TopicAdmin
 from broker.control.requests import NewPartitions, NewTopic
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import TopicRemoved
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import NIL_UUID
@@ -136,7 +136,7 @@ def test_a_topic_that_a_repeated_call_deleted_counts_as_deleted(
     by_id: bool, is_behind: bool
 ) -> None:
     controller = DecidingController()
-    controller.cluster.state.features[RULES_FEATURE] = Level.LATEST
+    controller.cluster.state.features[METADATA_VERSION_FEATURE] = Level.LATEST
     for name in ("earlier", "t"):
         controller.cluster.topic(name, [1])
     ids = dict(controller.cluster.state.topic_ids)

@@ -3,12 +3,12 @@ import asyncio
 import pytest
 
 from broker.control import commands
-from broker.control.commands import WAIT_MS_MAX, ask, bounded_timeout, repeated
+from broker.control.commands import WAIT_MS_MAX, await_controller, bounded_timeout, duplicate_names
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
 def test_names_that_occur_more_than_once() -> None:
-    assert repeated(["a", "b", "a", "c", "c", "a"]) == {"a", "c"}
+    assert duplicate_names(["a", "b", "a", "c", "c", "a"]) == {"a", "c"}
 
 
 @pytest.mark.parametrize(
@@ -25,9 +25,9 @@ def test_an_answer_passes_and_silence_is_a_time_out(monkeypatch: pytest.MonkeyPa
         async def answer() -> int:
             return 7
 
-        assert await ask(answer(), 60_000) == 7
+        assert await await_controller(answer(), 60_000) == 7
         with pytest.raises(ProtocolError) as caught:
-            await ask(asyncio.Event().wait(), 1)
+            await await_controller(asyncio.Event().wait(), 1)
         assert caught.value.code == ErrorCode.REQUEST_TIMED_OUT
 
     asyncio.run(test())

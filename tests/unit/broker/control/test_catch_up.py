@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from broker.control.metadata_cache import CatchUp, MetadataCache
+from broker.control.metadata_cache import MetadataCache, MetadataCatchUp
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
@@ -30,7 +30,7 @@ async def settle() -> None:
 def test_later_callers_share_a_command_that_is_sent_after_their_calls() -> None:
     async def story() -> None:
         controller, cache = Controller(), MetadataCache()
-        catch_up = CatchUp(cast(Any, controller), cache)
+        catch_up = MetadataCatchUp(cast(Any, controller), cache)
         first = asyncio.create_task(catch_up.wait(60_000))
         await settle()
         controller.offset = 9
@@ -50,5 +50,5 @@ def test_later_callers_share_a_command_that_is_sent_after_their_calls() -> None:
 
 def test_metadata_that_does_not_arrive_is_a_time_out() -> None:
     with pytest.raises(ProtocolError) as raised:
-        asyncio.run(CatchUp(cast(Any, Controller()), MetadataCache()).wait(1))
+        asyncio.run(MetadataCatchUp(cast(Any, Controller()), MetadataCache()).wait(1))
     assert raised.value.code is ErrorCode.REQUEST_TIMED_OUT

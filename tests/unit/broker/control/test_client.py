@@ -184,7 +184,7 @@ def test_a_refused_broker_reports_why_until_it_is_accepted(
 
 
 def test_a_second_process_gives_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("broker.control.client.DUPLICATE_MS_MAX", 1)
+    monkeypatch.setattr("broker.control.client.DUPLICATE_ID_RETRY_MS_MAX", 1)
 
     async def test(harness: Harness) -> None:
         harness.controller.answer = lambda request: pb.ExecuteResponse(

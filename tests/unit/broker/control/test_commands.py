@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
-from broker.control.commands import Commands, ask
+from broker.control.commands import CommandSender, await_controller
 from broker.control.locator import KnownController
-from broker.control.metadata_cache import CatchUp, MetadataCache
+from broker.control.metadata_cache import MetadataCache, MetadataCatchUp
 from broker.control.settings import ControlSettings
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc, metadata_pb2
@@ -21,8 +21,8 @@ from tests.support.waiting import async_wait_until
 SETTINGS = ControlSettings((), retry_ms_min=1, retry_ms_max=2)
 
 
-def commands() -> Commands:
-    return Commands(CLUSTER, SETTINGS, SystemClock(), random.Random(1))
+def commands() -> CommandSender:
+    return CommandSender(CLUSTER, SETTINGS, SystemClock(), random.Random(1))
 
 
 def active(controller: FakeController) -> KnownController:
@@ -139,7 +139,9 @@ async def test_a_time_out_of_zero_skips_only_the_wait_for_brokers() -> None:
     controller, asking = FakeController(), commands()
     controller.answer = answers(unavailable(), DONE)
     asyncio.get_running_loop().call_soon(asking.set_controller, active(controller))
-    outcome = await ask(asking.execute(metadata_pb2.Command(), 0, wait_for_brokers=True), 0)
+    outcome = await await_controller(
+        asking.execute(metadata_pb2.Command(), 0, wait_for_brokers=True), 0
+    )
     assert outcome.offset == 7
     assert [request.wait_for_brokers for request in controller.requests] == [False, False]
 
@@ -148,10 +150,10 @@ async def test_a_time_out_of_zero_skips_only_the_wait_for_brokers() -> None:
 async def test_a_time_out_of_zero_fails_with_a_code_that_no_client_reads_as_success(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("broker.control.commands.DECISION_MS", 1)
+    monkeypatch.setattr("broker.control.commands.DEFAULT_DECISION_TIMEOUT_MS", 1)
     for call in (
-        ask(commands().execute(metadata_pb2.Command(), 0, wait_for_brokers=True), 0),
-        CatchUp(commands(), MetadataCache()).wait(0),
+        await_controller(commands().execute(metadata_pb2.Command(), 0, wait_for_brokers=True), 0),
+        MetadataCatchUp(commands(), MetadataCache()).wait(0),
     ):
         with pytest.raises(ProtocolError) as raised:
             await call

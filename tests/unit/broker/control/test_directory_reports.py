@@ -64,7 +64,7 @@ class Broker:
     def open(self, index):
         copy = self.reports.new_copy(self.topic_id, index)
         log = self.logs.open_log("t", index, self.topic_id, LogConfig(), copy=copy)
-        self.logs.note_placed()
+        self.logs.notify_placement()
         return log
 
     def receive(self, directory):
@@ -130,7 +130,7 @@ def test_copies_without_a_plan_follow_the_free_space():
     broker.a.free_space.note(20)
     broker.b.free_space.note(90)
     chosen = [
-        broker.logs.opener.directory_for_new("t", n, NewCopy(None, True)).path for n in range(5)
+        broker.logs.opener.choose_directory("t", n, NewCopy(None, True)).path for n in range(5)
     ]
     assert chosen == ["/b", "/b", "/b", "/b", "/a"]
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 import pytest
 
 from broker.control import isr_batches
-from broker.control.isr_batches import IsrBatches
+from broker.control.isr_batches import IsrChangeBatcher
 from broker.control.metadata_cache import MetadataCache
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
@@ -33,7 +33,7 @@ class Harness:
 
     def __init__(self) -> None:
         self.cache = MetadataCache()
-        self.batches = IsrBatches(self.cache, self.send)
+        self.batches = IsrChangeBatcher(self.cache, self.send)
         self.sent: list[pb.AlterPartitions] = []
         self.gate = asyncio.Event()
         self.gate.set()
@@ -118,7 +118,7 @@ def test_an_answer_waits_for_the_metadata_that_it_was_made_from() -> None:
 
 
 def test_metadata_that_does_not_come_leaves_it_open(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(isr_batches, "METADATA_MS_MAX", 1)
+    monkeypatch.setattr(isr_batches, "METADATA_WAIT_MS_MAX", 1)
 
     async def test(harness: Harness) -> None:
         harness.offset = 7

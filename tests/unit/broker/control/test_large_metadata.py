@@ -24,7 +24,7 @@ from controller.metadata.state import (
 from controller.state_machine import Applied, MetadataStateMachine, Restored
 from ottla.core.errors import ProtocolError
 from ottla.core.security.acls import AclPermission
-from storage.process.slicing import Steps, finish
+from storage.process.slicing import Steps, run_all_steps
 from tests.support.broker.large_metadata import (
     CREATED,
     Path,
@@ -101,7 +101,7 @@ async def test_an_offset_is_reached_only_when_every_listener_is_done() -> None:
     assert (cache.offset, cache.applied_offset) == (7, 0)
     with pytest.raises(ProtocolError):
         await cache.wait_offset(7, 0)
-    finish(steps)
+    run_all_steps(steps)
     await cache.wait_offset(7, 0)
 
 
@@ -153,6 +153,6 @@ async def test_a_snapshot_never_combines_a_new_isr_with_old_settings() -> None:
         state.replay(ConfigsChanged("topic", "topic", {"min.insync.replicas": "2"}))
         steps = node.metadata.install_in_steps(state, 9, 1)
         next(steps)
-        await async_wait_until(lambda: not node.manager._assigned._is_behind.is_set())
+        await async_wait_until(lambda: not node.manager._assigned._has_queued_updates.is_set())
         assert {one.machine.min_insync_replicas for one in node.manager.partitions} == {2}
-        finish(steps)
+        run_all_steps(steps)

@@ -6,18 +6,18 @@ import random
 import pytest
 
 from broker.control import locator as module
-from broker.control.locator import Locator, open_channel
+from broker.control.locator import ControllerLocator, open_channel
 from broker.control.settings import ControlSettings
 from controller.generated import control_pb2 as pb
 from ottla.core.errors import ConfigError
-from storage.process.tasks import single_error
+from storage.process.tasks import unwrap_single_error
 from tests.support.broker.fake_controller import CLUSTER, FakeController
 from tests.support.waiting import async_wait_until
 
 
-def locator(*named: str, **controllers: FakeController) -> Locator:
+def locator(*named: str, **controllers: FakeController) -> ControllerLocator:
     """`named` by the settings; without any, all are."""
-    return Locator(
+    return ControllerLocator(
         CLUSTER,
         ControlSettings(named or tuple(controllers), retry_ms_min=1, retry_ms_max=2),
         lambda address: controllers[address],  # type: ignore[arg-type, return-value]
@@ -73,7 +73,7 @@ def test_brokers_choose_the_same_of_two_quorums_that_were_recovered() -> None:
 
 def test_another_cluster_is_named() -> None:
     async def test() -> None:
-        with single_error():
+        with unwrap_single_error():
             await locator(a=FakeController(cluster_id="other")).find(0)
 
     with pytest.raises(ConfigError, match="belongs to cluster other"):
@@ -159,12 +159,12 @@ def test_where_nobody_answers_the_next_try_has_a_new_channel(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The name may lead elsewhere by now, which an old channel would find out late."""
-    monkeypatch.setattr(module, "RENEWAL_SECONDS", 0)
+    monkeypatch.setattr(module, "CHANNEL_AGE_SECONDS_MIN", 0)
 
     async def test() -> None:
         gone, returned = FakeController(1, up=False), FakeController(1)
         opened = iter([gone, gone, returned])
-        where = Locator(
+        where = ControllerLocator(
             CLUSTER,
             ControlSettings(("name",), retry_ms_min=1, retry_ms_max=2),
             lambda _: next(opened),  # type: ignore[arg-type, return-value]

@@ -9,7 +9,7 @@ from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from controller.metadata.mirror_state import MirrorState
 from controller.metadata.state import (
     ConfigsChanged,
-    ControllerInOffice,
+    ControllerActivated,
     ProducerIdsAllocated,
     TopicCreated,
     TopicRemoved,
@@ -46,16 +46,16 @@ def test_a_delta_names_what_changed() -> None:
     assert (cache.offset, cache.controller_epoch) == (9, 1)
     cache.apply([TopicRemoved(topic_id)], 10, 1)
     assert deltas[1] == MetadataDelta(deleted={topic_id: "t"}, configs={("topic", "t")})
-    cache.apply([ControllerInOffice(1, 2, 1), ProducerIdsAllocated(5)], 11, 2)
+    cache.apply([ControllerActivated(1, 2, 1), ProducerIdsAllocated(5)], 11, 2)
     assert deltas[2] == MetadataDelta()
 
 
 def test_another_default_changes_the_settings_of_topics() -> None:
     cache = MetadataCache()
-    cache.apply([TopicCreated("t", TOPIC, False), ControllerInOffice(1, 1, 2)], 1, 1)
+    cache.apply([TopicCreated("t", TOPIC, False), ControllerActivated(1, 1, 2)], 1, 1)
     deltas = recorded(cache)
-    cache.apply([ControllerInOffice(1, 2, 2)], 2, 2)
-    cache.apply([ControllerInOffice(1, 3, 1)], 3, 3)
+    cache.apply([ControllerActivated(1, 2, 2)], 2, 2)
+    cache.apply([ControllerActivated(1, 3, 1)], 3, 3)
     assert [delta.configs for delta in deltas] == [set(), {("topic", "t")}]
     assert cache.state.min_insync_replicas("t") == 1
 

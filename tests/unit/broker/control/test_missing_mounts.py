@@ -17,7 +17,7 @@ def test_a_directory_without_its_disk_goes_offline_unless_it_has_logs(has_logs):
     vfs.mkdirs("/b/log")
     directories = [LogDirectory(path, b"d" * 16, StopState.CLEAN) for path in ("/a/log", "/b/log")]
     mounts = MissingMounts(1, cache)
-    mounts.find_empty(vfs, directories)
+    mounts.find_empty_directories(vfs, directories)
     mounts.check(cluster.epoch(1))
     assert not mounts.checked.is_set()
 

@@ -8,11 +8,11 @@ import pytest
 
 from broker.control.metadata_cache import MetadataDelta
 from broker.control.move_rates import MoveRates
-from broker.replication.throttle import throttled_in
+from broker.replication.throttle import effective_throttled_replicas
 from controller.metadata.goals import Goal, GoalKind
 from controller.metadata.state import TopicRemoved
 from ottla.core.configs.config_spec import LONG_MAX
-from storage.process.slicing import finish
+from storage.process.slicing import run_all_steps
 from tests.support.controller.healing_cluster import HealingCluster
 
 
@@ -27,7 +27,7 @@ def test_the_rate_of_healing_applies_during_its_moves_unless_a_user_has_set_one(
 
     def rates() -> tuple[int, ...]:
         for listener in listeners:
-            finish(listener(MetadataDelta(partitions=cluster.partitions(), deleted=deleted)))
+            run_all_steps(listener(MetadataDelta(partitions=cluster.partitions(), deleted=deleted)))
         return receiver.rate_in(LONG_MAX, 50), receiver.rate_in(70, 50), other.rate_in(LONG_MAX, 50)
 
     cluster.add("t", [1, 2, 3])
@@ -50,10 +50,12 @@ def test_healing_does_not_throttle_an_old_replica_that_the_partition_needs(
     cluster = HealingCluster(4)
     cluster.add("t", [1, 2, 3])
     cluster.lose(3)
-    assert throttled_in({}, cluster.partition(), min_insync_replicas=2).sends(1)
-    throttled = throttled_in({}, replace(cluster.partition(), isr=isr), min_insync)
-    assert not throttled.sends(1)
-    assert [*filter(throttled.takes, (2, 3, 4))] == [4]
+    assert effective_throttled_replicas(
+        {}, cluster.partition(), min_insync_replicas=2
+    ).throttles_leader(1)
+    throttled = effective_throttled_replicas({}, replace(cluster.partition(), isr=isr), min_insync)
+    assert not throttled.throttles_leader(1)
+    assert [*filter(throttled.throttles_follower, (2, 3, 4))] == [4]
 
 
 def test_a_rate_lasts_while_a_move_copies_whatever_the_others_do() -> None:
@@ -64,7 +66,7 @@ def test_a_rate_lasts_while_a_move_copies_whatever_the_others_do() -> None:
 
     def rates(own: int = LONG_MAX) -> tuple[int, int]:
         for listener in listeners:
-            finish(listener(MetadataDelta(partitions=cluster.partitions())))
+            run_all_steps(listener(MetadataDelta(partitions=cluster.partitions())))
         return leader.rate_out(own, 5), receiver.rate_in(own, 5)
 
     cluster.add("t", [1, 2], [1, 2])
@@ -74,4 +76,6 @@ def test_a_rate_lasts_while_a_move_copies_whatever_the_others_do() -> None:
     assert rates() == (70, 70)
     cluster.set_isr(1, 2, 3)  # the move waits for its proof, and copies nothing
     assert rates() == (LONG_MAX, LONG_MAX)
-    assert not throttled_in({}, cluster.partition(), min_insync_replicas=1).sends(1)
+    assert not effective_throttled_replicas(
+        {}, cluster.partition(), min_insync_replicas=1
+    ).throttles_leader(1)

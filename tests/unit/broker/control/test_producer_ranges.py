@@ -8,10 +8,15 @@ import pytest
 from broker.control import producer_ranges
 from broker.control.client import BrokerIdentity, ControllerClient
 from broker.control.metadata_cache import MetadataCache
-from broker.control.producer_ranges import DRAWN_ID_MIN, draw, draw_after_history, end_of_history
+from broker.control.producer_ranges import (
+    RANDOM_RANGE_ID_MIN,
+    estimate_issued_id_bound,
+    random_range_start,
+    range_start_after_restore,
+)
 from broker.control.settings import ControlSettings
 from broker.coordinators.transactions.transaction_coordinator import ProducerIds
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import FeatureChanged, ProducerIdsAllocated
 from ottla.core.clock import SystemClock
 from ottla.core.levels import Level
@@ -37,7 +42,7 @@ def started_broker(cluster, seed):
     settings = ControlSettings(("controller",))
     client = ControllerClient(identity, cache, settings, SystemClock(), rng=Random(seed))
     client.commands, client.broker_epoch = SimpleNamespace(execute=execute), cluster.epoch(1)
-    ids = ProducerIds(client.must_draw_producer_ids)
+    ids = ProducerIds(client.needs_new_producer_id_range)
     return lambda: ids.take(client.allocate_producer_ids)
 
 
@@ -72,20 +77,20 @@ async def test_a_finalization_ends_the_block_from_before():
     cluster = Cluster(1, level=25)
     take = started_broker(cluster, 1)
     assert await take() == 0
-    cluster.state.replay(FeatureChanged(RULES_FEATURE, Level.LATEST))
-    assert await take() >= DRAWN_ID_MIN
+    cluster.state.replay(FeatureChanged(METADATA_VERSION_FEATURE, Level.LATEST))
+    assert await take() >= RANDOM_RANGE_ID_MIN
 
 
 def test_restores_continue_apart_and_above_the_later_starts_of_the_old_cluster():
     counter, rng = 0, Random(1)
     for _ in range(15):
-        counter = draw(counter, rng)
-    first, second = sorted(draw_after_history(0) for _ in range(2))
-    assert counter < end_of_history(0) <= first < second
+        counter = random_range_start(counter, rng)
+    first, second = sorted(range_start_after_restore(0) for _ in range(2))
+    assert counter < estimate_issued_id_bound(0) <= first < second
 
 
 def test_daily_restarts_of_ten_brokers_for_thirty_years_stay_below_the_mirrored_ids():
     counter, rng = 0, Random(1)
     for _ in range(10 * 365 * 30):
-        counter = draw(counter, rng)
+        counter = random_range_start(counter, rng)
     assert counter < 0.8 * MIRRORED_ID_MIN

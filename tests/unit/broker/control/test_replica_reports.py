@@ -68,7 +68,7 @@ class Harness:
 
 @pytest.fixture(autouse=True)
 def _short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(replica_reports, "LOOK_MS", 5)
+    monkeypatch.setattr(replica_reports, "CHECK_INTERVAL_MS", 5)
     monkeypatch.setattr(replica_reports, "PAUSE_MS_MIN", 1)
 
 

@@ -9,7 +9,7 @@ import grpc
 import grpc.aio
 import pytest
 
-from broker.control.commands import Commands
+from broker.control.commands import CommandSender
 from broker.control.locator import KnownController
 from broker.control.settings import ControlSettings
 from broker.control.voters import VoterAdmin
@@ -40,7 +40,7 @@ class Scripted:
 def admin(script: Scripted) -> VoterAdmin:
     clock = ManualClock()
     settings = ControlSettings((), retry_ms_min=0, retry_ms_max=0)
-    commands = Commands("cluster", settings, clock, random.Random(1))
+    commands = CommandSender("cluster", settings, clock, random.Random(1))
     stub = SimpleNamespace(
         DescribeQuorum=script.call, AddVoter=script.call, RemoveVoter=script.call
     )

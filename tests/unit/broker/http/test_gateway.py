@@ -7,9 +7,9 @@ import pytest
 
 from broker.control.metadata_cache import MetadataCache
 from broker.generated.gateway_pb2 import Forward, Forwarded, GatewayRequest
-from broker.http.gateway.forwarding import Forwarding
+from broker.http.gateway.forwarding import ForwardedRequestHandler
 from broker.http.gateway.gateway import Gateway
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import Account, FeatureChanged
 from ottla.core.errors import ProtocolError
 
@@ -31,7 +31,7 @@ def test_groups_are_not_sent_to_a_broker_that_might_ignore_them():
     asyncio.run(forward())
     with pytest.raises(ProtocolError, match="ottla upgrade finalize"):
         asyncio.run(forward("ops"))
-    cache.apply([FeatureChanged(RULES_FEATURE, 27)], 1, 1)
+    cache.apply([FeatureChanged(METADATA_VERSION_FEATURE, 27)], 1, 1)
     asyncio.run(forward("ops"))
     assert sent == [[], ["ops"]]
 
@@ -52,5 +52,5 @@ def test_a_user_who_is_cut_off_gets_no_response_and_starts_no_request():
     server = SimpleNamespace(is_serving=True, dispatcher=dispatcher, start_task=asyncio.create_task)
     for _ in range(2):
         with pytest.raises(ProtocolError, match="cut off"):
-            asyncio.run(Forwarding(server, cache).serve(Forward(principal="User:a")))
+            asyncio.run(ForwardedRequestHandler(server, cache).serve(Forward(principal="User:a")))
     assert len(dispatched) == 1

@@ -32,8 +32,8 @@ def test_ready() -> None:
 def test_serving_needs_no_quorum_and_waits_for_replicas_only_once() -> None:
     readiness, lagging, fenced = Readiness(), ["a replica lags"], list[str]()
     readiness.add(lambda: iter(["the quorum has no leader"]))
-    readiness.add_catching_up(lambda: iter(lagging))
-    readiness.add_serving(lambda: iter(fenced))
+    readiness.add_catch_up_check(lambda: iter(lagging))
+    readiness.add_serving_check(lambda: iter(fenced))
 
     def statuses() -> list[int]:
         return [ask(readiness, "/health/serving", query).status for query in ("", "after=ready")]

@@ -5,16 +5,16 @@ integration/web/test_isolated_broker.py checks the routes that the node serves i
 
 import pytest
 
-from broker.http.needs import NEEDS, needs_confirmation, section_of
+from broker.http.needs import NEEDS_CONFIRMATION, needs_confirmation, section_of
 from broker.http.routes import CONSOLE, OPENAPI, REGISTRY_ID, REGISTRY_VERSION
-from broker.http.site.messages import SIGNED_ON
+from broker.http.site.messages import SIGN_ON_CALLBACK_PATH
 from broker.web.api.app import OPERATIONS
 from broker.web.console.app import PAGES
 from broker.web.registry.app import ROUTES
 
 WITH_DATA = [
     *(CONSOLE + page.path for page in PAGES),
-    *(CONSOLE + path for path in ("/login", SIGNED_ON)),
+    *(CONSOLE + path for path in ("/login", SIGN_ON_CALLBACK_PATH)),
     *(operation.path for operation in OPERATIONS),
     *ROUTES,
     *("/", REGISTRY_ID, REGISTRY_VERSION),
@@ -23,7 +23,7 @@ WITHOUT_DATA = ["/health/live", "/metrics", OPENAPI, "/console/static/a.css", "/
 
 
 def test_the_table_names_the_section_of_every_route_and_no_other():
-    assert {*map(section_of, WITH_DATA + WITHOUT_DATA)} == NEEDS.keys()
+    assert {*map(section_of, WITH_DATA + WITHOUT_DATA)} == NEEDS_CONFIRMATION.keys()
 
 
 def test_exactly_the_routes_that_read_the_metadata_need_a_confirmation():

@@ -1,6 +1,6 @@
 import logging
 
-from broker.http.readiness import REPEAT_MS, ProblemLog, Readiness
+from broker.http.readiness import LOG_REPEAT_MS, ProblemLog, Readiness
 from ottla.core.health.problems import Problem, ProblemKind
 
 FULL = Problem(ProblemKind.DISK_FULL, "the disk is full", "free it")
@@ -10,7 +10,12 @@ WARNING = Problem(ProblemKind.UNKNOWN_LOGS, "a log is unknown", "adopt it")
 def test_a_problem_is_logged_when_it_begins_lasts_and_ends(caplog):
     caplog.set_level(logging.INFO)
     log = ProblemLog()
-    for problems, now_ms in [([FULL], 0), ([FULL], 1), ([FULL], REPEAT_MS), ([], REPEAT_MS + 1)]:
+    for problems, now_ms in [
+        ([FULL], 0),
+        ([FULL], 1),
+        ([FULL], LOG_REPEAT_MS),
+        ([], LOG_REPEAT_MS + 1),
+    ]:
         log.update(problems, now_ms)
     line = "disk_full: the disk is full; free it"
     assert caplog.messages == [line, line, "the problem disk_full has ended"]

@@ -1,12 +1,12 @@
 import asyncio
 import itertools
 
-from broker.http.app import Turnstile
+from broker.http.app import RequestPacer
 
 
 def test_a_turnstile_spreads_tasks_over_turns_in_their_order():
     async def test():
-        turnstile, passed, counts = Turnstile(3), [], []
+        turnstile, passed, counts = RequestPacer(3), [], []
 
         async def enter(number):
             await turnstile.enter()

@@ -3,11 +3,11 @@ from __future__ import annotations
 import pytest
 
 from broker.mirror.copying.batches import (
-    PIECE_BATCHES_MAX,
+    APPEND_BATCHES_MAX,
     CannotCopy,
+    convert_batches,
     fill_gap,
-    next_piece,
-    renumber,
+    renumber_producer_id,
 )
 from broker.mirror.copying.comparison import Comparison, compare
 from broker.mirror.copying.lag import FIRST_PASS_MS, Lag
@@ -16,7 +16,12 @@ from ottla.record.batch import HEADER_SIZE, iter_headers, read_header
 from ottla.record.build import build_batch, empty_batch, pack_batch
 from ottla.record.compression import Compression
 from ottla.record.control import end_transaction_batch
-from storage.producers.state import DERIVED_ID_MIN, DERIVED_KEPT, MIRRORED_ID_MIN, ProducerState
+from storage.producers.state import (
+    DERIVED_ID_MIN,
+    DERIVED_PRODUCERS_MAX,
+    MIRRORED_ID_MIN,
+    ProducerState,
+)
 
 PRODUCER = {"producer_id": 7, "producer_epoch": 0, "base_sequence": 0}
 
@@ -42,7 +47,7 @@ def first_of_two(value):
 
 def copied(data, offset=0, open_ids=(), source_end=1_000):
     view = memoryview(data)
-    return next_piece(
+    return convert_batches(
         view, offset, source_end=source_end, leader_epoch=9, open_ids=open_ids
     ).batches
 
@@ -54,34 +59,34 @@ def spans(data):
 def test_no_two_producer_ids_get_the_same_number():
     edges = (0, MIRRORED_ID_MIN, DERIVED_ID_MIN - MIRRORED_ID_MIN, DERIVED_ID_MIN, 2**63 - 2)
     ids = {edge + step for edge in edges for step in (-1, 0, 1)}
-    assert len({*map(renumber, ids)}) == len(ids)
-    assert (renumber(-1), max(map(renumber, ids))) == (-1, 2**63 - 1)
+    assert len({*map(renumber_producer_id, ids)}) == len(ids)
+    assert (renumber_producer_id(-1), max(map(renumber_producer_id, ids))) == (-1, 2**63 - 1)
 
 
 @pytest.mark.parametrize(
     ("source_id", "open_id"),
-    [(renumber(7), 7), (7 | DERIVED_ID_MIN, renumber(7))],
+    [(renumber_producer_id(7), 7), (7 | DERIVED_ID_MIN, renumber_producer_id(7))],
     ids=["reversed link", "restored source"],
 )
 def test_a_marker_ends_its_transaction_although_the_source_has_changed_the_id(source_id, open_id):
     marker = end_transaction_batch(source_id, 0, 0, is_commit=False, timestamp_ms=1)
     assert read_header(copied(marker, open_ids={open_id})).producer_id == open_id
-    assert read_header(copied(marker)).producer_id == renumber(source_id)
+    assert read_header(copied(marker)).producer_id == renumber_producer_id(source_id)
 
 
 def test_a_log_remembers_a_bounded_number_of_copied_producers():
     producers, header = ProducerState(), read_header(batch(0, b"a", **PRODUCER))
-    for number in range(DERIVED_KEPT + 5):
-        header.producer_id = renumber(number)
+    for number in range(DERIVED_PRODUCERS_MAX + 5):
+        header.producer_id = renumber_producer_id(number)
         producers.update(header, 0)
-    assert len(producers) == DERIVED_KEPT
+    assert len(producers) == DERIVED_PRODUCERS_MAX
 
 
 def test_a_piece_is_bounded_and_ends_at_the_high_watermark():
     data = b"".join(batch(offset, b"a") for offset in range(600))
-    assert len(spans(copied(data))) == PIECE_BATCHES_MAX
+    assert len(spans(copied(data))) == APPEND_BATCHES_MAX
     with_gaps = b"".join(batch(2 * number + 1, b"a") for number in range(400))
-    assert spans(copied(with_gaps))[-1][1] == 2 * (PIECE_BATCHES_MAX // 2)
+    assert spans(copied(with_gaps))[-1][1] == 2 * (APPEND_BATCHES_MAX // 2)
     assert spans(copied(data, 2, source_end=4)) == [(2, 3), (3, 4)]
 
 
@@ -90,7 +95,7 @@ def test_the_fast_path_agrees_with_the_general_one_whichever_byte_is_damaged(mon
         view, offset, out, count, epoch = memoryview(data), 0, b"", 0, None
         try:
             while (
-                piece := next_piece(view, offset, source_end=5, leader_epoch=9, open_ids=())
+                piece := convert_batches(view, offset, source_end=5, leader_epoch=9, open_ids=())
             ).batches:
                 view, offset = view[piece.source_bytes :], piece.end_offset
                 out, count = out + piece.batches, count + piece.record_count
@@ -104,7 +109,7 @@ def test_the_fast_path_agrees_with_the_general_one_whichever_byte_is_damaged(mon
     for bit in (1, 128):
         cases += [data[:at] + bytes([one ^ bit]) + data[at + 1 :] for at, one in enumerate(data)]
     fast = [*map(outcome, cases)]
-    monkeypatch.setattr("broker.mirror.copying.batches._add_ordinary", lambda *_: 0)
+    monkeypatch.setattr("broker.mirror.copying.batches._add_batches_fast", lambda *_: 0)
     assert fast == [*map(outcome, cases)]
 
 

@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from broker.mirror.copying.batches import renumber
+from broker.mirror.copying.batches import renumber_producer_id
 from broker.mirror.copying.fetcher import BACKLOG_PARTITIONS_MAX, RESPONSE_BYTES_MAX, WAIT_MS_MAX
 from broker.mirror.copying.partition_copy import PARTITION_BYTES, POLL_MS_MAX, UNCOMMITTED_BYTES_MAX
 from controller.metadata.mirror_state import MirrorState
@@ -116,7 +116,10 @@ async def test_a_local_producer_with_a_copied_id_loses_nothing_after_promotion()
 
 @on_virtual_time
 async def test_a_chain_keeps_the_transactions_of_its_producers_apart():
-    log, ids = ModelLog(), [7, renumber(7), renumber(renumber(7)), 8 | 1 << 62]
+    log, ids = (
+        ModelLog(),
+        [7, renumber_producer_id(7), renumber_producer_id(renumber_producer_id(7)), 8 | 1 << 62],
+    )
     for producer_id in ids:
         log.begin(producer_id)
     async with mirroring(log) as target:

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from broker.mirror.definition import changed_link, described, new_link
+from broker.mirror.definition import changed_link, describe_link, new_link
 from ottla.core.errors import ProtocolError
 from ottla.protocol.calls.mirror import LinkRequest, LoginChange, SourceSecurity
 
@@ -44,7 +44,7 @@ def test_a_new_password_moves_a_link_unless_it_has_a_key_too():
 @pytest.mark.parametrize("security", LOGINS)
 def test_only_the_secret_fields_contain_a_secret(security):
     link = link_with(security=security)
-    assert SECRET not in repr((link, described(link)))
+    assert SECRET not in repr((link, describe_link(link)))
     assert not link.security.lacks_secret
     assert link.security.without_secrets().lacks_secret
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from broker.mirror.differences import excluding_groups
+from broker.mirror.differences import exclude_groups_command
 from controller.metadata.state import GROUP
 from ottla.protocol.calls.mirror_switch import ReverseRequest
 from tests.support.mirror.entries import entries
@@ -132,6 +132,6 @@ def test_a_sources_own_topics_are_copied_only_by_name(east, west):
 @pytest.mark.parametrize("name", ["plain", "two words", "it's $HOME", "a*[b]"])
 def test_a_remedy_excludes_exactly_one_more_group(name):
     link = replace(LINK, excluded_groups=("tmp-*",), revision=1)
-    words = shlex.split(excluding_groups(link, [name])[1:-1])
+    words = shlex.split(exclude_groups_command(link, [name])[1:-1])
     changed = replace(link, excluded_groups=tuple(words[5::2]))
     assert [*filter(changed.selects_group, (name, "tmp-1", "ab"))] == ["ab"]

@@ -8,8 +8,8 @@ import pytest
 
 from broker.mirror.differences import Differences
 from broker.mirror.syncing import rights_plan as rights
-from broker.mirror.syncing.link_notes import marks_notes
-from broker.mirror.syncing.scope import Scope
+from broker.mirror.syncing.link_notes import notes_for_marks
+from broker.mirror.syncing.scope import LinkScope
 from controller.metadata.mirror_state import MirrorLink, MirrorSecurity
 from ottla.core.errors import ProtocolError
 from ottla.core.security.acls import Operation, ResourceType
@@ -21,7 +21,7 @@ class Mirror:
     def __init__(self, *own: str, others=(), **link) -> None:
         self.link = MirrorLink("l", ("source:9092",), "id", **link)
         self.acls = entries(*own)
-        self.scope = Scope(mirrored=["a1", "a2", "b"], others=others, served=others)
+        self.scope = LinkScope(mirrored=["a1", "a2", "b"], others=others, served=others)
 
     def sync(self, *texts: str):
         for is_repeated in (False, True):
@@ -33,7 +33,9 @@ class Mirror:
         return self.acls
 
     def promote_a1(self):
-        self.scope = Scope(mirrored=["a2", "b"], others=["a1"], served=["a1"], has_promoted=True)
+        self.scope = LinkScope(
+            mirrored=["a2", "b"], others=["a1"], served=["a1"], has_promoted=True
+        )
 
 
 @pytest.mark.parametrize(
@@ -180,8 +182,10 @@ def test_a_reversal_keeps_split_patterns_but_allows_no_more_than_the_promoted_cl
         plan = rights.plan_rights(standby.link, entries(*east), west, standby.scope, found)
         west -= {*chance.sample(sorted(west, key=str), min(len(west), chance.randrange(2)))}
         west |= entries(f"allow {chance.choice(['ann', 'bob'])} write topic a3")
-        link = replace(standby.link, notes=marks_notes("rights", declined=(), kept=plan.declined))
-        scope = Scope(mirrored=["a1", "a2", "a3", "b"], adopted=["a1", "a2", "b"])
+        link = replace(
+            standby.link, notes=notes_for_marks("rights", declined=(), kept=plan.declined)
+        )
+        scope = LinkScope(mirrored=["a1", "a2", "a3", "b"], adopted=["a1", "a2", "b"])
         plan, acls = rights.plan_rights(link, west, entries(*east), scope, found), entries(*east)
         acls = acls.union(plan.added).difference(plan.removed)
         assert allowed(acls) <= allowed(west)

@@ -71,5 +71,5 @@ async def test_work_ends_when_its_caller_does_not_return():
     with pytest.raises(ProtocolError, match="repeat the command"):
         await long_calls.LongCalls().result("key", lambda: work)
     assert not work.done()
-    await asyncio.sleep(long_calls.RETURN_SECONDS_MAX + 1)
+    await asyncio.sleep(long_calls.ABANDONED_SECONDS_MAX + 1)
     assert work.cancelled()

@@ -13,8 +13,8 @@ from broker.coordinators.groups.mirrored_offsets import OffsetCopy
 from broker.mirror.reporting.monitor import Monitor
 from broker.mirror.source import SourceTopics
 from broker.mirror.syncing import runner
-from broker.mirror.syncing.client_settings import GroupSettings
-from broker.mirror.syncing.groups import REPEAT_MS
+from broker.mirror.syncing.client_settings import SourceGroupSettings
+from broker.mirror.syncing.groups import FULL_ROUND_INTERVAL_MS
 from broker.mirror.syncing.source_groups import SourceGroups
 from broker.mirror.syncing.source_members import read_members
 from broker.mirror.syncing.topics import SourceSettings, TopicSync
@@ -44,7 +44,7 @@ class Source:
         await asyncio.sleep(self.delays.get(function.__name__, 0))
         return {
             "read_settings": {"t": SourceSettings(self.settings)},
-            "read_group_settings": GroupSettings(is_complete=True),
+            "read_group_settings": SourceGroupSettings(is_complete=True),
             "read_groups": SourceGroups({"g": {("t", 0): (self.offset, "")}}),
         }.get(function.__name__, ())
 
@@ -73,7 +73,7 @@ class Context:
         if name != "groups.store":
             return [{}, []] if name == "groups.count" else []
         [(_, _, [row])] = json.loads(arguments[1])
-        self.stored.append(OffsetCopy(*row).capped(None))
+        self.stored.append(OffsetCopy(*row).capped_offset(None))
         return {"kept": [], "faults": []}
 
 
@@ -97,7 +97,7 @@ async def running(part):
 async def test_idle_offsets_are_sent_rarely_and_changed_ones_at_once(source):
     context = Context()
     async with running(runner.Runners(context)):
-        await asyncio.sleep(REPEAT_MS / 1000 + 3)
+        await asyncio.sleep(FULL_ROUND_INTERVAL_MS / 1000 + 3)
         assert context.stored == [5, 5]
         source.offset = 20
         await asyncio.sleep(3)

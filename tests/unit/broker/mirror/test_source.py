@@ -15,9 +15,9 @@ import pytest
 from broker.coordinators.groups.mirrored_offsets import OffsetCopy
 from broker.mirror.source import Source, SourceError
 from broker.mirror.syncing import groups
-from broker.mirror.syncing.clients import ACTIVE_MS_MAX, Movements, find_clients
+from broker.mirror.syncing.clients import ACTIVE_MS_MAX, ChangeTracker, find_clients
 from broker.mirror.syncing.source_groups import read_groups
-from broker.mirror.syncing.topics import read_settings, unreadable
+from broker.mirror.syncing.topics import read_settings, unreadable_topics
 from controller.metadata.mirror_state import MirrorLink, MirrorSecurity
 from ottla.client import network
 from ottla.client.administration.group_admin import committed_offsets
@@ -160,7 +160,7 @@ async def test_kafka_2_1_is_the_oldest_source(kafka, source) -> None:
     kafka.versions, kafka.topic_configs["t"] = KAFKA_2_1, {"cleanup.policy": "compact"}
     assert await source.offsets([("t", 1)]) == {("t", 1): 0}
     assert (await source.call(read_settings, ["t"]))["t"].values["cleanup.policy"] == "compact"
-    assert await source.call(unreadable, ["t"]) == []
+    assert await source.call(unreadable_topics, ["t"]) == []
     assert (await source.call(read_groups, bool, require_stable=True)).offsets
     clients = await source.call(
         find_clients, ["t"], grown={("t", 0): 5}, committed={("g", "t"): 7}, timestamp_ms=0
@@ -219,7 +219,7 @@ async def test_a_share_group_without_lag_starts_at_the_end(kafka, source, lags, 
 
 
 def test_a_value_counts_as_moving_for_a_while_after_its_change() -> None:
-    movements = Movements()
+    movements = ChangeTracker()
     for now_ms, value in enumerate((1, 2, 2)):
         movements.note({"moved": value, "idle": 1}, now_ms)
     assert (movements.recent(5), movements.recent(1 + ACTIVE_MS_MAX)) == ({"moved": 4}, {})
@@ -229,7 +229,9 @@ def test_a_value_counts_as_moving_for_a_while_after_its_change() -> None:
 def test_calls_to_coordinators_are_bounded_and_complete(count, size, length) -> None:
     offsets = [OffsetCopy("t", index, 1, 1, "m" * length, 1) for index in range(size)]
     sent = []
-    for part in groups.in_parts([groups.GroupCopy(str(n), False, offsets) for n in range(count)]):
+    for part in groups.split_into_calls(
+        [groups.GroupCopy(str(n), False, offsets) for n in range(count)]
+    ):
         rows = [(group.group_id, one.partition) for group in part for one in group.offsets]
         assert len(part) <= groups.GROUPS_PER_CALL
         assert len(rows) <= groups.OFFSETS_PER_CALL

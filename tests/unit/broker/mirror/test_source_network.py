@@ -9,7 +9,12 @@ import pytest
 
 from broker.mirror import source_network
 from broker.mirror.source import Source
-from broker.mirror.source_network import QUEUED_MS_MAX, ReadingNetwork, Sockets, slow_bytes
+from broker.mirror.source_network import (
+    QUEUED_MS_MAX,
+    ReadOnlyNetwork,
+    Sockets,
+    slow_response_bytes,
+)
 from controller.metadata.mirror_state import MirrorLink
 from ottla.client.connections.cluster import Cluster
 from ottla.client.inspection.log_ends import bounds_of
@@ -33,7 +38,7 @@ def kafka():
 
 @pytest.fixture
 def source(kafka, monkeypatch):
-    monkeypatch.setattr(ReadingNetwork, "connect", lambda _, *where: kafka.connect(*where))
+    monkeypatch.setattr(ReadOnlyNetwork, "connect", lambda _, *where: kafka.connect(*where))
     link = MirrorLink("l", tuple(kafka.bootstrap.split(",")), "fake")
     with contextlib.closing(Source(link)) as source:
         yield source
@@ -110,7 +115,7 @@ class Line:
 
 
 def connected(sockets):
-    return ReadingNetwork(None, sockets).connect("source", 9092, 3_000)
+    return ReadOnlyNetwork(None, sockets).connect("source", 9092, 3_000)
 
 
 @pytest.fixture
@@ -127,11 +132,11 @@ def test_the_size_of_responses_follows_the_line(line):
     line.deliver(sockets, 8 << 20)
     line.deliver(sockets, 50)
     assert sockets.response_bytes == pytest.approx(MEGABIT, rel=0.1)
-    line.bytes_per_second, before = 1_000 * MEGABIT, slow_bytes("link")
+    line.bytes_per_second, before = 1_000 * MEGABIT, slow_response_bytes("link")
     for _ in range(4):
         line.deliver(sockets, sockets.response_bytes)
     assert sockets.response_bytes > 8 << 20
-    assert slow_bytes("link") == before > 0
+    assert slow_response_bytes("link") == before > 0
 
 
 @pytest.mark.parametrize(("busy_link", "waited_ms"), [("link", QUEUED_MS_MAX), ("other", 10_000)])

@@ -8,7 +8,7 @@ import pytest
 
 from broker.mirror.copying.routing import Router
 from broker.mirror.source import Source, SourceError, _SourceCluster
-from broker.mirror.switches.standstill import sample
+from broker.mirror.switches.standstill import sample_source
 from controller.metadata.mirror_state import MirrorLink
 from ottla.client.connections.cluster import Cluster
 from ottla.client.errors import UnconfirmedError
@@ -37,7 +37,7 @@ def kafka(monkeypatch):
 
 
 async def sample_of(kafka):
-    return await sample(kafka.link, Source(kafka.link), Source(kafka.link), ["orders"])
+    return await sample_source(kafka.link, Source(kafka.link), Source(kafka.link), ["orders"])
 
 
 class Copy:

@@ -6,7 +6,7 @@ import pytest
 
 from broker.mirror import status
 from broker.mirror.calls import AdminCall
-from broker.mirror.copying.cursor import COPY_ANEW
+from broker.mirror.copying.cursor import RECOPY_REMEDY
 from broker.mirror.reporting import verify_records
 from ottla.client.model import OffsetSpec
 from ottla.protocol.calls.mirror import (
@@ -34,8 +34,10 @@ def log_of(batches, size=0):
 
 def seen(target, stored=STORED, **changes):
     report = replace(target.report(), **changes)
-    part = status.of_partition(report, target.mirrored.since_timestamp_ms)
-    return LinkStatus(link=LINK, topics=(status.of_topic(stored, [part], "link", is_paused=False),))
+    part = status.partition_status(report, target.mirrored.since_timestamp_ms)
+    return LinkStatus(
+        link=LINK, topics=(status.topic_status(stored, [part], "link", is_paused=False),)
+    )
 
 
 @on_virtual_time
@@ -45,7 +47,7 @@ async def test_an_unknown_lag_is_never_zero():
         found = seen(target)
         assert (found.lag_records, found.lag_ms, found.percent) == (0, 0, 100)
         assert found.has_caught_up(0)
-        assert [*status.problems_of(found, None, True)] == []
+        assert [*status.link_problems(found, None, True)] == []
         doubts = [
             seen(target, replace(STORED, partition_count=2)),
             seen(target, contact_age_ms=60_000),
@@ -58,8 +60,8 @@ async def test_an_unknown_lag_is_never_zero():
             assert (found.lag_records, found.percent) == (None, None)
             assert found.lag_ms != 0
             assert not found.has_caught_up(3_600_000)
-            assert [*status.problems_of(found, None, False)] == []
-            assert "does not follow" in next(status.problems_of(found, None, True)).cause
+            assert [*status.link_problems(found, None, False)] == []
+            assert "does not follow" in next(status.link_problems(found, None, True)).cause
         assert found.obstacles == ["topic: the source is unreachable"]
 
 
@@ -90,10 +92,10 @@ def test_a_link_without_topics_has_not_caught_up():
 )
 def test_a_status_names_nothing_that_its_user_may_not_see(part):
     whole = LinkStatus(link=LINK, problems=("secret fails",), notes=("secret",), **part)
-    assert status.shown_to(AdminCall(None), whole) == whole
+    assert status.visible_status(AdminCall(None), whole) == whole
     call = AdminCall(None, may_see="secret".__ne__, may_see_group="secret".__ne__)
-    assert "secret" not in repr(status.shown_to(call, whole))
-    assert status.shown_to(call, whole).has_failed
+    assert "secret" not in repr(status.visible_status(call, whole))
+    assert status.visible_status(call, whole).has_failed
 
 
 class Reader:
@@ -108,7 +110,7 @@ class Reader:
     async def call(self, function, offsets, size):
         [(key, offset)] = offsets.items()
         self.meanwhile()
-        self.clock.advance(verify_records.STEP_MS)
+        self.clock.advance(verify_records.CALL_DURATION_MS)
         asked = FetchPartition(current_leader_epoch=0, fetch_offset=offset, partition_max_bytes=200)
         data = self.log.respond(asked, size, True)
         return {key: None if data.error_code else data.records or b""}
@@ -124,7 +126,9 @@ async def verified(change=lambda log: None, meanwhile=lambda log: None, policy="
         part, equal, compacted = RecordRange(topic="topic", end_offset=log.end), 0, 0
         for _ in range(12):
             reader = Reader(target, lambda: meanwhile(log))
-            ranges = [verify_records.Range(target.partition(), part, is_promoted=False)]
+            ranges = [
+                verify_records.PartitionComparison(target.partition(), part, is_promoted=False)
+            ]
             [step] = await verify_records.compare_records(reader, ranges, 0, target.clock)
             assert step.equal_records < 20
             equal, compacted = equal + step.equal_records, compacted + step.compacted_records
@@ -175,8 +179,10 @@ def test_no_lag_is_not_enough_while_offsets_or_partitions_are_missing():
     assert not replace(found, topics=(replace(copied, reason="it cannot grow"),)).has_caught_up(0)
 
 
-@pytest.mark.parametrize(("reason", "count"), [(status.DELETED, 0), (COPY_ANEW, 1), ("other", 1)])
+@pytest.mark.parametrize(
+    ("reason", "count"), [(status.DELETED_REASON, 0), (RECOPY_REMEDY, 1), ("other", 1)]
+)
 def test_a_stopped_topic_gets_each_possible_remedy_once(reason, count):
     stopped = replace(STORED, state=status.STOPPED, reason=reason)
-    text = repr(status.of_topic(stopped, [], "old", is_paused=False))
+    text = repr(status.topic_status(stopped, [], "old", is_paused=False))
     assert text.count("--copy-anew") == text.count("resume old --topic topic") == count

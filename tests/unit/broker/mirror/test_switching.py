@@ -8,15 +8,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from broker.mirror.admin import MirrorAdmin, NewMirror
+from broker.mirror.admin import MirrorAdmin, NewMirroredTopic
 from broker.mirror.calls import AdminCall
 from broker.mirror.context import MirrorContext
 from broker.mirror.links import Links
 from broker.mirror.reporting.monitor import Monitor
 from broker.mirror.source import SourceError
 from broker.mirror.switches import reversal, switching, tails
-from broker.mirror.switches.late_writes import LateWrites, late_records, read_promotion
-from broker.mirror.switches.tails import Tails
+from broker.mirror.switches.late_writes import LateWriteWatcher, late_records, read_promotion
+from broker.mirror.switches.tails import LogTailReader
 from broker.mirror.syncing.clients import find_clients
 from broker.mirror.syncing.findings import skipped_topics
 from controller.decisions.commands import apply
@@ -114,7 +114,7 @@ async def running(settings=None):
     """Two partitions with two records each."""
 
     async def new_mirrors(*arguments):
-        return [NewMirror("topic", SOURCE_ID, 2, 1)]
+        return [NewMirroredTopic("topic", SOURCE_ID, 2, 1)]
 
     logs = [ModelLog(), ModelLog()]
     for log in logs * 2:
@@ -135,14 +135,14 @@ async def running(settings=None):
             close=target.source.close,
         )
         runners = SimpleNamespace(of=lambda _: broker, running={"link": broker})
-        parts = broker, target.copier, runners, LateWrites(broker)
-        served = switching.Switching(*parts, Monitor(*parts).differences)
-        Links(broker, Tails(broker, target.copier))
+        parts = broker, target.copier, runners, LateWriteWatcher(broker)
+        served = switching.SwitchService(*parts, Monitor(*parts).differences)
+        Links(broker, LogTailReader(broker, target.copier))
         tasks = [group.create_task(served.run("link")), group.create_task(target.wait(3_600))]
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(switching, "Source", lambda link: source)
             patch.setattr(reversal, "preview_changes", lambda *_: asyncio.sleep(0, []))
-            patch.setattr(reversal, "new_mirrors", new_mirrors)
+            patch.setattr(reversal, "plan_mirrored_topics", new_mirrors)
             await asyncio.sleep(1)
             yield broker, target
         for task in tasks:
@@ -199,7 +199,7 @@ async def test_a_copy_that_is_behind_or_not_replicated_is_not_promoted():
 async def test_a_promotion_waits_while_the_bytes_of_one_batch_arrive(monkeypatch):
     async with running() as (broker, _):
         loop, log = asyncio.get_running_loop(), broker.logs[0]
-        monkeypatch.setattr(tails, "slow_bytes", lambda link: int(loop.time()))
+        monkeypatch.setattr(tails, "slow_response_bytes", lambda link: int(loop.time()))
         log.high_watermark = 2
         log.write()
         loop.call_later(30, setattr, log, "high_watermark", None)

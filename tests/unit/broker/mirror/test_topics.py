@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from broker.archive.notes import Notes
-from broker.mirror.syncing.topics import SourceSettings, is_recreated, new_mirror
+from broker.mirror.syncing.topics import SourceSettings, is_recreated, plan_mirrored_topic
 from controller.metadata.mirror_state import MirroredTopic
 from ottla.client.model import PartitionDescription, TopicDescription
 from ottla.core.configs.topic_configs import effective_topic_configs, topic_configs_fault
@@ -18,7 +18,7 @@ def topic(topic_id: bytes = b"1" * 16) -> TopicDescription:
 
 
 def planned(values, own=(), *, factor=3, here=DEFAULTS, notes=None):
-    return new_mirror(
+    return plan_mirrored_topic(
         topic(),
         SourceSettings(values, own),
         replication_factor=factor,

@@ -10,7 +10,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from broker.api.network.client_times import CLIENTS_MAX, ClientTimes
 from broker.http.metrics.families import Registry
 from broker.http.metrics.load import load_families
-from broker.node.load import NAMED_MAX, CpuReader, LoadWatch, Reading
+from broker.node.load import REPORTED_CLIENTS_MAX, CpuReader, CpuSample, LoadWatch
 from ottla.core.health.load import BrokerLoad, ClientLoad
 from ottla.tools.local.doctor import ClusterFacts, diagnose
 from storage.process.measures import LoopLag
@@ -45,15 +45,15 @@ def test_a_flood_of_long_ids_is_bounded_and_hides_no_busy_client():
         if number == 2 * CLIENTS_MAX:
             times.add(session("busy"), 50)
     assert len(times.busiest(9 * CLIENTS_MAX)) <= CLIENTS_MAX
-    load = watch_of(times, Reading(0, 0), Reading(60, 60)).report()
-    assert (len(load.clients), load.clients[0].client_id) == (NAMED_MAX, "busy")
+    load = watch_of(times, CpuSample(0, 0), CpuSample(60, 60)).report()
+    assert (len(load.clients), load.clients[0].client_id) == (REPORTED_CLIENTS_MAX, "busy")
     assert len(load.encode()) < 2**15  # a string of the protocol
     assert BrokerLoad.decode(load.encode()) == load
 
 
 def test_a_burst_is_averaged_over_a_minute_and_then_forgotten():
     times, now = ClientTimes(), 0
-    watch = LoadWatch(lambda: Reading(now, running=min(now, 6)), times)
+    watch = LoadWatch(lambda: CpuSample(now, running=min(now, 6)), times)
     times.add(session("burst"), 6)
     reports = []
     while (now := now + 10) <= 70:
@@ -65,10 +65,10 @@ def test_a_burst_is_averaged_over_a_minute_and_then_forgotten():
 @pytest.mark.parametrize(
     ("first", "last", "utilization"),
     [
-        (Reading(0, 0, waiting=0), Reading(60, 15, waiting=30), 0.75),
-        (Reading(0, 0, waiting=0), Reading(60, 40, waiting=21), 1),
-        (Reading(0, 0, waiting=None), Reading(60, 15, waiting=9999), 0.25),
-        (Reading(0, 0, 0, 0, quota_cores=0.5), Reading(60, 15, 0, 24, quota_cores=0.5), 0.8),
+        (CpuSample(0, 0, waiting=0), CpuSample(60, 15, waiting=30), 0.75),
+        (CpuSample(0, 0, waiting=0), CpuSample(60, 40, waiting=21), 1),
+        (CpuSample(0, 0, waiting=None), CpuSample(60, 15, waiting=9999), 0.25),
+        (CpuSample(0, 0, 0, 0, quota_cores=0.5), CpuSample(60, 15, 0, 24, quota_cores=0.5), 0.8),
     ],
 )
 def test_utilization_includes_waits_and_the_quota_and_never_exceeds_one(first, last, utilization):

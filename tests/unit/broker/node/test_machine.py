@@ -4,14 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from broker.node.machine import brokers_of, check_no_broker_is_left_out
+from broker.node.machine import check_no_broker_is_left_out, derive_broker_settings
 from broker.server.settings import NodeSettings
 from broker.server.settings.loading import load_node_settings
-from broker.settings.loading import Loaded
+from broker.settings.loading import LoadedSettings
 from ottla.core.errors import ConfigError
 
 
-def node(**changes: str) -> Loaded[NodeSettings]:
+def node(**changes: str) -> LoadedSettings[NodeSettings]:
     values = {
         "node_id": "2",
         "cluster_id": "A" * 21 + "Q",
@@ -25,7 +25,7 @@ def node(**changes: str) -> Loaded[NodeSettings]:
 
 
 def settings(count: int, **changes: str) -> list[NodeSettings]:
-    return [broker.settings for broker in brokers_of(node(**changes), count)]
+    return [broker.settings for broker in derive_broker_settings(node(**changes), count)]
 
 
 def test_further_brokers_have_their_own_ids_ports_and_files() -> None:

@@ -4,7 +4,7 @@ import weakref
 
 import pytest
 
-from broker.node.memory import COLLECT_MS, SURVEY_MS, MemoryWatch
+from broker.node.memory import FULL_GC_INTERVAL_MS, LIMIT_REFRESH_MS, MemoryWatch
 from broker.server.settings.loading import load_node_settings
 from broker.server.settings.memory import fit_to_memory
 from broker.settings.declared import values
@@ -12,7 +12,7 @@ from broker.settings.node import MemorySettings
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ConfigError
 from storage.process import memory_use
-from storage.process.memory import MIB, REPORTED_MS, MemoryBudget
+from storage.process.memory import MIB, SHORTAGE_REPORT_MS, MemoryBudget
 from tests.support.in_loop import in_loop
 
 WEB, SMALL = 1 << 23, 1 << 24  # above all real process ids
@@ -31,7 +31,7 @@ class Machine:
         )
         monkeypatch.setattr(os, "kill", lambda pid, _: self.children.pop(pid))
         self.budget, self.clock = MemoryBudget(), ManualClock()
-        self.budget.when_short(self.empty_cache)
+        self.budget.register_cache(self.empty_cache)
         self.watch = MemoryWatch(MemorySettings(**settings), self.budget, self.clock)
         self.watch.clients = self
 
@@ -51,7 +51,7 @@ class Machine:
 
     async def is_short(self, **sizes):
         vars(self).update(sizes)
-        self.clock.advance(SURVEY_MS)
+        self.clock.advance(LIMIT_REFRESH_MS)
         await self.watch.check()
         return self.budget.is_short
 
@@ -69,7 +69,7 @@ async def test_caches_yield_first_then_connections_then_children(monkeypatch):
     assert [*node.children] == [SMALL]
 
 
-@pytest.mark.parametrize(("waited_ms", "own"), [(COLLECT_MS, 100), (0, 1050)])
+@pytest.mark.parametrize(("waited_ms", "own"), [(FULL_GC_INTERVAL_MS, 100), (0, 1050)])
 @in_loop
 async def test_old_cycles_are_freed_in_a_quiet_node_and_in_a_shortage(monkeypatch, waited_ms, own):
     class Connection:
@@ -97,7 +97,7 @@ async def test_a_shortage_ends_well_below_its_start_and_is_reported_a_while_long
     assert [await node.is_short(own=own) for own in (990, 1010, 990)] == [False, True, True]
     assert not await node.is_short(own=940)
     assert "uses 940 of 1200 MiB" in str(*node.watch.problems())
-    node.clock.advance(REPORTED_MS)
+    node.clock.advance(SHORTAGE_REPORT_MS)
     assert not [*node.watch.problems()]
 
 

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from broker.node.systemd import READY, START_SECONDS_MAX, ServiceState, service_manager
+from broker.node.systemd import READY, START_SECONDS_MAX, ServiceState, service_manager_notifier
 
 
 class Manager:
@@ -67,9 +67,9 @@ def test_an_abstract_socket_works_and_may_disappear(monkeypatch: pytest.MonkeyPa
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(f"\0ottla-test-{os.getpid()}")
         monkeypatch.setenv("NOTIFY_SOCKET", f"@ottla-test-{os.getpid()}")
-        notify = service_manager()
+        notify = service_manager_notifier()
         assert notify is not None
         assert notify(READY)
         assert manager.recv(100) == b"READY=1"
     assert not notify(READY)
-    assert service_manager() is None
+    assert service_manager_notifier() is None

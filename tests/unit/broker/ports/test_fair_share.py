@@ -3,7 +3,7 @@ from collections import Counter
 
 import pytest
 
-from broker.ports.fair_share import LEAD_MAX, Budget, Holders, owner_of
+from broker.ports.fair_share import TOLERATED_SURPLUS, FairShareBudget, ItemsByOwner, owner_of
 
 
 def test_a_client_without_a_login_counts_for_its_address():
@@ -12,7 +12,7 @@ def test_a_client_without_a_login_counts_for_its_address():
 
 
 def test_the_oldest_item_of_the_largest_owner_yields_after_any_history():
-    source, holders, model = random.Random(1), Holders(), {}
+    source, holders, model = random.Random(1), ItemsByOwner(), {}
     for _ in range(3_000):
         item, owner = source.randrange(20), source.choice("aaabc")
         model.pop(item, None)
@@ -21,10 +21,10 @@ def test_the_oldest_item_of_the_largest_owner_yields_after_any_history():
         else:
             holders.add(item, owner)
             model[item] = owner
-        counts, largest = Counter(model.values()), [*holders.of_largest_owner()]
+        counts, largest = Counter(model.values()), [*holders.items_of_largest_owner()]
         assert (len(holders), len(largest)) == (len(model), max(counts.values(), default=0))
         assert largest == [one for one in model if model[one] == model[largest[0]]]
-        has_share = len(largest) <= counts[owner] + LEAD_MAX
+        has_share = len(largest) <= counts[owner] + TOLERATED_SURPLUS
         assert holders.displaced_by(owner) == (None if has_share else largest[0])
 
 
@@ -32,7 +32,7 @@ def test_the_oldest_item_of_the_largest_owner_yields_after_any_history():
     ("limit", "taken"), [(128, [128, 42, 14]), (16, [16, 5, 2]), (4, [4, 1, 0]), (0, [0, 0, 0])]
 )
 def test_a_greedy_owner_has_the_limit_and_leaves_something_for_the_next(limit, taken):
-    budget = Budget(limit)
+    budget = FairShareBudget(limit)
     for owner in "abc":
         while budget.allows(owner):
             budget.add(owner)

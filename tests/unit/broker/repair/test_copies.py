@@ -3,9 +3,15 @@
 import pytest
 
 from broker.generated.repair_pb2 import EMPTY, INTACT
-from broker.repair.copies import cut, epoch_ends, find_originals, is_gap, shared_end
+from broker.repair.copies import (
+    common_history_end,
+    epoch_ends,
+    extract_copy,
+    find_originals,
+    is_compaction_gap,
+)
 from ottla.record.build import build_batch, empty_batch
-from storage.segments.placeholders import given_up, placeholder
+from storage.segments.placeholders import build_placeholder, given_up
 
 
 def one(offset, value=b"value"):
@@ -24,7 +30,7 @@ def one(offset, value=b"value"):
 )
 def test_logs_agree_up_to_the_end_of_their_newest_common_epoch(entries, log_end_offset, expected):
     ours = epoch_ends([(0, 0), (2, 10), (4, 20)], 30)
-    assert shared_end(ours, epoch_ends(entries, log_end_offset)) == expected
+    assert common_history_end(ours, epoch_ends(entries, log_end_offset)) == expected
 
 
 @pytest.mark.parametrize(
@@ -42,7 +48,7 @@ def test_logs_agree_up_to_the_end_of_their_newest_common_epoch(entries, log_end_
     ids=range(8),
 )
 def test_only_compaction_explains_missing_records(data, compacts, expected):
-    copy = cut(data, 2, 6, compacts=compacts)
+    copy = extract_copy(data, 2, 6, compacts=compacts)
     assert (copy.outcome, copy.end_offset, copy.batches) == expected
 
 
@@ -56,9 +62,9 @@ def test_a_batch_is_recognised_after_any_flipped_bit_but_another_one_is_not():
 
 def test_damaged_bytes_show_the_gaps_beside_their_batches():
     rotten = one(2)[:-1] + b"x"
-    for damaged in (rotten, placeholder(3, 5, 0, len(rotten)) + rotten):
-        assert is_gap(damaged, 3, 5, range(2, 8), range(10))
-        assert not is_gap(damaged, 2, 5, range(2, 8), range(10))
+    for damaged in (rotten, build_placeholder(3, 5, 0, len(rotten)) + rotten):
+        assert is_compaction_gap(damaged, 3, 5, range(2, 8), range(10))
+        assert not is_compaction_gap(damaged, 2, 5, range(2, 8), range(10))
     with_wrong_offset = one(7)
-    for damaged in (b"", bytes(80), rotten[:-1], with_wrong_offset, placeholder(3, 5, 0)):
-        assert not is_gap(damaged, 3, 5, range(2, 8), range(10))
+    for damaged in (b"", bytes(80), rotten[:-1], with_wrong_offset, build_placeholder(3, 5, 0)):
+        assert not is_compaction_gap(damaged, 3, 5, range(2, 8), range(10))

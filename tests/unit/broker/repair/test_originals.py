@@ -101,7 +101,7 @@ def test_replicas_with_different_damage_in_the_same_block_repair_each_other():
 @pytest.mark.parametrize("write_bytes", [450, 1 << 20])
 @pytest.mark.parametrize("size", [0, 150, 500])
 def test_the_lost_end_of_a_file_is_restored_by_its_checksums(size, write_bytes, monkeypatch):
-    monkeypatch.setattr(attempt, "WRITE_BYTES", write_bytes)
+    monkeypatch.setattr(attempt, "WRITE_BYTES_MAX", write_bytes)
     logs = compacted_and_copied()
     content, disk = logs.content(0), logs.disks[0]
     disk.manager.close()
@@ -136,7 +136,7 @@ def test_a_copy_with_other_batches_is_refused_and_waiting_for_it_ends_with_compa
         logs.set_policy(policy)
         failure = logs.repair(0)
         assert "compacted differently" in str(failure)
-        assert failure.lacking[0].stay_unacceptable(logs.logs[0]) is needs_new_log
+        assert failure.lacking[0].are_permanently_unacceptable(logs.logs[0]) is needs_new_log
         assert ranges(logs.logs[0]) == damaged
 
 

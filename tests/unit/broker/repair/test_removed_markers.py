@@ -6,9 +6,9 @@ from types import SimpleNamespace
 import pytest
 
 from broker.generated.repair_pb2 import Request
-from broker.repair.attempt import Attempt
+from broker.repair.attempt import RepairAttempt
 from broker.repair.log_source import read_copy
-from broker.repair.sources import Sources
+from broker.repair.sources import RepairSources
 from broker.repair.status import RepairCounts
 from tests.support.storage.disk import marker, read_all
 from tests.unit.broker.replication.compacting_replicas import EXPIRY_MS, Replicas
@@ -19,9 +19,11 @@ async def repair_from(source, replica):
         return (await read_copy(source.log, Request.FromString(request).read)).SerializeToString()
 
     log = replica.log
-    sources = Sources(1, replica.host.compaction.metadata, SimpleNamespace(call=call), None, None)
+    sources = RepairSources(
+        1, replica.host.compaction.metadata, SimpleNamespace(call=call), None, None
+    )
     (damage,) = log.damage.ranges
-    assert await Attempt(sources, log, damage, RepairCounts()).run([2], (), None) is None
+    assert await RepairAttempt(sources, log, damage, RepairCounts()).run([2], (), None) is None
     await log.damage.settled()
 
 

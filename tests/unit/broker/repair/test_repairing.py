@@ -26,7 +26,7 @@ NEVER_MS = 10**9
 async def test_replicas_become_whole_if_each_batch_is_intact_somewhere(tmp_path, monkeypatch, seed):
     rng = random.Random(seed)
     monkeypatch.setattr(log_source, "PIECE_BYTES", rng.choice([1, 400, 1 << 20]))
-    monkeypatch.setattr(attempt, "WRITE_BYTES", rng.choice([1, 1 << 20]))
+    monkeypatch.setattr(attempt, "WRITE_BYTES_MAX", rng.choice([1, 1 << 20]))
     async with brokers_of(tmp_path, batches=0) as brokers:
         for leader in (1, 2, 3, 1):
             brokers.cluster.elect(leader)
@@ -46,7 +46,7 @@ async def test_replicas_become_whole_if_each_batch_is_intact_somewhere(tmp_path,
 
 @in_loop
 async def test_a_source_that_hangs_delays_nothing(tmp_path, monkeypatch):
-    monkeypatch.setattr(sources, "REPLICA_MS_MAX", NEVER_MS)
+    monkeypatch.setattr(sources, "REPLICA_TIMEOUT_MS", NEVER_MS)
     async with brokers_of(tmp_path) as brokers:
         brokers.hanging.add(2)
         brokers.flip(1, 18)

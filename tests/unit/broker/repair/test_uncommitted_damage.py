@@ -14,10 +14,10 @@ from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
 from storage.damage import log_damage
-from storage.losses import REPORTED_MS
-from storage.producers.replayer import Unreplayed
+from storage.losses import REPORT_DURATION_MS
+from storage.producers.replayer import UnreplayedRange
 from storage.producers.state import DERIVED_ID_MIN
-from storage.segments.cut_files import Keeper
+from storage.segments.cut_files import CutFileWriter
 from tests.support.broker.replication_harness import TOPIC_ID, produce, wait_written
 from tests.support.in_loop import in_loop
 from tests.support.waiting import async_wait_until
@@ -105,14 +105,14 @@ async def test_a_producer_continues_without_gaps_or_duplicates(tmp_path, damaged
         assert not brokers.log(1).damage.ranges
 
 
-@pytest.mark.parametrize("is_far", [False, True], ids=["near", "on the catch-up stream"])
+@pytest.mark.parametrize("has_distant_peer", [False, True], ids=["near", "on the catch-up stream"])
 @in_loop
 async def test_an_eligible_replica_first_receives_the_records_before_the_damage(
     tmp_path, monkeypatch, is_far
 ):
     if is_far:
-        monkeypatch.setattr(subscription, "FAR_BYTES", 0)
-        monkeypatch.setattr(subscription, "NEAR_BYTES", 0)
+        monkeypatch.setattr(subscription, "FAR_BEHIND_BYTES", 0)
+        monkeypatch.setattr(subscription, "CAUGHT_UP_BYTES", 0)
     async with brokers_of(tmp_path, (1, 2), batches=1, configs=MIN_ISR) as brokers:
         cut_off(brokers, 2, isr=(1,), elr=(2,))
         for number in range(4):
@@ -141,7 +141,7 @@ async def test_a_copy_that_fails_does_not_keep_the_replica_from_following(
         if cause == "no room":
             brokers.log(1).directory.free_space.left = 10
         else:
-            monkeypatch.setattr(Keeper, "copy", fail)
+            monkeypatch.setattr(CutFileWriter, "copy", fail)
         brokers.cluster.nodes[2].metadata.hear()
         await fail_over(brokers)
         assert not kept(brokers)
@@ -150,7 +150,7 @@ async def test_a_copy_that_fails_does_not_keep_the_replica_from_following(
         (problem,) = log.directory.losses.problems(1, log.clock.now_ms())
         assert problem.is_warning
         assert "the records from offset 2 on are not kept" in problem.cause
-        assert not [*log.directory.losses.problems(1, log.clock.now_ms() + REPORTED_MS)]
+        assert not [*log.directory.losses.problems(1, log.clock.now_ms() + REPORT_DURATION_MS)]
 
 
 @in_loop
@@ -269,7 +269,7 @@ async def test_the_retry_of_a_batch_that_recovery_could_not_read_is_not_fatal(
         cut_off(brokers, 2)
         await produce(leader, b"stands for sequence 0", acks=1)
         send(leader, 1)
-        brokers.log(1).damage.unreplayed.append(Unreplayed(unreplayed, unreplayed + 1, None))
+        brokers.log(1).damage.unreplayed.append(UnreplayedRange(unreplayed, unreplayed + 1, None))
         with pytest.raises(ProtocolError) as refusal:
             send(leader, sequence)
         assert refusal.value.code is code
@@ -279,7 +279,7 @@ async def append_unreplayed(leader):
     """Append a batch that the log's producers lack, as after a start that could not read it."""
     await produce(leader, b"stands for the next sequence")
     end_offset = leader.log_end_offset
-    leader.usable_log.damage.unreplayed.append(Unreplayed(end_offset - 1, end_offset, None))
+    leader.usable_log.damage.unreplayed.append(UnreplayedRange(end_offset - 1, end_offset, None))
 
 
 @pytest.mark.parametrize("sequence", [0, 1], ids=["unknown producer", "known producer"])

@@ -7,7 +7,7 @@ from dataclasses import replace
 from itertools import count
 
 from broker.replication.state.progress import PartitionView
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from ottla.record.batch import iter_headers, iter_records
 from storage.compaction.compactor import Compactor
 from tests.support.broker.partitions import (
@@ -37,10 +37,10 @@ class Replicas:
         self.message_bytes = message_bytes
         self.hosts = {node: Host(node) for node in NODES}
         for host in self.hosts.values():
-            host.compaction.metadata.state.features[RULES_FEATURE] = level
+            host.compaction.metadata.state.features[METADATA_VERSION_FEATURE] = level
             host.compaction.wait_ms_max = BOUND_MS
             if level >= 30:
-                host.logs.use_manifests()
+                host.logs.enable_manifests()
         self.of = {node: host.partition(configs=CONFIGS) for node, host in self.hosts.items()}
         self.view = PartitionView(1, 0, 0, NODES, NODES)
         self.streams, self.numbers = {}, count(1)
@@ -111,7 +111,7 @@ class Replicas:
         leader.log.append_as_leader(
             batch, leader_epoch=leader.leader_epoch, timestamp_ms=timestamp_ms, internal=True
         )
-        leader.written()
+        leader.on_written()
         self.talk(self.view.isr)
 
     def write(self, key, value, **producer):

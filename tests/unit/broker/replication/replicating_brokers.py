@@ -58,4 +58,4 @@ class Brokers:
     def accept(self, leader_epoch=0) -> None:
         machine, isr = self.leader.machine, tuple(self.proposed()[-1])
         view = PartitionView(1, leader_epoch, machine.partition_epoch + 1, machine.replicas, isr)
-        self.leader.isr_accepted(self.proposals.pop(), view)
+        self.leader.on_isr_accepted(self.proposals.pop(), view)

@@ -27,8 +27,8 @@ FAR, NEAR = 4_000, 1_000
 
 @pytest.fixture(autouse=True)
 def small_bounds(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(subscription, "FAR_BYTES", FAR)
-    monkeypatch.setattr(subscription, "NEAR_BYTES", NEAR)
+    monkeypatch.setattr(subscription, "FAR_BEHIND_BYTES", FAR)
+    monkeypatch.setattr(subscription, "CAUGHT_UP_BYTES", NEAR)
 
 
 def told(session: LeaderSession) -> list[tuple[int, int, bytes]]:
@@ -70,7 +70,7 @@ def test_who_falls_far_behind_is_sent_to_catch_up() -> None:
     pair.talk()
     assert pair.serving is pair.links[False].leader
     (change,) = pair.leader_host.proposals
-    pair.leader.isr_refused(change)
+    pair.leader.on_isr_refused(change)
     fill(pair.leader, *[RECORD] * 40)
     pair.leader.feed.tail.clear()  # it would keep 4 MiB
     pair.talk()
@@ -315,8 +315,8 @@ def test_a_copy_sends_no_small_frame_with_the_rest_of_its_credit() -> None:
 
 def test_a_small_backlog_is_copied_whole_on_the_catch_up_stream(monkeypatch) -> None:
     monkeypatch.setattr(subscription, "BACKLOG_BYTES", FAR)
-    monkeypatch.setattr(subscription, "FAR_BYTES", 1 << 20)
-    monkeypatch.setattr(subscription, "NEAR_BYTES", 1 << 19)
+    monkeypatch.setattr(subscription, "FAR_BEHIND_BYTES", 1 << 20)
+    monkeypatch.setattr(subscription, "CAUGHT_UP_BYTES", 1 << 19)
     pair = Pair()
     pair.streams.follow(pair.partition)
     while True not in pair.links:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from storage.damage.log_damage import WAIT_MS
+from storage.damage.log_damage import READER_WAIT_MS
 from storage.vfs import read_file
 from tests.unit.broker.replication.two_streams import Pair
 
@@ -45,7 +45,7 @@ def test_the_follower_gets_a_placeholder_if_no_repair_comes(number: int, has_lev
     segment = pair.leader.usable_log.segments[0]
     segment.file.pwrite(b"?", segment.size // RECORDS * number + 100)
     pair.follow()
-    pair.pass_time(WAIT_MS + 1_000)
+    pair.pass_time(READER_WAIT_MS + 1_000)
     log = pair.partition.usable_log
     assert log.log_end_offset == (RECORDS if has_level else number)
     assert [one.base_offset for one in log.damage.ranges] == [number] * has_level

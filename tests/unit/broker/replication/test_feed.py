@@ -40,7 +40,7 @@ def test_read_from_the_tail_and_from_the_log_is_the_same() -> None:
     feed.add(Subscription(leader_session(host, partition), 1, partition, 2, 0))
     fill(partition, b"one", b"two")
     kept = feed.find(partition.log, 0, 10_000)
-    feed.sent()
+    feed.on_sent()
     assert isinstance(kept, tuple)
     feed.tail.clear()
     found = feed.find(partition.log, 0, 10_000)

@@ -7,7 +7,7 @@ import pytest
 from broker.replication.interfaces import TransactionMarker
 from broker.replication.replica.consumer_view import UNREAD_APPENDS_MAX
 from broker.replication.state.progress import PartitionView
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from ottla.core.errors import ProtocolError
 from ottla.record.build import build_batch
 from tests.support.broker.partitions import Woken, fill, read_recent
@@ -16,7 +16,7 @@ from tests.unit.broker.replication.replicating_brokers import Brokers
 
 def with_reader(level: int = 29) -> tuple[Brokers, Woken]:
     brokers, reader = Brokers(), Woken()
-    brokers.hosts[2].compaction.metadata.state.features[RULES_FEATURE] = level
+    brokers.hosts[2].compaction.metadata.state.features[METADATA_VERSION_FEATURE] = level
     brokers.of[2].consumer_view.add_waiter(reader)
     return brokers, reader
 

@@ -6,11 +6,11 @@ import pytest
 
 from broker.replication.leader.leader_session import LeaderSession
 from broker.replication.leader.send_queue import (
-    ARRIVAL_MS_MAX,
-    GATHER_BYTES,
-    LATE_MS,
-    QUIET_BYTES,
-    UNAWAITED_BYTES,
+    LATE_ACK_BYTES_MIN,
+    LATE_ACK_MS,
+    LINGER_BYTES,
+    LINGER_MS_MAX,
+    UNAWAITED_LINGER_BYTES,
 )
 from broker.replication.partition import Partition
 from broker.replication.stream import frames
@@ -75,7 +75,7 @@ def test_one_record_after_the_other_never_waits() -> None:
         arrive(session, partition)
 
 
-@pytest.mark.parametrize(("acks", "size"), [(-1, GATHER_BYTES), (1, UNAWAITED_BYTES)])
+@pytest.mark.parametrize(("acks", "size"), [(-1, LINGER_BYTES), (1, UNAWAITED_LINGER_BYTES)])
 def test_much_goes_whatever_is_on_its_way(acks, size) -> None:
     host = Host()
     partition = host.partition()
@@ -89,10 +89,10 @@ def test_much_goes_whatever_is_on_its_way(acks, size) -> None:
 @pytest.mark.parametrize(
     ("size", "late_ms", "acks", "waits"),
     [
-        (QUIET_BYTES, LATE_MS, 1, True),
-        (QUIET_BYTES, LATE_MS, -1, False),
-        (QUIET_BYTES, LATE_MS - 1, 1, False),
-        (100, LATE_MS, 1, False),
+        (LATE_ACK_BYTES_MIN, LATE_ACK_MS, 1, True),
+        (LATE_ACK_BYTES_MIN, LATE_ACK_MS, -1, False),
+        (LATE_ACK_BYTES_MIN, LATE_ACK_MS - 1, 1, False),
+        (100, LATE_ACK_MS, 1, False),
     ],
 )
 def test_after_a_late_frame_only_bulk_data_without_a_waiting_producer_gathers(
@@ -110,7 +110,7 @@ def test_after_a_late_frame_only_bulk_data_without_a_waiting_producer_gathers(
     partition.append(batch_of(b"last"), acks=acks)
     assert (data_frames(session), timer.count > 0) == (not waits, waits)
     timer.count = 0
-    host.clock.advance(ARRIVAL_MS_MAX - round_trip_ms)
+    host.clock.advance(LINGER_MS_MAX - round_trip_ms)
     assert data_frames(session) == waits
     assert (session.next_message(), timer.count) == (None, 0)
 
@@ -136,7 +136,7 @@ def test_an_answer_that_does_not_come_holds_nothing_up_for_ever() -> None:
     fill(partition, b"1")
     assert data_frames(session) == 1
     fill(partition, b"2")
-    host.clock.advance(ARRIVAL_MS_MAX - 1)
+    host.clock.advance(LINGER_MS_MAX - 1)
     assert data_frames(session) == 0
     host.clock.advance(1)
     assert data_frames(session) == 1

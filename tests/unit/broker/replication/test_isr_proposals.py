@@ -6,8 +6,8 @@ import random
 import pytest
 
 from broker.replication import isr_proposals
-from broker.replication.interfaces import IsrProposal, view_of
-from broker.replication.isr_proposals import settle
+from broker.replication.interfaces import IsrProposal, partition_view_of
+from broker.replication.isr_proposals import send_until_resolved
 from broker.replication.partition import Partition
 from broker.replication.state.isr import IsrChange
 from controller.metadata.state import PartitionMetadata
@@ -40,7 +40,7 @@ def shrinking() -> tuple[Partition, IsrChange]:
 
 
 def run(controller: IsrController, partition: Partition, change: IsrChange) -> None:
-    asyncio.run(settle(partition, change, controller, random.Random(1)))
+    asyncio.run(send_until_resolved(partition, change, controller, random.Random(1)))
 
 
 def test_an_answer_settles() -> None:
@@ -73,7 +73,7 @@ def test_metadata_that_overtook_it_settles() -> None:
 
     class Overtaken(IsrController):
         async def alter_partition(self, proposal: IsrProposal) -> PartitionMetadata:
-            partition.apply(view_of(ACCEPTED))
+            partition.apply(partition_view_of(ACCEPTED))
             return await super().alter_partition(proposal)
 
     controller = Overtaken([ProtocolError(ErrorCode.INVALID_UPDATE_VERSION)])

@@ -11,8 +11,8 @@ from broker.replication import log_moves
 from broker.replication.throttle import UNLIMITED
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.damage import log_damage as damage
-from storage.manager.moving import take_over
-from storage.manifest.standing import Standing
+from storage.manager.moving import promote_copy
+from storage.manifest.standing import LogTrust
 from tests.support.broker.damaged_replica import DamagedBatchOf
 from tests.support.broker.partitions import lose_start
 from tests.support.broker.two_disks import KEY, ONE, TWO, Broker, moved_broker
@@ -108,7 +108,7 @@ def test_an_empty_log_that_begins_late_is_moved() -> None:
 
 def test_a_log_that_is_not_sound_moves_only_after_it_is_compared() -> None:
     broker = moved_broker()
-    broker.log.facts.standing = Standing.UNPROVEN
+    broker.log.facts.standing = LogTrust.UNPROVEN
     broker.request()
     asyncio.run(broker.moves._maybe_move(*broker.manager.moving.pending.all()))
     assert broker.where() == ONE
@@ -322,7 +322,7 @@ def test_what_the_copy_calls_synced_outlives_a_power_cut(seed: int) -> None:
     manager.moving.note_complete(copy)
     assert log.recovery_point < copy.recovery_point == 20
     manager.replace(log, copy)
-    take_over(copy, log)
+    promote_copy(copy, log)
     broker.partitions[KEY].log = copy
     assert copy.recovery_point == log.recovery_point
     broker.fill(5)
@@ -441,7 +441,7 @@ def test_a_copy_that_loses_a_file_does_not_replace_the_log():
 
 def test_a_copy_in_a_directory_without_logs_gets_a_manifest_and_block_checksums():
     broker = Broker()
-    broker.manager.use_manifests()
+    broker.manager.enable_manifests()
     source = broker.open().directory.path
     broker.fill(3)
     broker.request(ONE if source == TWO else TWO)

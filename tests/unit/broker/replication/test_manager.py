@@ -40,7 +40,7 @@ def test_a_new_topic_can_be_written_when_its_logs_are_open() -> None:
             node.opens_at_once = False
             node.tell(*topic(partition(0), partition(1, leader=2)))
             assert changes == []
-            await node.manager.until_open()
+            await node.manager.wait_until_open()
             assert changes == [
                 LeadershipChange("topic", TOPIC_ID, 0, 0, True),
                 LeadershipChange("topic", TOPIC_ID, 1, 0, False),
@@ -280,12 +280,12 @@ def test_the_lists_of_throttled_replicas_reach_partitions_old_and_new() -> None:
             found = node.manager.partition("topic", 0)
             lists = {"leader.replication.throttled.replicas": "0:1,1:1"}
             node.tell(ConfigsChanged("topic", "topic", lists))
-            assert found.throttled.sends(1)
-            assert not found.throttled.takes(1)
+            assert found.throttled.throttles_leader(1)
+            assert not found.throttled.throttles_follower(1)
             node.tell(PartitionsChanged(TOPIC_ID, (partition(1),)))
-            assert node.manager.partition("topic", 1).throttled.sends(1)
+            assert node.manager.partition("topic", 1).throttled.throttles_leader(1)
             node.tell(ConfigsChanged("topic", "topic", {}))
-            assert not found.throttled.sends(1)
+            assert not found.throttled.throttles_leader(1)
             node.manager.set_throttled_rates(rate_out=5, rate_in=6)
             rates = (node.manager.service.throttle, node.manager.throttle_in)
             assert [rate.bytes_per_second for rate in rates] == [5, 6]
@@ -380,7 +380,7 @@ def test_a_damaged_replica_goes_through_the_controller_to_a_new_log() -> None:
             found.append(batch_of(b"a"), acks=1)
             log = found.log
             assert log is not None
-            log.reader.fail_damaged(DecodeError("a test says so"))
+            log.reader.report_decode_error(DecodeError("a test says so"))
             with pytest.raises(ProtocolError, match="KAFKA_STORAGE_ERROR"):
                 found.append(batch_of(b"b"), acks=1)
             assert node.manager.replica_states() == {key: ReplicaState.DAMAGED}

@@ -21,7 +21,7 @@ from controller.metadata.state import (
     TopicRemoved,
 )
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.process.long_lived import LongLived
+from storage.process.long_lived import GcFreezer
 from tests.support.broker.partitions import TOPIC_ID, batch_of
 from tests.support.broker.replica_manager import lead, led, partition, running, topic
 from tests.support.waiting import async_wait_until
@@ -125,7 +125,7 @@ def test_a_removed_replica_is_freed_without_the_garbage_collector() -> None:
 
 
 def test_only_a_new_maximum_of_replicas_freezes_objects() -> None:
-    long_lived = LongLived(500)
+    long_lived = GcFreezer(500)
     with mock.patch("storage.process.long_lived.gc") as collector:
         for _ in range(3):
             for count in range(1_001):

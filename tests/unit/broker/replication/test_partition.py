@@ -273,7 +273,7 @@ def test_durable_appends_count_after_the_sync() -> None:
     assert partition.high_watermark == 0
     assert partition.log is not None
     partition.log.flush()
-    partition.written()
+    partition.on_written()
     assert partition.high_watermark == 1
 
 
@@ -286,7 +286,7 @@ def test_durable_what_a_new_leader_has_not_synced_does_not_count() -> None:
     assert partition.high_watermark == 0
     assert host.flushes == [partition]
     partition.log.flush()
-    partition.written()
+    partition.on_written()
     assert partition.high_watermark == 1
 
 

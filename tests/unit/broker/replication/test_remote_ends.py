@@ -10,7 +10,7 @@ from typing import Any, cast
 
 from broker.generated.high_watermarks_pb2 import TellResponse
 from broker.replication import remote_ends
-from broker.replication.remote_ends import HighWatermarkService, RemoteEnds
+from broker.replication.remote_ends import HighWatermarkService, RemoteOffsetCache
 from broker.rpc.channels import InternalChannels
 from broker.rpc.server import GrpcServer
 from tests.support.in_loop import in_loop
@@ -37,7 +37,7 @@ class Leader:
 
 
 class Nodes:
-    def __init__(self, ends: RemoteEnds, leader: Leader, state: Any, server: Any) -> None:
+    def __init__(self, ends: RemoteOffsetCache, leader: Leader, state: Any, server: Any) -> None:
         self.ends, self.leader, self.state, self.server = ends, leader, state, server
 
     async def page(self, count: int, is_so: Callable[[list[int | None]], bool]) -> None:
@@ -46,7 +46,7 @@ class Nodes:
         def make_page() -> bool:
             bounds = [self.ends.bounds("orders", index) for index in range(count)]
             assert {one[0] for one in bounds if one is not None} <= {self.leader.start}
-            self.ends.page_is_made()
+            self.ends.on_scrape_finished()
             return is_so([None if one is None else one[1] for one in bounds])
 
         await async_wait_until(make_page, pause_seconds=0.01)
@@ -79,7 +79,7 @@ async def nodes(
     )
     source = cast(Any, SimpleNamespace(state=state))
     channels = InternalChannels(source, lambda: None)
-    ends = RemoteEnds(1, cluster_id, source, channels)
+    ends = RemoteOffsetCache(1, cluster_id, source, channels)
     task = asyncio.ensure_future(ends.run())
     try:
         yield Nodes(ends, leader, state, server)
@@ -126,7 +126,7 @@ async def test_of_an_older_broker_the_whole_log_counts() -> None:
 async def test_nothing_is_asked_while_nothing_is_missed() -> None:
     async with nodes() as made:
         for _ in range(5):
-            made.ends.page_is_made()
+            made.ends.on_scrape_finished()
             await asyncio.sleep(0.01)
         assert made.leader.asked == 0
 
@@ -158,7 +158,7 @@ async def test_what_is_asked_for_has_a_bound() -> None:
     async with nodes() as made:
         for index in range(remote_ends.PARTITIONS_MAX + 10):
             made.ends.bounds("none", index)
-        assert len(made.ends._missed) == remote_ends.PARTITIONS_MAX
+        assert len(made.ends._looked_up) == remote_ends.PARTITIONS_MAX
 
 
 @in_loop
@@ -166,7 +166,7 @@ async def test_strangers_are_told_nothing() -> None:
     async with nodes(cluster_id="another") as made:
         for _ in range(5):
             made.ends.bounds("orders", 0)
-            made.ends.page_is_made()
+            made.ends.on_scrape_finished()
             await asyncio.sleep(0.02)
         assert made.ends.bounds("orders", 0) is None
         assert made.leader.asked == 0

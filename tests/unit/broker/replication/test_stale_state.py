@@ -15,7 +15,7 @@ from tests.unit.broker.replication.replicating_brokers import Brokers
 
 def test_a_stale_minimum_of_the_isr_is_found(monkeypatch) -> None:
     partition = Host().partition(isr=(1,))
-    monkeypatch.setattr(PartitionMachine, "_resolve", lambda _: None)
+    monkeypatch.setattr(PartitionMachine, "_refresh_cached_isr_state", lambda _: None)
     with pytest.raises(InvariantError, match="stale state"):
         partition.set_min_insync_replicas(2)
 

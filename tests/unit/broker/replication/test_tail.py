@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from broker.api.network.limits import NetworkLimits
 from broker.replication import feed
-from broker.replication.feed import Tail, TailBudget
+from broker.replication.feed import TailBudget, TailCache
 
 
 def budget_of(free_bytes: int) -> TailBudget:
@@ -11,8 +11,8 @@ def budget_of(free_bytes: int) -> TailBudget:
     return budget
 
 
-def filled(budget: TailBudget, count: int = 3, size: int = 10) -> Tail:
-    kept = Tail(budget)
+def filled(budget: TailBudget, count: int = 3, size: int = 10) -> TailCache:
+    kept = TailCache(budget)
     for number in range(count):
         kept.append(2 * number, 2 * number + 2, memoryview(bytes([number]) * size))
     return kept

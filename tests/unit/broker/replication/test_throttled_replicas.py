@@ -27,9 +27,9 @@ ALL = ThrottledReplicas(None, None)
 
 @pytest.fixture(autouse=True)
 def small_bounds(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(subscription, "FAR_BYTES", FAR)
-    monkeypatch.setattr(subscription, "NEAR_BYTES", NEAR)
-    monkeypatch.setattr(subscription, "THROTTLED_NEAR_BYTES", THROTTLED_NEAR)
+    monkeypatch.setattr(subscription, "FAR_BEHIND_BYTES", FAR)
+    monkeypatch.setattr(subscription, "CAUGHT_UP_BYTES", NEAR)
+    monkeypatch.setattr(subscription, "THROTTLED_CAUGHT_UP_BYTES", THROTTLED_NEAR)
 
 
 def throttle(pair: Pair, leader_list: str = "", follower_list: str = "", only: int = 0) -> None:
@@ -57,10 +57,10 @@ def size_of(partition: Partition) -> int:
     ],
 )
 def test_lists_as_kafka_has_them(listed: str, index: int, broker: int, expected: bool) -> None:
-    assert throttled_replicas({LEADER: listed}, index).sends(broker) is expected
-    assert throttled_replicas({FOLLOWER: listed}, index).takes(broker) is expected
-    assert not throttled_replicas({LEADER: listed}, index).takes(broker)
-    assert not throttled_replicas({FOLLOWER: listed}, index).sends(broker)
+    assert throttled_replicas({LEADER: listed}, index).throttles_leader(broker) is expected
+    assert throttled_replicas({FOLLOWER: listed}, index).throttles_follower(broker) is expected
+    assert not throttled_replicas({LEADER: listed}, index).throttles_follower(broker)
+    assert not throttled_replicas({FOLLOWER: listed}, index).throttles_leader(broker)
 
 
 def test_without_a_list_it_is_known_at_a_glance() -> None:
@@ -170,7 +170,7 @@ def test_who_has_arrived_is_counted_and_not_held_back_while_it_joins() -> None:
     assert not pair.serving.catch_up
     assert pair.leader.machine.followers[2].arrived
     (change,) = pair.leader_host.proposals
-    pair.leader.isr_refused(change)
+    pair.leader.on_isr_refused(change)
     before = (pair.throttle_out.bytes_taken, pair.throttle_in.bytes_taken)
     fill(pair.leader, *[RECORD] * 8)
     pair.talk()

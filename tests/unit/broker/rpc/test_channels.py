@@ -38,12 +38,12 @@ async def channels_to(broker: SimpleNamespace) -> AsyncIterator[tuple[InternalCh
 @in_loop
 async def test_a_channel_is_kept_while_the_registration_is_the_same() -> None:
     async with channels_to(registration(1)) as (channels, brokers):
-        first = await channels.maybe_to(2)
+        first = await channels.maybe_channel_to(2)
         brokers[2] = registration(1)  # as a snapshot brings it again
-        assert await channels.maybe_to(2) is first
-        assert await channels.maybe_to(3) is None
+        assert await channels.maybe_channel_to(2) is first
+        assert await channels.maybe_channel_to(3) is None
         brokers[2] = registration(1, fenced=True)
-        assert await channels.maybe_to(2) is None
+        assert await channels.maybe_channel_to(2) is None
 
 
 @in_loop
@@ -62,12 +62,12 @@ async def test_a_broker_that_returned_has_a_new_channel_and_calls_on_the_old_one
     )
     await server.start("127.0.0.1", 0)
     async with channels_to(registration(server.port)) as (channels, brokers):
-        first = await channels.maybe_to(2)
+        first = await channels.maybe_channel_to(2)
         assert first is not None
         call = asyncio.ensure_future(first.unary_unary("/Test/Slow")(b"x", timeout=60))
         await asked.wait()
         brokers[2] = registration(server.port, broker_epoch=2)
-        assert await channels.maybe_to(2) is not first
+        assert await channels.maybe_channel_to(2) is not first
         reply.set()
         assert await call == b"x"
     await server.stop(0)
@@ -75,16 +75,16 @@ async def test_a_broker_that_returned_has_a_new_channel_and_calls_on_the_old_one
 
 @in_loop
 async def test_a_channel_that_cannot_connect_is_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "RENEWAL_SECONDS", 3_600)
+    monkeypatch.setattr(module, "CHANNEL_AGE_SECONDS_MIN", 3_600)
     (port,) = free_ports(1)
     async with channels_to(registration(port)) as (channels, _):
-        first = await channels.maybe_to(2)
+        first = await channels.maybe_channel_to(2)
         assert first is not None
         with pytest.raises(grpc.RpcError):
             await first.unary_unary("/Test/Nothing")(b"x", timeout=60)
-        assert await channels.maybe_to(2) is first, "not again and again"
-        monkeypatch.setattr(module, "RENEWAL_SECONDS", 0)
-        assert await channels.maybe_to(2) is not first
+        assert await channels.maybe_channel_to(2) is first, "not again and again"
+        monkeypatch.setattr(module, "CHANNEL_AGE_SECONDS_MIN", 0)
+        assert await channels.maybe_channel_to(2) is not first
 
 
 @in_loop
@@ -92,8 +92,8 @@ async def test_new_credentials_need_a_new_channel() -> None:
     credentials = [grpc.ssl_channel_credentials(), grpc.ssl_channel_credentials()]
     state = SimpleNamespace(brokers={2: registration(1)})
     channels = InternalChannels(cast(Any, SimpleNamespace(state=state)), lambda: credentials[0])
-    first = await channels.maybe_to(2)
-    assert await channels.maybe_to(2) is first
+    first = await channels.maybe_channel_to(2)
+    assert await channels.maybe_channel_to(2) is first
     del credentials[0]
-    assert await channels.maybe_to(2) is not first
+    assert await channels.maybe_channel_to(2) is not first
     await channels.close()

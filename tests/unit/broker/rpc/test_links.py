@@ -9,7 +9,7 @@ import pytest
 
 from broker.control.metadata_cache import MetadataCache
 from broker.rpc.link_service import CALLS_MAX, LinkService
-from broker.rpc.links import Links
+from broker.rpc.links import BrokerLinks
 from broker.rpc.server import GrpcServer
 from controller.metadata.state import BrokerRegistration
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -30,7 +30,7 @@ async def serve(request: bytes) -> bytes:
 @asynccontextmanager
 async def linked(
     node_id: int = 2, cluster_id: str = "c", metadata: MetadataCache | None = None
-) -> AsyncIterator[Links]:
+) -> AsyncIterator[BrokerLinks]:
     """The links of broker 1. The arguments describe the node at the address of broker 2."""
     server = GrpcServer(message_bytes_max=2**24)
     LinkService("Test", node_id, cluster_id, serve).add_to_server(server)
@@ -38,7 +38,7 @@ async def linked(
     metadata = metadata or MetadataCache()
     two = BrokerRegistration(2, 1, bytes(16), (), "127.0.0.1", server.port, None, False, False, ())
     metadata.apply([two], 1, 1)
-    links = Links("Test", 1, "c", metadata, lambda: None)
+    links = BrokerLinks("Test", 1, "c", metadata, lambda: None)
     try:
         async with asyncio.timeout(SECONDS_MAX):
             yield links
@@ -95,7 +95,7 @@ async def test_a_new_link_of_a_broker_ends_its_former_one() -> None:
     async with linked(metadata=metadata) as former:
         waiting = asyncio.create_task(former.call(2, b"wait"))
         await former.call(2, b"a")
-        with closing(Links("Test", 1, "c", metadata, lambda: None)) as latest:
+        with closing(BrokerLinks("Test", 1, "c", metadata, lambda: None)) as latest:
             assert await latest.call(2, b"b") == b"B"
             with pytest.raises(ProtocolError, match="NETWORK_EXCEPTION"):
                 await waiting

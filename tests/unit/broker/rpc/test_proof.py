@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from broker.rpc.proof import PeerCertificate, Proof, names_in
+from broker.rpc.proof import CallerAuthenticator, PeerCertificate, names_in
 from controller.decisions.commands import decide
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import ClusterState, FeatureChanged
@@ -29,7 +29,7 @@ def test_only_dns_names_count_and_the_common_name_without_them() -> None:
 
 
 def test_a_caller_acts_as_the_node_of_its_certificate(caplog: pytest.LogCaptureFixture) -> None:
-    proof = Proof(node_name_required=False)
+    proof = CallerAuthenticator(node_name_required=False)
     node = Peer(certificate("broker-2", "node-2"))
     assert proof.fault(node, 2) is None
     assert caplog.messages == []
@@ -42,23 +42,23 @@ def test_a_certificate_without_a_node_name_is_reported_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     nameless = Peer(certificate("broker-2"))
-    proof = Proof(node_name_required=False)
+    proof = CallerAuthenticator(node_name_required=False)
     assert [proof.fault(nameless, 2) for _ in range(2)] == [None] * 2
     (line,) = caplog.messages
     assert "node-2" in line
     assert "internal.ssl.node.name.required=true" in line
-    assert Proof(node_name_required=True).fault(nameless, 2) is not None
+    assert CallerAuthenticator(node_name_required=True).fault(nameless, 2) is not None
 
 
 def test_without_tls_there_is_no_proof() -> None:
-    assert Proof(node_name_required=True).fault(Peer(None), 2) is None
+    assert CallerAuthenticator(node_name_required=True).fault(Peer(None), 2) is None
 
 
 def test_only_a_new_cluster_requires_names_unless_the_setting_says_otherwise() -> None:
     nameless, named = Peer(certificate("broker-2")), Peer(certificate("node-2"))
 
     def code(required: bool | None, state: ClusterState) -> str | None:
-        proof = Proof(node_name_required=required)
+        proof = CallerAuthenticator(node_name_required=required)
         proof.states += [ClusterState, lambda: state]
         assert proof.refusal(named) is proof.refusal(Peer(None)) is None
         refusal = proof.refusal(nameless)

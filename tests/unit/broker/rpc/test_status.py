@@ -5,18 +5,18 @@ from __future__ import annotations
 import grpc
 import pytest
 
-from broker.rpc.status import problem_of, request_headers, response_headers, trailers
+from broker.rpc.status import failure_reason, request_headers, response_headers, trailers
 
 
 @pytest.mark.parametrize("details", ["plain", "100 % of it: é, 你好", "two\nlines", 'a "quoted" ~'])
 def test_details_survive(details: str) -> None:
     headers = trailers(grpc.StatusCode.PERMISSION_DENIED, details)
     assert all(" " <= character <= "~" for _, value in headers for character in value)
-    assert problem_of(headers) == details
+    assert failure_reason(headers) == details
 
 
 def test_long_details_are_cut() -> None:
-    assert problem_of(trailers(grpc.StatusCode.UNKNOWN, "x" * 5_000)) == "x" * 1_024
+    assert failure_reason(trailers(grpc.StatusCode.UNKNOWN, "x" * 5_000)) == "x" * 1_024
 
 
 @pytest.mark.parametrize(
@@ -31,7 +31,7 @@ def test_long_details_are_cut() -> None:
     ],
 )
 def test_problems(headers: tuple[tuple[str, str], ...], problem: str | None) -> None:
-    assert problem_of(headers) == problem
+    assert failure_reason(headers) == problem
 
 
 def test_a_request_names_its_scheme() -> None:

@@ -20,13 +20,13 @@ class Carrier:
     def __init__(self) -> None:
         self.send_window = 1 << 20
         self.frame_bytes_max = 400
-        self.takes_more = True
+        self.is_writable = True
         self.sent: list[bytes] = []
         self.grants: list[int] = []
         self.resets = 0
 
     def try_write_message(self, stream_id: int, size: int, parts) -> bool:
-        if not self.takes_more or size > min(self.send_window, self.frame_bytes_max):
+        if not self.is_writable or size > min(self.send_window, self.frame_bytes_max):
             return False
         self.write_data(stream_id, bytes(framed(b"".join(parts))))
         assert size == len(self.sent[-1])
@@ -43,7 +43,7 @@ class Carrier:
         self.resets += 1
 
     async def drained(self) -> None:
-        self.takes_more = True
+        self.is_writable = True
 
 
 def stream_on(carrier: Carrier, send_window: int = 1 << 20) -> Http2Stream:
@@ -211,9 +211,9 @@ async def test_cancelling_resets_once() -> None:
 @in_loop
 async def test_a_full_transport_is_waited_for() -> None:
     carrier = Carrier()
-    carrier.takes_more = False
+    carrier.is_writable = False
     await stream_on(carrier).write(b"x")
-    assert carrier.takes_more
+    assert carrier.is_writable
 
 
 @in_loop
@@ -239,9 +239,9 @@ def test_a_message_that_would_have_to_wait_is_not_begun() -> None:
     carrier = Carrier()
     stream = stream_on(carrier, send_window=100)
     assert not stream.try_write([bytes(96)])
-    carrier.takes_more = False
+    carrier.is_writable = False
     assert not stream.try_write([b"x"])
-    carrier.takes_more = True
+    carrier.is_writable = True
     assert stream.try_write([b"a", b"b"])
     stream.end("over")
     assert not stream.try_write([b"x"])

@@ -53,14 +53,14 @@ class Wire(asyncio.Transport):
     def close(self) -> None:
         if not self._closing:
             self._closing = True
-            asyncio.get_running_loop().call_soon(self._lose, None)
+            asyncio.get_running_loop().call_soon(self._fail_membership, None)
 
     def break_off(self) -> None:
         """Lost at both ends, as when a process is killed."""
         for end in (self, self.other):
             if end is not None and not end._closing:
                 end._closing = True
-                end._lose(ConnectionResetError("reset"))
+                end._fail_membership(ConnectionResetError("reset"))
 
     def carry(self) -> None:
         """Bring everything over."""
@@ -76,14 +76,14 @@ class Wire(asyncio.Transport):
             self._paused = False
             self.owner.resume_writing()
 
-    def _lose(self, error: Exception | None) -> None:
+    def _fail_membership(self, error: Exception | None) -> None:
         self.carry()
         if self.owner is not None:
             self.owner.connection_lost(error)
         other = self.other
         if other is not None and not other._closing:
             other._closing = True
-            asyncio.get_running_loop().call_soon(other._lose, None)
+            asyncio.get_running_loop().call_soon(other._fail_membership, None)
 
 
 def connect(

@@ -1,6 +1,6 @@
 import pytest
 
-from broker.api.audit.entry import Entry
+from broker.api.audit.entry import AuditEntry
 from broker.schemas.rights import actions_of
 from ottla.schemas.state import LAST_ID_KEY, Content, InvalidRecord, RegistryState, Version
 
@@ -38,5 +38,7 @@ def test_records_that_no_right_covers_are_refused(key):
 
 def test_a_refusal_for_a_subject_is_not_audited_as_one_for_a_topic():
     for resource in ("SUBJECT", "TOPIC"):
-        entry = Entry("User:a", None, "::1", "PLAINTEXT", "HTTP", "READ", resource, "a", error=29)
+        entry = AuditEntry(
+            "User:a", None, "::1", "PLAINTEXT", "HTTP", "READ", resource, "a", error=29
+        )
         assert f'"error": "{resource}_AUTHORIZATION_FAILED"' in entry.line(0, 1).decode()

@@ -12,7 +12,7 @@ from broker.api.security.session import client_text
 from broker.schemas import validation_records, validation_worker
 from broker.schemas.refusal_log import LINES_MAX, PERIOD_MS, RefusalLog
 from broker.schemas.validation import SchemaValidator
-from broker.schemas.validation_pattern import compile_run, read_runs
+from broker.schemas.validation_pattern import compile_run_pattern, match_schema_ids
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import HEADER_SIZE
 from ottla.record.build import build_batch
@@ -30,7 +30,7 @@ ORDER = Content(
     '{"type":"record","name":"Order","namespace":"shop","fields":[{"name":"a","type":"string"}]}',
 )
 GOOD = frame(1, b"\2x")
-RUNS = {part: compile_run(part) for part in ("key", "value")}
+RUNS = {part: compile_run_pattern(part) for part in ("key", "value")}
 
 
 class Registry:
@@ -213,11 +213,11 @@ def test_the_fast_scan_agrees_with_the_wire_format_and_with_the_slow_scan():
         part = rng.choice(["key", "value"])
         is_key = part == "key"
         arguments = (data, len(rows), part, lambda _: None)
-        fast = partial(validation_records.named_schemas, *arguments)
+        fast = partial(validation_records.read_schema_ids, *arguments)
         parts = [row[not is_key] for row in rows]
         assert fast() == {unframe(one, headers, is_key=is_key).schema for one in parts if one}
         data[rng.randrange(min(len(data), 16))] = rng.randrange(256)
-        frames = validation_records.frames(*arguments)
+        frames = validation_records.iter_schema_frames(*arguments)
         if (slow := named(partial(list, frames))) is None:
             named(fast)
         else:
@@ -231,7 +231,7 @@ def test_the_pattern_reads_the_usual_records_and_declines_the_others(part):
     def ids(*contents, headers=(), other=b"k"):
         pairs = [(one, other) if is_key else (other, one) for one in contents]
         data = batch_of(*((*pair, headers) for pair in pairs))[HEADER_SIZE:]
-        return read_runs(run, data, len(pairs), lambda _: None, 1_000)
+        return match_schema_ids(run, data, len(pairs), lambda _: None, 1_000)
 
     lengths = range(59 if is_key else 4_091)
     assert ids(*(frame(1 + n // 2_000, b"\n" * n) for n in lengths)) == (
@@ -275,7 +275,7 @@ def test_a_check_that_takes_too_long_is_ended(validator, monkeypatch):
     monkeypatch.setattr(
         validation_worker,
         "_START",
-        validation_worker._START.replace("; serve()", f"{stall}; serve()"),
+        validation_worker._START_CODE.replace("; serve()", f"{stall}; serve()"),
     )
     error = refusal(validator, FULL, batch_of(GOOD))
     assert error.code is ErrorCode.NOT_ENOUGH_REPLICAS
@@ -303,7 +303,7 @@ def test_a_time_limit_of_the_format_is_no_verdict(registry, validator, monkeypat
     module = "ottla.schemas.json_schema_"
     start = f"; import {module}validation; {module}{limit} = -1; serve()"
     monkeypatch.setattr(
-        validation_worker, "_START", validation_worker._START.replace("; serve()", start)
+        validation_worker, "_START", validation_worker._START_CODE.replace("; serve()", start)
     )
     registry.register("orders-value", 2, Content("JSON", "{}"))
     assert refusal(validator, FULL, batch_of(frame(2, b"1"))).code is ErrorCode.NOT_ENOUGH_REPLICAS

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 
-from broker.server.broker import _identity
+from broker.server.broker import _broker_identity
 from ottla.core.clock import ManualClock
 from storage.checkpoints.cache import Checkpoints, MemoryStore
 from storage.manager.manager import LogManager
@@ -23,7 +23,7 @@ def test_it_registers_with_the_directories_that_work() -> None:
         vfs=vfs,
         checkpoints=Checkpoints(MemoryStore()),
     )
-    identity = _identity(node_settings(), logs)
+    identity = _broker_identity(node_settings(), logs)
     assert [directory.directory_id for directory in identity.directories] == [
         logs.directories[1].directory_id
     ]

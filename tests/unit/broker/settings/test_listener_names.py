@@ -9,8 +9,8 @@ import pytest
 from broker.server.settings import NodeSettings
 from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
-from broker.settings.declared import declared
-from broker.settings.listener_names import of_variables
+from broker.settings.declared import declared_settings
+from broker.settings.listener_names import listener_variables
 from broker.settings.loading import load
 from ottla.core.errors import ConfigError
 from storage.process.setting_fields import setting
@@ -91,10 +91,10 @@ def test_the_rules_of_one_listener_are_checked() -> None:
 
 
 def test_every_variable_stands_for_one_setting() -> None:
-    known = declared(NodeSettings)
+    known = declared_settings(NodeSettings)
     names = [name for name, spec in known.items() if spec.per_listener]
     assert names
     for name in names:
         variable = f"OTTLA_LISTENER_NAME_A_{name.replace('.', '_').upper()}"
-        ((_, own),) = of_variables({variable: "x"}, known)
+        ((_, own),) = listener_variables({variable: "x"}, known)
         assert (own.listener, own.spec.name) == ("A", name)

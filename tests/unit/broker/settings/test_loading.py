@@ -2,7 +2,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from broker.settings.declared import declared
+from broker.settings.declared import declared_settings
 from broker.settings.loading import load
 from ottla.core.errors import ConfigError
 from storage.process.setting_fields import setting
@@ -71,7 +71,7 @@ def test_what_is_wrong_is_named(text: str, message: str) -> None:
 
 
 def test_settings_keep_their_order() -> None:
-    assert list(declared(Example))[:2] == ["node.id", "process.roles"]
+    assert list(declared_settings(Example))[:2] == ["node.id", "process.roles"]
 
 
 def test_what_a_file_of_variables_leaves_around_a_value_is_no_part_of_it():

@@ -14,7 +14,7 @@ from broker.api.network.tls import server_context
 from broker.rpc.settings import NodeTlsSettings
 from broker.rpc.tls import node_tls, quorum_tls
 from broker.tls import certificates
-from broker.tls.certificates import Renewed, expiry_timestamp, file_mark
+from broker.tls.certificates import Reloadable, expiry_timestamp, file_fingerprint
 from ottla.core.errors import ConfigError
 from tests.support.security.certificates import Authority, Signed
 
@@ -27,7 +27,7 @@ class Files:
         self.marks = {"certificate": 1, "key": 1}
         self.reads = 0
         self.on_read: Callable[[], None] = lambda: None
-        self.renewed = Renewed("clients", tuple(self.marks), self.load, self.mark_of)
+        self.renewed = Reloadable("clients", tuple(self.marks), self.load, self.mark_of)
 
     def write(self, name: str, text: str) -> None:
         self.texts[name] = text
@@ -124,17 +124,17 @@ def test_each_way_to_replace_a_file_is_seen(tmp_path: Path) -> None:
     link, path = tmp_path / "data", tmp_path / "tls.crt"
     link.symlink_to("1")
     path.symlink_to("data/tls.crt")  # as Kubernetes mounts a secret
-    marks = [file_mark(str(path))]
+    marks = [file_fingerprint(str(path))]
     (tmp_path / "new").symlink_to("2")
     os.replace(tmp_path / "new", link)
-    marks.append(file_mark(str(path)))
+    marks.append(file_fingerprint(str(path)))
     (tmp_path / "renamed").write_text("same size")
     os.replace(tmp_path / "renamed", path)
-    marks.append(file_mark(str(path)))
+    marks.append(file_fingerprint(str(path)))
     path.write_text("in place")
-    marks.append(file_mark(str(path)))
+    marks.append(file_fingerprint(str(path)))
     path.unlink()
-    marks.append(file_mark(str(path)))
+    marks.append(file_fingerprint(str(path)))
     assert len(set(marks)) == 5
     assert marks[-1] is None
 

@@ -153,11 +153,11 @@ def test_a_renewal_that_peers_would_refuse_waits_until_the_old_certificate_expir
     company.issue("moving", "nodes", "subjectAltName=DNS:node-1")
     for tls in (nodes, clients):
         caplog.clear()
-        assert not any(tls.look() for _ in range(certificates.RETRY_LOOKS + 3))
+        assert not any(tls.look() for _ in range(certificates.CHECKS_BEFORE_RETRY + 3))
         (message,) = caplog.messages
         assert "IP address mismatch" in message
         tls.expires_at = time.time()
-        assert any(tls.look() for _ in range(certificates.RETRY_LOOKS))
+        assert any(tls.look() for _ in range(certificates.CHECKS_BEFORE_RETRY))
 
 
 @pytest.mark.parametrize("version", [TLS_1_2, TLS_1_3])

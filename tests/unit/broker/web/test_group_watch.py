@@ -4,14 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from broker.web.console.group_watch import Watches, trend_text
+from broker.web.console.group_watch import LagTracker, trend_text
 from ottla.client.inspection.group_progress import Progress
 
 ROW = Progress("t", 0, 5, ("m",), lag=10)
 
 
 def test_a_partition_is_stuck_if_its_records_wait_at_one_offset():
-    watches = Watches()
+    watches = LagTracker()
 
     def cause(seconds, user="ann", **changes):
         rows, _ = watches.observe(user, [replace(ROW, **changes)], seconds, is_streams=False)
@@ -37,14 +37,14 @@ def test_a_partition_is_stuck_if_its_records_wait_at_one_offset():
     ],
 )
 def test_the_trend_is_that_of_the_last_minute(lags, text):
-    watches = Watches()
+    watches = LagTracker()
     for number, lag in enumerate(lags):
         _, samples = watches.observe("g", [replace(ROW, lag=lag)], 30 * number, is_streams=False)
     assert trend_text(samples) == text
 
 
 def test_a_reset_is_no_progress():
-    watches = Watches()
+    watches = LagTracker()
     watches.observe("g", [ROW], 0, is_streams=False)
     _, samples = watches.observe("g", [replace(ROW, lag=9)], 2, is_streams=False)
     assert "gone in" not in trend_text(samples, lacks_consumer=True)

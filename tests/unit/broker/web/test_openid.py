@@ -6,8 +6,8 @@ import time
 import jwt
 import pytest
 
-from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck
-from broker.http.site.openid import Attempt, Provider
+from broker.api.security.sasl.exchange import AuthenticationFailed, AuthenticationUnavailable
+from broker.http.site.openid import LoginAttempt, Provider
 from broker.settings.node import SignOnSettings
 from tests.support.security.certificates import Authority
 from tests.support.security.identity_provider import IdentityProvider
@@ -30,7 +30,7 @@ def client_of(provider, strict=False, **settings):
 
 
 def log_in(provider, settings=None, **claims):
-    client, attempt = client_of(provider, **settings or {}), Attempt(BACK)
+    client, attempt = client_of(provider, **settings or {}), LoginAttempt(BACK)
     return client.prove(attempt, provider.authorize(client.login_url(attempt), **claims))
 
 
@@ -96,12 +96,12 @@ def test_a_key_set_may_repeat_an_id_and_have_unknown_keys(provider):
 
 
 def test_a_code_works_once_and_only_in_its_own_attempt(provider):
-    client, attempt = client_of(provider), Attempt(BACK)
+    client, attempt = client_of(provider), LoginAttempt(BACK)
     url = client.login_url(attempt)
     assert attempt.secret not in url
     assert attempt.value("verifier") not in url
     with pytest.raises(AuthenticationFailed, match="invalid_grant"):
-        client.prove(Attempt(BACK), provider.authorize(url))
+        client.prove(LoginAttempt(BACK), provider.authorize(url))
     response = provider.authorize(url)
     with pytest.raises(AuthenticationFailed, match="another provider"):
         client.prove(attempt, {**response, "iss": "https://other.example"})
@@ -125,28 +125,28 @@ def test_groups_that_the_id_token_lacks_come_from_user_info(provider):
     with pytest.raises(AuthenticationFailed, match="another user"):
         log_in(provider, user="bob")
     provider.user_info = None  # a missing group could be one that is denied something
-    with pytest.raises(CannotCheck, match="404"):
+    with pytest.raises(AuthenticationUnavailable, match="404"):
         log_in(provider)
 
 
 def test_the_issuer_may_differ_only_by_its_last_slash(provider):
     assert log_in(provider, {"issuer": provider.issuer + "/"})
     provider.configuration["issuer"] = "https://other.example"
-    with pytest.raises(CannotCheck, match="calls itself 'https://other.example'"):
+    with pytest.raises(AuthenticationUnavailable, match="calls itself 'https://other.example'"):
         log_in(provider)
 
 
 def test_an_endpoint_needs_tls(provider, tmp_path):
     provider.configuration["authorization_endpoint"] = "javascript:alert(1)"
-    with pytest.raises(CannotCheck, match="authorization_endpoint"):
+    with pytest.raises(AuthenticationUnavailable, match="authorization_endpoint"):
         log_in(provider)
     signed = Authority(tmp_path).sign("provider", "IP:127.0.0.1")
     with openid_provider(signed) as secure:
-        with pytest.raises(CannotCheck, match="http.oidc.ca.location"):
+        with pytest.raises(AuthenticationUnavailable, match="http.oidc.ca.location"):
             log_in(secure)
         assert log_in(secure, {"authority": str(signed.authority)})
         secure.configuration["token_endpoint"] = f"{provider.issuer}/token"
-        with pytest.raises(CannotCheck, match="lacks TLS"):
+        with pytest.raises(AuthenticationUnavailable, match="lacks TLS"):
             log_in(secure, {"authority": str(signed.authority)})
 
 
@@ -168,8 +168,8 @@ def test_signed_user_info_is_verified(provider):
 
 def test_the_file_of_the_secret_is_read_for_each_login(provider, tmp_path):
     file = tmp_path / "secret"
-    client, attempt = client_of(provider, client_secret_file=str(file)), Attempt(BACK)
-    with pytest.raises(CannotCheck, match="secret.file: cannot read"):
+    client, attempt = client_of(provider, client_secret_file=str(file)), LoginAttempt(BACK)
+    with pytest.raises(AuthenticationUnavailable, match="secret.file: cannot read"):
         client.prove(attempt, provider.authorize(client.login_url(attempt)))
     for secret in ("old", "new"):
         file.write_text(secret + "\n", "utf-8-sig", newline="\r\n")

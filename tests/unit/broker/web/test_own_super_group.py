@@ -4,7 +4,7 @@ import pytest
 
 from broker.http.site.messages import AccessRules
 from broker.http.site.problems import Problem
-from broker.web.console.access import leave_group
+from broker.web.console.access import remove_user_from_group
 
 
 def test_the_console_keeps_you_in_the_group_that_makes_you_a_super_user():
@@ -12,5 +12,5 @@ def test_the_console_keeps_you_in_the_group_that_makes_you_a_super_user():
     user = SimpleNamespace(principal="User:alice", node=node)
     request = SimpleNamespace(user=user, query={"edit": "alice"}, form={"group": "platform"})
     with pytest.raises(Problem) as refused:
-        leave_group(request)
+        remove_user_from_group(request)
     assert "makes you a super user" in refused.value.detail

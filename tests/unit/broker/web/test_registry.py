@@ -6,7 +6,7 @@ from urllib.parse import quote
 import pytest
 
 from broker.http.site import messages
-from broker.http.site.look_ups import is_plain, plain_response
+from broker.http.site.look_ups import is_simple_lookup, simple_lookup_response
 from tests.support.http.registry_broker import ID, NOTE, Broker, record, uses
 
 
@@ -338,9 +338,9 @@ def test_the_version_minus_one_makes_a_schema_the_latest(broker):
 
 
 def test_the_node_serves_only_queries_that_change_nothing_and_decides_quickly():
-    assert is_plain("GET", "/schemas/ids/1", b"fetchMaxId=false&subject=orders-value")
+    assert is_simple_lookup("GET", "/schemas/ids/1", b"fetchMaxId=false&subject=orders-value")
     for query in (b"format=serialized", b"subject=:.sales:a", b"subject=false&" * 500 + b"!"):
-        assert not is_plain("GET", "/schemas/ids/1", query)
+        assert not is_simple_lookup("GET", "/schemas/ids/1", query)
 
 
 def test_the_node_finds_a_known_schema_as_the_web_process_does():
@@ -350,7 +350,7 @@ def test_the_node_finds_a_known_schema_as_the_web_process_does():
 
     def by_node(path, may=lambda *_: True, **body):
         state = broker.registry._replica.state
-        found = plain_response(state, path, json.dumps(body).encode(), may)
+        found = simple_lookup_response(state, path, json.dumps(body).encode(), may)
         assert found is None or json.loads(found) == broker.ask("POST", path, body)
         return found and json.loads(found)["version"]
 

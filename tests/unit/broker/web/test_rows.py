@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from broker.web.console.columns import offered_columns, parse_columns
-from broker.web.console.rows import Rows
+from broker.web.console.columns import parse_columns, suggest_columns
+from broker.web.console.rows import RecordRowBuilder
 from ottla.tools.search import Filter
 from tests.support.client.fake_topic import decoder, record
 
@@ -16,7 +16,7 @@ ORDER = {"first": 7, "pad": LONG, "id": 7, "note": f'{LONG} für "Zoë" {LONG}',
 def row_of(one, text="", columns="", schemas=None):
     wanted = Filter(decoder(schemas or {}), expressions=[text])
     assert wanted.matches(one)
-    return Rows(wanted, parse_columns(columns).values()).row(one)
+    return RecordRowBuilder(wanted, parse_columns(columns).values()).row(one)
 
 
 def drawn(text):
@@ -51,7 +51,7 @@ def test_a_match_is_shown_in_a_key_a_late_header_and_a_binary_value():
 
 def test_offered_columns_show_values_as_they_are_written():
     one = record(b'{"a,b.c": 23958446825181076828.10, "to": {"x": null}, "l": ["p", "q"]}')
-    paths = offered_columns([row_of(one).value.shown])
+    paths = suggest_columns([row_of(one).value.shown])
     row = row_of(one, "l[*] = q", ", ".join([*paths, "absent"]))
     cells = [[*map(drawn, cell)] for cell in row.cells]
     assert cells == [["23958446825181076828.10"], ["null"], ["p", "«q»"], []]

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 from broker.generated.gateway_pb2 import ConsoleSession
 from broker.http.site import sessions
-from broker.http.site.sessions import RECHECK_MS, SESSIONS_OF_USER_MAX, Sessions, SessionTable
-from controller.metadata.rules import RULES_FEATURE
+from broker.http.site.sessions import RECHECK_MS, SESSIONS_PER_USER_MAX, Sessions, SessionTable
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
@@ -14,7 +14,7 @@ class Brokers:
     def __init__(self, level=27):
         self.now_ms, self.unreachable, self.of = 0, set(), {}
         brokers = {one: SimpleNamespace(broker_id=one, fenced=False) for one in (1, 2, 3)}
-        self._state = SimpleNamespace(brokers=brokers, features={RULES_FEATURE: level})
+        self._state = SimpleNamespace(brokers=brokers, features={METADATA_VERSION_FEATURE: level})
         for one in brokers:
             self.start(one)
 
@@ -72,7 +72,7 @@ def test_during_an_upgrade_a_session_stays_on_its_broker():
 
 
 def test_one_user_cannot_end_the_sessions_of_others(monkeypatch):
-    for sessions_max, kept in ((sessions.SESSIONS_MAX, SESSIONS_OF_USER_MAX), (10, 9)):
+    for sessions_max, kept in ((sessions.SESSIONS_MAX, SESSIONS_PER_USER_MAX), (10, 9)):
         monkeypatch.setattr(sessions, "SESSIONS_MAX", sessions_max)
         table, ids = SessionTable(), [b"%d" % number for number in range(2_000)]
         table.merge(ConsoleSession(id=b"a", principal="User:alice"))

@@ -5,8 +5,8 @@ import pytest
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.mover import requests
-from controller.mover.disks import Disks
-from controller.mover.space import Space, all_free_space
+from controller.mover.disks import DiskReports
+from controller.mover.space import ClusterSpace, all_free_space
 from ottla.core.errors import ProtocolError
 from ottla.protocol.calls import moves
 from tests.support.controller.disk_cluster import DiskCluster
@@ -52,7 +52,7 @@ def test_a_goal_is_refused_if_only_the_sum_of_the_disks_suffices():
         cluster.ask(DRAIN)
     plan = moves.Arguments(partitions=(moves.Assignment("t", 0, (2,)),))
     with pytest.raises(ProtocolError, match="space for 90 B and 90 B on 2 disks"):
-        requests.reassignment(cluster.state, Disks(cluster.reports), plan)
+        requests.reassignment_command(cluster.state, DiskReports(cluster.reports), plan)
 
 
 def test_replicas_are_packed_tightly_if_an_even_share_does_not_fit():
@@ -127,7 +127,7 @@ def test_directories_on_one_file_system_share_its_space():
     cluster = DiskCluster([300, 300])
     cluster.decide()
     cluster.reports[1].disks[1].file_system = 0
-    space = Space(cluster.state, Disks(cluster.reports), ())
+    space = ClusterSpace(cluster.state, DiskReports(cluster.reports), ())
     first, second = space.choose(1, [200, 200], all_free_space)
     assert (first is None, second is None) == (False, True)
 
@@ -139,7 +139,9 @@ def test_a_reassignment_through_kafkas_api_gets_directories_for_what_fits():
     command, target = pb.ReassignPartitions(), pb.ReplicaAssignment(replicas=[2])
     for index in (0, 1, 7):
         command.partitions.add(partition=pb.PartitionName(topic="t", index=index), target=target)
-    assert requests.add_directories(cluster.state, Disks(cluster.reports), command) is not None
+    assert (
+        requests.add_directories(cluster.state, DiskReports(cluster.reports), command) is not None
+    )
     cluster.do(reassign_partitions=command)
     (stored,) = cluster.state.replica_directories.values()
     assert (stored.directory_id, stored.is_planned) == (cluster.disks[2][1].directory_id, True)

@@ -10,8 +10,8 @@ from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.metadata.state import ClusterState, PartitionsChanged, TopicRemoved
 from controller.mover import operator_goals, requests
 from controller.mover.delays import STALLED_MS
-from controller.mover.disks import Disks
-from controller.mover.history import History
+from controller.mover.disks import DiskReports
+from controller.mover.history import MoverHistory
 from controller.partitions.demotion import drained_brokers
 from ottla.core.errors import ProtocolError
 from ottla.protocol.calls import moves
@@ -49,7 +49,7 @@ def test_a_drain_survives_failovers_and_leaves_only_the_drained_mark(monkeypatch
     assert [one.move_rate for one in cluster.partitions()] == [70, 70, None, None]
     assert (progress(cluster).partitions_left, progress(cluster).bytes_left) == (4, 300)
 
-    snapshot, cluster.state, cluster.history = cluster.state, ClusterState(), History()
+    snapshot, cluster.state, cluster.history = cluster.state, ClusterState(), MoverHistory()
     for record in snapshot.to_records():
         cluster.state.replay(record_from_message(record_message(record)))
     cluster.catch_up(cluster.partition())
@@ -125,8 +125,8 @@ def test_moves_that_were_planned_before_a_withdrawal_do_not_begin():
     cluster.ask(DRAIN)
     cluster.add("late", [3])
     planned = cluster.decide()
-    assert requests.withdrawal(cluster.state, ["other"])[1] == []
-    cluster.do(pursue_goals=requests.withdrawal(cluster.state, ["late"])[0].pursue_goals)
+    assert requests.withdrawal_command(cluster.state, ["other"])[1] == []
+    cluster.do(pursue_goals=requests.withdrawal_command(cluster.state, ["late"])[0].pursue_goals)
     assert cluster.do(pursue_goals=planned.command).error_code
     assert cluster.partition("late").replicas == (3,)
 
@@ -187,7 +187,7 @@ def test_a_removed_broker_is_unregistered_once_it_has_stopped_and_not_when_it_pa
     assert "once you stop it" in progress(cluster).waiting[0]
     cluster.fence(3)
     cluster.round()
-    cluster.round(operator_goals.STOPPED_MS - 1)
+    cluster.round(operator_goals.STOPPED_AFTER_MS - 1)
     ending = cluster.decide(1)
     cluster.unfence(3)
     cluster.commit(ending)
@@ -301,13 +301,15 @@ def test_a_plan_is_checked_whole(last, text):
     cluster.decide()
     arguments = moves.Arguments(partitions=(moves.Assignment("t", 0, (1, 2, 4)), last))
     with pytest.raises(ProtocolError, match=text):
-        requests.reassignment(cluster.state, Disks(cluster.reports), arguments)
+        requests.reassignment_command(cluster.state, DiskReports(cluster.reports), arguments)
 
 
 def test_a_plan_that_has_become_wrong_since_its_check_changes_nothing():
     cluster = cluster_of(5)
     plan = (moves.Assignment("t", 0, (1, 2, 4)), moves.Assignment("t", 1, (1, 2, 5)))
-    command, _ = requests.reassignment(cluster.state, Disks({}), moves.Arguments(partitions=plan))
+    command, _ = requests.reassignment_command(
+        cluster.state, DiskReports({}), moves.Arguments(partitions=plan)
+    )
     cluster.fence(5)
     cluster.do(unregister_broker=pb.UnregisterBroker(broker_id=5))
     assert cluster.do(reassign_partitions=command.reassign_partitions).error_code

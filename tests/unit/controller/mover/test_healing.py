@@ -8,8 +8,8 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import MoveReason, PartitionsChanged, Restore
 from controller.mover.delays import STALLED_MS
 from controller.mover.healing import COPIES_MAX, COPY_BYTES_MAX
-from controller.mover.history import History
-from controller.mover.planning import REPORTS_MS_MAX
+from controller.mover.history import MoverHistory
+from controller.mover.planning import REPORT_WAIT_MS_MAX
 from ottla.protocol.calls.healing import HealingMove
 from tests.support.controller.healing_cluster import DELAY_MS, HealingCluster
 
@@ -48,10 +48,10 @@ def test_a_new_controller_waits_for_the_whole_delay_and_continues_the_moves() ->
     assert cluster.round(reports=False).state == "idle"
     cluster.fence(3)
     cluster.round()
-    cluster.history = History()
+    cluster.history = MoverHistory()
     assert cluster.round(DELAY_MS).state == "waiting"
     cluster.round(DELAY_MS)
-    cluster.history = History()
+    cluster.history = MoverHistory()
     assert cluster.round().state == "moving"
     assert cluster.settle().state == "idle"
     assert (len(cluster.explanations), cluster.state.configs) == (1, {})
@@ -166,7 +166,7 @@ def test_a_replacement_does_not_wait_for_ever_for_reports() -> None:
     cluster = cluster_of(5)
     cluster.silent = {1, 2, 4}
     assert cluster.lose(3).state == "waiting"
-    cluster.round(REPORTS_MS_MAX)
+    cluster.round(REPORT_WAIT_MS_MAX)
     assert cluster.partition().adding_replicas == (5,)
 
 
@@ -387,7 +387,7 @@ def test_a_fill_keeps_a_full_replica_that_may_have_the_only_copy() -> None:
 def test_a_broker_stays_dead_for_the_next_active_controller_until_it_returns() -> None:
     cluster = cluster_of(4, 2 * COPIES_MAX)
     cluster.lose(3)
-    cluster.history = History()
+    cluster.history = MoverHistory()
     assert (cluster.settle(4).state, cluster.on(3)) == ("idle", [])
     assert not cluster.state.active_goals()
 

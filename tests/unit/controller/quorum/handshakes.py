@@ -8,10 +8,10 @@ import grpc
 
 from controller.generated import raft_pb2
 from controller.quorum.listening import RaftListener
-from controller.quorum.messages import Identity, Message, RequestVoteResponse, encode_message
+from controller.quorum.messages import Message, RequestVoteResponse, VoterIdentity, encode_message
 from controller.quorum.tls import QuorumTls
 
-IDENTITY = Identity("cluster", 1, b"a" * 16, 1)
+IDENTITY = VoterIdentity("cluster", 1, b"a" * 16, 1)
 VOTE: Message = RequestVoteResponse(3)
 
 

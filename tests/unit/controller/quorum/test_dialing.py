@@ -14,13 +14,13 @@ from controller.generated import raft_pb2
 from controller.quorum import dialing as module
 from controller.quorum.dialing import OutgoingQueue, Peer
 from controller.quorum.messages import (
-    WELCOME,
-    Identity,
+    WELCOME_METADATA_KEY,
     Message,
     RequestVoteResponse,
+    VoterIdentity,
     encode_message,
 )
-from controller.quorum.messages import Events as QuorumEvents
+from controller.quorum.messages import TransportEvents as QuorumEvents
 from controller.quorum.timings import Timings
 from ottla.core.addresses import Address
 
@@ -94,7 +94,7 @@ class Events:
 def peer_with(events: Events) -> Peer:
     """The way from voter 1 to voter 2."""
     return Peer(
-        Identity("cluster", 1, b"a" * 16, 1),
+        VoterIdentity("cluster", 1, b"a" * 16, 1),
         2,
         [Address("127.0.0.1", 1)],
         cast(QuorumEvents, events),
@@ -155,7 +155,7 @@ class AcceptedCall(SilentCall):
 
     def initial_metadata(self) -> tuple[tuple[str, bytes], ...]:
         welcome = raft_pb2.Welcome(node_id=2, directory_id=b"b" * 16)
-        return ((WELCOME, welcome.SerializeToString()),)
+        return ((WELCOME_METADATA_KEY, welcome.SerializeToString()),)
 
 
 @pytest.mark.parametrize(

@@ -10,9 +10,9 @@ from controller.image import MetadataImage
 from controller.metadata.state import ClusterCreated, ScramCredentialChanged
 from controller.quorum.bootstrap import format_joiner, format_voter, read_mark
 from controller.quorum.first_users import (
-    new_user,
+    new_user_credentials,
     read_first_users,
-    remove_once_served,
+    remove_once_cluster_exists,
     write_first_users,
 )
 from controller.state_machine import Applied
@@ -26,7 +26,7 @@ FILE = "/q/first.users"
 
 
 def admin() -> list[pb.ScramCredentialRecord]:
-    return new_user("admin", "secret")
+    return new_user_credentials("admin", "secret")
 
 
 def test_a_user_has_a_credential_for_each_mechanism() -> None:
@@ -43,7 +43,7 @@ def test_a_user_has_a_credential_for_each_mechanism() -> None:
 @pytest.mark.parametrize("name", ["", "u" * 256])
 def test_a_wrong_name_is_refused_before_anything_is_written(name: str) -> None:
     with pytest.raises(ConfigError, match="1 to 255 characters"):
-        new_user(name, "secret")
+        new_user_credentials(name, "secret")
 
 
 def test_formatting_stores_the_users_without_their_password() -> None:
@@ -105,7 +105,7 @@ def test_the_file_is_removed_once_the_cluster_exists(
         vfs, image = MemoryVfs(), MetadataImage()
         vfs.mkdirs("/q")
         write_first_users("/q", admin(), vfs)
-        removal = asyncio.ensure_future(remove_once_served("/q", image, vfs))
+        removal = asyncio.ensure_future(remove_once_cluster_exists("/q", image, vfs))
         for _ in range(5):
             await asyncio.sleep(0)
         assert vfs.exists(FILE)

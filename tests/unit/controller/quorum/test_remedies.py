@@ -5,14 +5,14 @@ from dataclasses import replace
 import pytest
 
 from controller.generated.raft_pb2 import VoterStatus
-from controller.quorum.non_voter import NonVoter, why_no_voter
-from controller.quorum.remedies import AUTO_JOIN_DISABLED_TEXT, OwnController, replacement_steps
+from controller.quorum.non_voter import NonVoter, non_voter_problem
+from controller.quorum.remedies import AUTO_JOIN_DISABLED_TEXT, LocalController, replacement_steps
 from controller.quorum.voter_set import VoterNode
 from ottla.core.addresses import Address
 from ottla.core.health.steps import remedy_text
 from ottla.core.identifiers import uuid_text
 
-MANUAL = OwnController(3, "/q", Address("three", 1), Address("three", 2), has_auto_join=False)
+MANUAL = LocalController(3, "/q", Address("three", 1), Address("three", 2), has_auto_join=False)
 AUTOMATIC = replace(MANUAL, has_auto_join=True)
 OWN_DISK, OTHER_DISK = b"a" * 16, b"b" * 16
 FOLLOWER, EMPTY, SILENT = VoterStatus(has_caught_up=True), VoterStatus(is_empty=True), "is silent"
@@ -85,27 +85,29 @@ def test_a_running_voter_that_the_leader_needs_is_not_stopped_first():
     ],
 )
 def test_a_former_voter_gets_commands_that_spare_a_running_voter(own, leader, told, expected):
-    problem = why_no_voter(own, NonVoter(OWN_DISK, told, was_voter=True), with_leader(**leader))
+    problem = non_voter_problem(
+        own, NonVoter(OWN_DISK, told, was_voter=True), with_leader(**leader)
+    )
     assert commands(problem) == expected
     assert not expected or str(problem).endswith(f"to make it one: {ADD}")
 
 
 def test_an_empty_controller_gets_no_command_if_it_joins_by_itself():
     others = with_leader(voter_directory_id=OTHER_DISK)
-    assert why_no_voter(AUTOMATIC, NonVoter(OWN_DISK), others) is None
-    assert commands(why_no_voter(MANUAL, NonVoter(OWN_DISK), others)) == [REMOVE, ADD]
+    assert non_voter_problem(AUTOMATIC, NonVoter(OWN_DISK), others) is None
+    assert commands(non_voter_problem(MANUAL, NonVoter(OWN_DISK), others)) == [REMOVE, ADD]
 
 
 def test_a_folder_of_another_quorum_is_emptied_and_never_added():
     node = NonVoter(OWN_DISK, was_voter=True, is_of_other_quorum=True)
-    steps = why_no_voter(MANUAL, node, with_leader()).steps
+    steps = non_voter_problem(MANUAL, node, with_leader()).steps
     assert [step.action for step in steps] == ["stop_node", "empty_folder", "start_node"]
 
 
 @pytest.mark.parametrize("own", [MANUAL, AUTOMATIC])
 def test_without_its_mount_a_voter_is_removed_only_as_an_alternative(own):
     others = with_leader(voter_directory_id=OTHER_DISK, missing_mount_point="/mnt")
-    problem = why_no_voter(own, NonVoter(OWN_DISK), others)
+    problem = non_voter_problem(own, NonVoter(OWN_DISK), others)
     assert [step.path for step in problem.steps if step.action == "mount_disk"] == ["/mnt"]
     assert commands(problem) == [REMOVE]
     assert problem.steps[-1].condition

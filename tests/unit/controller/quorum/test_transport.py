@@ -10,7 +10,7 @@ import pytest
 from controller.quorum import transport as transport_module
 from controller.quorum.dialing import Peer
 from controller.quorum.fragments import FRAGMENT_BYTES
-from controller.quorum.messages import Identity, InstallSnapshot, RequestVoteResponse
+from controller.quorum.messages import InstallSnapshot, RequestVoteResponse, VoterIdentity
 from controller.quorum.timings import Timings
 from controller.quorum.transport import Transport
 from ottla.core.addresses import Address
@@ -19,7 +19,7 @@ from ottla.tools.local.ports import free_ports
 from tests.support.controller.transports import Nobody, Seen, transport
 from tests.support.waiting import SECONDS_MAX, attempts
 
-IDENTITY = Identity("cluster", 1, b"a" * 16, 1)
+IDENTITY = VoterIdentity("cluster", 1, b"a" * 16, 1)
 
 
 def test_a_quorum_of_one_neither_listens_nor_dials() -> None:

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from broker.api.handlers.calls.old_form import call_in, serve_in_old_form
+from broker.api.handlers.calls.old_form import embedded_call, serve_in_old_form
 from broker.api.security.authorizer import AllowAll
 from broker.api.security.session import Session
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import FeatureChanged
 from ottla.cli.recovery import restore
 from ottla.client import Admin
@@ -43,7 +43,7 @@ def services(ottla: CommandLine, monkeypatch: pytest.MonkeyPatch) -> Any:
 
     def serve(request: Any, node_id: int) -> Any:
         session = Session("1", "CLIENTS")
-        return asyncio.run(serve_in_old_form(services, session, call_in(request), ""))
+        return asyncio.run(serve_in_old_form(services, session, embedded_call(request), ""))
 
     monkeypatch.setattr(ottla.kafka, "_incremental_alter_configs", serve)
     monkeypatch.setattr(restore.time, "sleep", lambda _: None)
@@ -238,7 +238,7 @@ def test_each_state_that_prevents_a_call_has_its_remedy(
     assert "no restore point 'other'" in ottla("backup", "forget", "other").errors
     archive.view.is_current, archive.view.error = False, StoreError("the store is down")
     assert ottla("backup", "forget", "kept").errors.startswith("error: the store is down")
-    archive.cluster.state.replay(FeatureChanged(RULES_FEATURE, 26))
+    archive.cluster.state.replay(FeatureChanged(METADATA_VERSION_FEATURE, 26))
     assert "ottla upgrade finalize" in ottla("restore").errors
     services.archive = None
     assert "set ottla.archive.url" in ottla("backup", "status").errors

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from broker.tls.revocation import read_list
+from broker.tls.revocation import read_revocation_list
 from ottla.core.certificates.folder import CertificateFolder
 from ottla.core.certificates.issuing import revoke
 from ottla.core.errors import ConfigError
@@ -106,7 +106,9 @@ def test_revoke_lists_every_certificate_that_the_key_has_had(ottla: CommandLine)
         return x509.load_pem_x509_certificate(Path(f"certs/{name}.pem").read_bytes()).serial_number
 
     def revoked() -> set[int]:
-        found = read_list("ssl.crl.location", "certs/revoked.crl", "certs/clients-ca.pem")
+        found = read_revocation_list(
+            "ssl.crl.location", "certs/revoked.crl", "certs/clients-ca.pem"
+        )
         assert found.warnings == ()
         return {number for _, number in found.revoked}
 

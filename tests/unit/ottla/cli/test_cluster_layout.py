@@ -23,14 +23,14 @@ def test_places_are_of_live_brokers_and_all_topics() -> None:
     assert found["t", 0].size_bytes == 70
     assert found["__consumer_offsets", 0].replicas == (2, 3)
     assert [one.topic for one in layout.partitions(["t"])] == ["t"]
-    assert [(one.broker_id, one.rack) for one in layout.planned_for([3, 1])] == [
+    assert [(one.broker_id, one.rack) for one in layout.planner_brokers([3, 1])] == [
         (1, "rack-1"),
         (3, "rack-3"),
     ]
     with pytest.raises(ConfigError, match="no topic 'x'"):
         layout.partitions(["t", "x"])
     with pytest.raises(ConfigError, match="broker 4 is not live"):
-        layout.planned_for([1, 4])
+        layout.planner_brokers([1, 4])
     (change,) = plan_for(layout, ["t"], [2, 3], Wishes())
     assert (change.before, {*change.after}) == ((1, 2), {2, 3})
 

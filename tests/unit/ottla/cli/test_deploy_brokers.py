@@ -13,7 +13,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from broker.node.machine import brokers_of
+from broker.node.machine import derive_broker_settings
 from broker.server.settings.loading import load_node_settings
 from controller.partitions.placement import UsableBroker, place_evenly
 from ottla.core.certificates.signing import names_of
@@ -45,7 +45,7 @@ def brokers_on(host):
         folder.files["node.toml"].decode().replace("/etc/ottla", f"{CLUSTER}/machines/{host}")
     )
     loaded = load_node_settings(str(file), {"OTTLA_SETTINGS_SHARED": "true"})
-    return [one.settings for one in brokers_of(loaded, folder.manifest.brokers)]
+    return [one.settings for one in derive_broker_settings(loaded, folder.manifest.brokers)]
 
 
 def targets():
@@ -189,7 +189,7 @@ def host(deploy, tmp_path, monkeypatch):
     monkeypatch.setattr(os, "chown", lambda *_: None)
     monkeypatch.setattr(os, "fchown", lambda *_: None)
     monkeypatch.setattr(preflight, "program_folders", list)
-    monkeypatch.setattr(preflight, "_is_of_service", lambda _: True)
+    monkeypatch.setattr(preflight, "_is_owned_by_service", lambda _: True)
     monkeypatch.setattr(preflight, "_is_in_use", fake.accepts_connections)
     monkeypatch.setattr(MachineFolder, "why_refused", lambda _: None)
     monkeypatch.setattr(service, "run", fake.run)

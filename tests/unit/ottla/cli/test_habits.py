@@ -9,8 +9,8 @@ import pytest
 import typer
 
 from ottla.cli.habits import equivalence, table
-from ottla.cli.habits.response import own_arguments
-from ottla.cli.habits.rules import Doubt, Each
+from ottla.cli.habits.response import resolve_arguments
+from ottla.cli.habits.rules import AmbiguousOption, Each
 from ottla.cli.habits.translation import translate
 from ottla.cli.main import build_app
 from tests.support.client import equivalents, habits
@@ -24,7 +24,7 @@ def root() -> Any:
 
 
 def respond(line: str) -> list[str] | None:
-    return own_arguments(shlex.split(line), lambda _: root())
+    return resolve_arguments(shlex.split(line), lambda _: root())
 
 
 def find(path: str) -> Any:
@@ -57,7 +57,9 @@ def test_exactly_the_tested_options_count_as_equivalent(capsys) -> None:
         tested.setdefault(key, set()).update(equivalence.used_options(line))
         respond(shlex.join(words))
         assert "closest" not in capsys.readouterr().err, case
-    assert tested == {key: set(options.split()) for key, options in equivalence.PROVEN.items()}
+    assert tested == {
+        key: set(options.split()) for key, options in equivalence.TESTED_OPTIONS.items()
+    }
 
 
 @pytest.mark.parametrize(
@@ -150,8 +152,11 @@ def test_a_released_line_keeps_its_meaning(line: str, capsys) -> None:
 
 
 def test_the_table_names_only_commands_and_options_that_exist() -> None:
-    tables = [*table.OPTIONS.items(), *((one.command, one.rules) for one in table.HABITS)]
-    tables += [(one.command, {key: key for key in one.defaults}) for one in table.HABITS]
+    tables = [
+        *table.RULES_BY_COMMAND.items(),
+        *((one.command, one.rules) for one in table.FOREIGN_COMMANDS),
+    ]
+    tables += [(one.command, {key: key for key in one.defaults}) for one in table.FOREIGN_COMMANDS]
     for path, rules in tables:
         for result in rules.values():
             template = result.template if isinstance(result, Each) else result
@@ -160,10 +165,10 @@ def test_the_table_names_only_commands_and_options_that_exist() -> None:
 
 
 def test_no_rule_replaces_an_option_of_its_command() -> None:
-    for path, rules in table.OPTIONS.items():
+    for path, rules in table.RULES_BY_COMMAND.items():
         for key, result in rules.items():
             names, _, pattern = key.partition(" ")
-            if pattern in ("", ".*") and not isinstance(result, Doubt):
+            if pattern in ("", ".*") and not isinstance(result, AmbiguousOption):
                 assert option_names(path).isdisjoint(names.split("|")), (path, key)
 
 

@@ -136,8 +136,8 @@ def test_a_name_with_the_type_of_a_principal(ottla: CommandLine, kafka: AccessKa
 
 
 def test_a_hint_has_its_arguments() -> None:
-    assert user._hint("leave", "CN=a b", "ops") == """'ottla user leave "CN=a b" ops'"""
-    assert user._hint("readmit", "$(x)") == "'ottla user readmit USER'"
+    assert user._command_hint("leave", "CN=a b", "ops") == """'ottla user leave "CN=a b" ops'"""
+    assert user._command_hint("readmit", "$(x)") == "'ottla user readmit USER'"
 
 
 def test_the_last_super_user_and_a_missing_prefix_are_noticed(monkeypatch, capsys) -> None:
@@ -149,10 +149,10 @@ def test_the_last_super_user_and_a_missing_prefix_are_noticed(monkeypatch, capsy
     monkeypatch.setattr(user, "_broker_settings", lambda admin: settings)
     accounts = [Account("admin", is_cut_off=True), Account("alice", ("platform", "a"))]
     admin = SimpleNamespace(describe_accounts=lambda: accounts, describe_users=lambda: accounts)
-    assert user._lockout(admin, removed=["alice"])
-    assert user._lockout(admin, leaver="alice", left=["platform"])
-    assert not user._lockout(admin, leaver="alice", left=["a"])
-    assert not user._lockout(admin, removed=["admin"])
+    assert user._lockout_warnings(admin, removed=["alice"])
+    assert user._lockout_warnings(admin, leaver="alice", left=["platform"])
+    assert not user._lockout_warnings(admin, leaver="alice", left=["a"])
+    assert not user._lockout_warnings(admin, removed=["admin"])
     user._warn_if_unknown(admin, Account("bob"))
     assert "oidc:bob" in capsys.readouterr().err
 

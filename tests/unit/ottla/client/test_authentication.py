@@ -15,7 +15,7 @@ from ottla.client import (
     Producer,
     Security,
 )
-from ottla.client.connections.authentication import SaslError, _scram
+from ottla.client.connections.authentication import SaslError, _scram_exchange
 from ottla.client.options import ClientOptions
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError
 from ottla.protocol.api import ApiKey
@@ -221,7 +221,7 @@ def test_messages_of_a_strange_broker_are_errors(
 )
 def test_a_wrong_scram_challenge_receives_no_proof(challenge: str) -> None:
     def respond(text: str) -> bytes:
-        exchange = _scram("SCRAM-SHA-256", "alice", "secret")
+        exchange = _scram_exchange("SCRAM-SHA-256", "alice", "secret")
         return exchange.send(text.format(next(exchange).decode().partition(",r=")[2]).encode())
 
     assert b",p=" in respond("r={}x,s=YWJj,i=4096")  # Kafka allows so short a salt

@@ -46,7 +46,7 @@ def test_an_older_broker_responds_in_version_0() -> None:
 
 def test_no_common_version() -> None:
     connection, _ = opened(FakeKafka())
-    connection._served[ApiKey.METADATA] = (99, 100)
+    connection._broker_versions[ApiKey.METADATA] = (99, 100)
     with pytest.raises(
         UnsupportedApiError, match="serves Metadata 99–100; this client speaks 0–13"
     ):

@@ -13,7 +13,7 @@ from ottla.core.errors import ErrorCode
 from storage.archive import reading_cache
 from storage.archive.packing import Packer, Scanner
 from storage.archive.reading import ArchivedRecords, ArchiveReader
-from storage.lookups import NotDownloaded, when_cached
+from storage.lookups import NotDownloaded, run_lookup
 from tests.support.archive.memory_store import MemoryStore
 from tests.support.in_loop import in_loop, turns
 from tests.support.storage.disk import batch, replicated
@@ -40,7 +40,7 @@ class Archive:
         return ArchivedRecords(self.reader, scanner.partition.extents, 0, 2 * extents)
 
     async def read(self, records: ArchivedRecords, offset: int) -> None:
-        found = await when_cached(lambda: records.read(offset, 1))
+        found = await run_lookup(lambda: records.read(offset, 1))
         assert found is not None
         assert found.base_offset == offset
         self.bytes_max = max(self.bytes_max, self.reader.cached_bytes)
@@ -137,7 +137,7 @@ async def test_a_read_has_each_batch_with_an_offset_in_its_range() -> None:
     await packer.finish()
     for offset, end_offset in combinations(range(9), 2):
         records = ArchivedRecords(archive.reader, scanner.partition.extents, 0, end_offset)
-        found = await when_cached(partial(records.read, offset, 1 << 20))
+        found = await run_lookup(partial(records.read, offset, 1 << 20))
         wanted = [(base, end) for base, end in spans if base < end_offset and end > offset]
         expected = (wanted[0][0], wanted[-1][1]) if wanted else None
         assert (found and (found.base_offset, found.end_offset)) == expected

@@ -154,7 +154,7 @@ def test_an_environment_that_failed_is_not_read_any_more() -> None:
     checkpoints.note_high_watermark(KEY, 7)
     checkpoints.commit()
     disowned: list[OSError] = []
-    checkpoints.disown = disowned.append
+    checkpoints.on_store_failed = disowned.append
     for _ in range(2):
         checkpoints.abandon(OSError(5, "broken"))
     assert len(disowned) == 1
@@ -171,10 +171,10 @@ def test_an_environment_that_failed_is_not_read_any_more() -> None:
 
 def test_an_environment_keeps_its_identity() -> None:
     store = MemoryStore()
-    identity = Checkpoints(store).identify()
+    identity = Checkpoints(store).ensure_identity()
     assert len(identity) == 22
-    assert Checkpoints(store).identify() == identity
-    assert Checkpoints(MemoryStore()).identify() != identity
+    assert Checkpoints(store).ensure_identity() == identity
+    assert Checkpoints(MemoryStore()).ensure_identity() != identity
 
 
 def test_forgetting_a_directory_leaves_the_others() -> None:

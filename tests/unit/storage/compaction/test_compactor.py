@@ -19,10 +19,10 @@ from ottla.core.clock import SystemClock
 from storage.checkpoints.cache import Checkpoints, MemoryStore
 from storage.compaction.compactor import Compactor
 from storage.compaction.job import CompactionJob, Outcome, Source
-from storage.compaction.latest_offsets import KEY_BYTES
+from storage.compaction.latest_offsets import MEMORY_BYTES_PER_KEY
 from storage.compaction.worker_process import WorkerProcess
 from storage.log.log import Log
-from storage.log.retention import NO_HOLD, Hold
+from storage.log.retention import NO_ARCHIVE_HOLD, ArchiveHold
 from storage.manager.manager import LogManager
 from storage.repair.ranges import repair
 from storage.vfs import OpenMode, OsVfs
@@ -101,7 +101,7 @@ def test_little_memory_takes_several_passes_only_without_room_to_sort(free_bytes
     expected = last_of_each(records_of(log))
     log.flush_sealed()
     log.directory.free_space.free = log.directory.free_space.reserve + free_bytes
-    one = compactor(disk, dedupe_buffer_bytes=16 * KEY_BYTES)
+    one = compactor(disk, dedupe_buffer_bytes=16 * MEMORY_BYTES_PER_KEY)
     passes = 0
     while asyncio.run(one.compact_one()):
         passes += 1
@@ -376,8 +376,8 @@ def test_in_a_process_of_its_own(tmp_path: Path) -> None:
         def high_watermark(self, log: Log) -> int:
             return log.log_end_offset
 
-        def hold(self, log: Log) -> Hold:
-            return NO_HOLD
+        def hold(self, log: Log) -> ArchiveHold:
+            return NO_ARCHIVE_HOLD
 
     one = Compactor(Committed(), vfs, SystemClock())
     assert asyncio.run(one.compact_one())

@@ -7,9 +7,9 @@ import pytest
 from ottla.record.batch import Record, crc_matches, iter_records, read_header
 from ottla.record.build import build_batch
 from ottla.record.compression import Buffer, Compression
-from storage.compaction.filter import TransactionFilter, usual_marker_type
+from storage.compaction.filter import TransactionFilter, standard_marker_type
 from storage.compaction.job import LastBatch
-from storage.manifest.deletions import ALONE, KEEP_ALL, Limits
+from storage.manifest.deletions import KEEP_ALL, NO_REPLICA_LIMITS, DeletionLimits
 from storage.producers.markers import read_marker
 from storage.segments.transaction_index import AbortedTransaction
 from tests.support.storage.compaction import keyed
@@ -30,7 +30,7 @@ def filter_of(
     aborted: tuple[AbortedTransaction, ...] = (),
     producers: dict[int, LastBatch] | None = None,
     timestamp_ms: int = NOW,
-    limits: Limits = ALONE,
+    limits: DeletionLimits = NO_REPLICA_LIMITS,
 ) -> FilterWithKeys:
     return FilterWithKeys(
         last_offsets,
@@ -165,12 +165,12 @@ def test_a_usual_marker_has_the_type_that_its_record_names(commit: bool, has_hor
     original = stored(marker(7, commit=commit))
     if has_horizon:
         original = bytes(apply(filter_of({}), original) or b"")
-    assert usual_marker_type(original, read_header(original)) is not None
+    assert standard_marker_type(original, read_header(original)) is not None
     for position in (22, *range(57, len(original))):
         for byte in range(256):
             batch = original[:position] + bytes([byte]) + original[position + 1 :]
             header = read_header(batch)
-            if header.is_control and (found := usual_marker_type(batch, header)) is not None:
+            if header.is_control and (found := standard_marker_type(batch, header)) is not None:
                 assert read_marker(batch, 0, header).control_type is found
 
 
@@ -192,4 +192,4 @@ def test_the_emptied_batch_of_an_expired_producer_waits_for_the_other_replicas()
     batch = stored(keyed((b"a", b"1"), producer_id=7, sequence=0))
     emptied = bytes(apply(filter_of({b"a": 5}, producers={7: LastBatch(0, 0)}), batch))
     assert apply(filter_of({}, limits=KEEP_ALL), emptied) is emptied
-    assert apply(filter_of({}, limits=Limits(agreed_offset=1)), emptied) is None
+    assert apply(filter_of({}, limits=DeletionLimits(agreed_offset=1)), emptied) is None

@@ -16,7 +16,7 @@ from storage.compaction.job import (
     decode_outcome,
     encode_outcome,
 )
-from storage.segments.entries import Content, TransactionSum
+from storage.segments.entries import SegmentContent, TransactionIndexChecksum
 from storage.segments.transaction_index import AbortedTransaction
 
 
@@ -48,7 +48,7 @@ def test_what_is_no_job(text: str) -> None:
 @pytest.mark.parametrize(
     "outcome",
     [
-        CleanedSegment(0, 10, Content(99, 1, 2, 3, 4), TransactionSum(34, 5)),
+        CleanedSegment(0, 10, SegmentContent(99, 1, 2, 3, 4), TransactionIndexChecksum(34, 5)),
         Finished(1, 2, 3, 4, 5),
         Damaged("line\nbreak"),
     ],

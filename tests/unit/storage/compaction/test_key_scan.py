@@ -7,9 +7,9 @@ import pytest
 from ottla.record.batch import read_header
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression
-from storage.compaction.filter import TransactionFilter, control_type_of, spans_of
+from storage.compaction.filter import TransactionFilter, control_type_of, read_record_spans
 from storage.compaction.key_scan import KeyScan
-from storage.compaction.latest_offsets import mark_of
+from storage.compaction.latest_offsets import record_mark
 from storage.config import NEVER
 
 
@@ -35,15 +35,15 @@ def test_any_value_of_any_byte_gives_the_keys_of_the_spans(pairs):
             batch = original.copy()
             batch[position] = byte
             header = read_header(batch)
-            _, spans = spans_of(batch, header)
+            _, spans = read_record_spans(batch, header)
             expected = [
-                (key, mark_of(10 + delta, is_tombstone=not has_value))
+                (key, record_mark(10 + delta, is_tombstone=not has_value))
                 for _, _, delta, _, key, has_value in spans
                 if key is not None
             ]
             scan = new_scan()
             ((keys, marks),) = scan.keys_in(bytes(batch) + following)
-            assert list(zip(keys, marks, strict=True)) == [*expected, (b"next", mark_of(500))]
+            assert list(zip(keys, marks, strict=True)) == [*expected, (b"next", record_mark(500))]
             assert bool(scan.unreadable) == bool(header.record_count and not spans)
 
 
@@ -65,5 +65,7 @@ def test_a_scan_may_begin_within_a_batch_and_ends_with_a_whole_one():
     records = [(b"a", b"v", (), 5), (b"b", b"v", (), 5)]
     chunk = b"".join(build_batch(records, base_offset=offset) for offset in (0, 2, 4, 6))
     scan = KeyScan(TransactionFilter((), 0), control_type_of, 3, 5)
-    assert list(scan.keys_in(chunk)) == [([b"b", b"a", b"b"], [mark_of(3), mark_of(4), mark_of(5)])]
+    assert list(scan.keys_in(chunk)) == [
+        ([b"b", b"a", b"b"], [record_mark(3), record_mark(4), record_mark(5)])
+    ]
     assert scan.next_offset == 6

@@ -5,7 +5,7 @@ import tracemalloc
 
 import pytest
 
-from storage.compaction.latest_offsets import KEY_BYTES, KeyMap, SortedKeys
+from storage.compaction.latest_offsets import MEMORY_BYTES_PER_KEY, KeyMap, SortedKeys
 from storage.vfs import OpenMode, OsVfs
 
 
@@ -67,6 +67,6 @@ def test_the_keys_need_no_more_memory_than_is_counted(file, sorts):
         if sorts:
             keys.finish()
         assert next(keys.latest_marks()) == 1 << 40
-        assert tracemalloc.get_traced_memory()[1] <= keys_max * KEY_BYTES
+        assert tracemalloc.get_traced_memory()[1] <= keys_max * MEMORY_BYTES_PER_KEY
     finally:
         tracemalloc.stop()

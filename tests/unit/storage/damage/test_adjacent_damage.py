@@ -4,7 +4,7 @@ import pytest
 
 from ottla.record.batch import MAGIC_POSITION
 from ottla.record.build import build_batch
-from storage.segments.checked_batches import Batches, Damage
+from storage.segments.checked_batches import BatchWalker, Damage
 from storage.vfs import OpenMode
 from tests.support.storage.memory_vfs import MemoryVfs
 
@@ -19,5 +19,5 @@ def test_only_the_two_damaged_batches_are_lost(position, compacts):
     batches[1][position] ^= 128
     file = MemoryVfs().open("/0.log", OpenMode.CREATE)
     file.write(b"".join(batches))
-    walk = Batches(file, file.size(), 0, 30, compacts=compacts).walk(resolves=True)
+    walk = BatchWalker(file, file.size(), 0, 30, compacts=compacts).walk(resolves=True)
     assert [one.base_offset for _, one in walk if not isinstance(one, Damage)] == [*range(2, 30)]

@@ -8,15 +8,15 @@ import pytest
 
 from storage.config import LogConfig
 from storage.damage import replaying
-from storage.damage.log_damage import WAIT_MS, NotRepaired
+from storage.damage.log_damage import READER_WAIT_MS, NotRepaired
 from storage.errors import DamagedBatch, DiskFull
 from storage.log.expiry import delete_old_segments
-from storage.lookups import when_cached
-from storage.manifest.standing import Standing
+from storage.lookups import run_lookup
+from storage.manifest.standing import LogTrust
 from storage.repair.ranges import repair
 from storage.segments import segment
-from storage.segments.checked_batches import Batches
-from storage.segments.cut_files import EVENTS_MAX
+from storage.segments.checked_batches import BatchWalker
+from storage.segments.cut_files import CUT_EVENTS_KEPT
 from storage.segments.slices import FRESH_MS
 from storage.vfs import OpenMode, read_file
 from tests.support.in_loop import in_loop
@@ -81,7 +81,7 @@ async def test_a_reader_waits_for_the_repair():
     flip(disk, *place_of(log, 2, -5))
     with pytest.raises(DamagedBatch):
         await asyncio.to_thread(found.read)
-    reader = asyncio.create_task(when_cached(lambda: log.read(2, 1, end_offset=12)))
+    reader = asyncio.create_task(run_lookup(lambda: log.read(2, 1, end_offset=12)))
     await log.damage.settled()
     assert not reader.done()
     assert await repair(log, 2, 3, intact)
@@ -141,7 +141,7 @@ def test_batches_within_a_value_are_not_taken_for_the_logs(is_torn):
         overwrite(disk, disk.path(0), SIZE, bytes(61))
     log = disk.process_crash()
     assert [*served(log)] == ([0] if is_torn else [0, 2, 3, 4])
-    assert log.facts.standing is Standing.SOUND
+    assert log.facts.standing is LogTrust.SOUND
 
 
 def test_the_search_for_the_next_batch_is_linear(monkeypatch):
@@ -149,8 +149,8 @@ def test_the_search_for_the_next_batch_is_linear(monkeypatch):
     append(log, keyed((b"k", bytes(replicated(*[batch(1, 1)] * 500, base_offset=2)))))
     fill(log, 1)
     overwrite(disk, disk.path(0), SIZE, bytes(61))
-    reads, read = [], Batches.read
-    monkeypatch.setattr(Batches, "read", lambda *given: reads.append(1) or read(*given))
+    reads, read = [], BatchWalker.read
+    monkeypatch.setattr(BatchWalker, "read", lambda *given: reads.append(1) or read(*given))
     assert ranges(disk.process_crash()) == [(1, 2)]
     assert len(reads) < 20 * 500
 
@@ -214,7 +214,7 @@ def test_a_search_by_time_passes_over_lasting_damage():
     flip(disk, *place_of(log, 3, 41), 2)  # 512 ms earlier
     with pytest.raises(NotRepaired):
         retried(log.offset_for_timestamp, 1_008, 12)
-    disk.clock.advance(WAIT_MS)
+    disk.clock.advance(READER_WAIT_MS)
     assert log.offset_for_timestamp(1_008, 12) == (1_008, 8, 0)
     with pytest.raises(NotRepaired):
         log.offset_for_timestamp(1_003, 12)
@@ -225,15 +225,15 @@ def test_a_search_by_time_passes_over_lasting_damage():
 
 def test_a_start_keeps_the_newest_tails_that_it_cuts_off():
     disk, log = filled(1)
-    for _ in range(EVENTS_MAX + 2):
+    for _ in range(CUT_EVENTS_KEPT + 2):
         fill(log, 1)
         log.active_segment.file.write(
             torn := bytes(replicated(batch(), base_offset=log.log_end_offset)[:99])
         )
         log = disk.process_crash()
-    assert [one.is_torn for one in log.cut_files] == [True] * EVENTS_MAX
+    assert [one.is_torn for one in log.cut_files] == [True] * CUT_EVENTS_KEPT
     assert read_file(disk.vfs, log.cut_files[-1].path) == torn
-    assert sum(name.endswith(".torn") for name in disk.files()) == EVENTS_MAX
+    assert sum(name.endswith(".torn") for name in disk.files()) == CUT_EVENTS_KEPT
 
 
 def test_an_end_without_offsets_is_cut_off_only_if_there_is_room_for_it():
@@ -245,7 +245,7 @@ def test_an_end_without_offsets_is_cut_off_only_if_there_is_room_for_it():
     with pytest.raises(DiskFull):
         disk.open()
     log = disk.process_crash()
-    assert (log.log_end_offset, log.facts.standing) == (3, Standing.SHORTENED)
+    assert (log.log_end_offset, log.facts.standing) == (3, LogTrust.SHORTENED)
     assert [(one.size, one.is_torn) for one in log.cut_files] == [(SIZE, False)]
 
 

@@ -178,7 +178,7 @@ def test_an_environment_that_fails_by_itself_takes_no_directory_along(paths: lis
 def test_a_full_disk_keeps_the_environment(paths: list[Path]) -> None:
     directories = take(paths)
     directories.mark_running(1)
-    identity = directories.checkpoints.identify()
+    identity = directories.checkpoints.ensure_identity()
 
     def fail(changes: object) -> None:
         raise OSError(errno.ENOSPC, "full")
@@ -194,9 +194,9 @@ def test_a_full_disk_keeps_the_environment(paths: list[Path]) -> None:
 def test_new_logs_go_where_there_is_room(paths: list[Path]) -> None:
     directories = take(paths)
     first, second = directories.all
-    assert directories.for_new(Counter([first])) is second
+    assert directories.choose_for_new_log(Counter([first])) is second
     second.free_space.refused()
-    assert directories.for_new(Counter([first])) is first
+    assert directories.choose_for_new_log(Counter([first])) is first
     first.free_space.refused()
-    assert directories.for_new(Counter([first])) is second
+    assert directories.choose_for_new_log(Counter([first])) is second
     close(directories)

@@ -41,11 +41,11 @@ def test_only_logs_are_listed(vfs: MemoryVfs) -> None:
     folders.create(A, "t", 0, ID)
     folders.create(A, "t-1", 2, ID)
     folders.create(A, "gone", 0, ID)
-    retired = folders.rename_away(A, "gone", 0, names.DELETE_ENDING)
+    retired = folders.rename_with_ending(A, "gone", 0, names.DELETE_ENDING)
     vfs.mkdirs("/a/checkpoints.lmdb")
     vfs.open("/a/meta.properties", OpenMode.CREATE)
-    assert folders.all_in(A) == [("t", 0), ("t-1", 2)]
-    assert folders.deleted_in(A) == [retired]
+    assert folders.list_partitions(A) == [("t", 0), ("t-1", 2)]
+    assert folders.list_deleted(A) == [retired]
 
 
 def test_what_is_not_this_topics_goes_out_of_the_way(vfs: MemoryVfs) -> None:
@@ -72,5 +72,5 @@ def test_writing_the_identity_again(vfs: MemoryVfs) -> None:
     folders = Folders(vfs)
     folders.create(A, "t", 0, ID)
     before = read_file(vfs, "/a/t-0/partition.metadata")
-    folders.write_identity_again(A, "t", 0, ID)
+    folders.rewrite_partition_metadata(A, "t", 0, ID)
     assert read_file(vfs, "/a/t-0/partition.metadata") == before

@@ -66,7 +66,7 @@ def test_a_killed_kafka_broker_leaves_a_sound_directory(properties: bytes) -> No
     kafka = Kafka()
     kafka.write("meta.properties", properties)
     directory, log = kafka.check()
-    assert log.is_sound, log.findings.kept
+    assert log.has_no_problems, log.findings.kept
     assert not directory.findings.errors
     assert (directory.stop, log.recovery_point, log.log_end_offset) == ("unclean", 15, 20)
 
@@ -77,7 +77,7 @@ def test_one_log_copied_out_of_it_is_sound() -> None:
         if name != "t-0":
             kafka.vfs.unlink(f"/kafka/{name}")
     _, log = kafka.check()
-    assert log.is_sound, log.findings.kept
+    assert log.has_no_problems, log.findings.kept
 
 
 def test_an_index_entry_may_stand_for_several_batches() -> None:

@@ -7,7 +7,7 @@ import pytest
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ConfigError
 from storage.directories.directory import LogDirectory
-from storage.directories.startup import take_directories
+from storage.directories.startup import open_directories
 from storage.vfs import OpenMode, VfsLock
 from tests.support.storage.memory_vfs import MemoryVfs
 
@@ -15,7 +15,7 @@ from tests.support.storage.memory_vfs import MemoryVfs
 def take(
     vfs: MemoryVfs, *paths: str, node_id: int = 1, reserve: int = 0
 ) -> tuple[list[LogDirectory], list[VfsLock]]:
-    return take_directories(
+    return open_directories(
         paths, cluster_id="c", node_id=node_id, clock=ManualClock(), vfs=vfs, min_free_bytes=reserve
     )
 

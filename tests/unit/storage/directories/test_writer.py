@@ -94,7 +94,7 @@ def test_a_disk_that_hangs_holds_up_nothing_on_the_other(monkeypatch) -> None:
             await async_wait_until(lambda: frozen.directory.writer.unwritten_bytes == 0)
 
     monkeypatch.setattr("storage.manager.housekeeping.INTERVAL_MS", 5)
-    monkeypatch.setattr("storage.manager.manager.HANGING_MS", (200, 20_000))
+    monkeypatch.setattr("storage.manager.manager.PROBE_TIMEOUTS_MS", (200, 20_000))
     asyncio.run(story())
 
 
@@ -131,11 +131,11 @@ def test_no_log_is_opened_on_a_disk_that_has_just_begun_to_hang(monkeypatch) -> 
                 await asyncio.to_thread(manager.open_log, "t", 2, TOPIC_ID, SMALL)
             vfs.thawed.set()
             await async_wait_until(lambda: not frozen.directory.writer.stalled_ms)
-            monkeypatch.setattr("storage.manager.manager.HANGING_MS", (60_000,))
+            monkeypatch.setattr("storage.manager.manager.PROBE_TIMEOUTS_MS", (60_000,))
             await manager.find_hanging()
             assert await asyncio.to_thread(manager.open_log, "t", 2, TOPIC_ID, SMALL)
 
-    monkeypatch.setattr("storage.manager.manager.HANGING_MS", (10, 20))
+    monkeypatch.setattr("storage.manager.manager.PROBE_TIMEOUTS_MS", (10, 20))
     asyncio.run(story())
 
 
@@ -258,7 +258,11 @@ def test_a_sync_reports_the_error_that_a_write_back_has_consumed(monkeypatch, tm
 
 def test_each_job_of_a_thread_is_reported_once_whether_it_is_quick_or_waits() -> None:
     async def story() -> None:
-        worker, done, release = writer.WorkerThread(writer.SMALL), [], threading.Event()
+        worker, done, release = (
+            writer.WorkerThread(writer.SMALL_WRITES_THREAD),
+            [],
+            threading.Event(),
+        )
         for number in range(200):
             worker.start(int, lambda number=number: done.append(number))
             await async_wait_until(lambda number=number: len(done) > number)
@@ -310,7 +314,9 @@ class Immediate:
 def test_a_round_gathers_the_appends_of_later_turns(appends, turn_ms, sizes) -> None:
     async def story() -> None:
         clock, crashed, done = ManualClock(), asyncio.get_running_loop().create_future(), []
-        rounds = writer._Rounds(Immediate(), clock, len, done.append, crashed, writer.GATHER_TURNS)
+        rounds = writer._RoundRunner(
+            Immediate(), clock, len, done.append, crashed, writer.GATHER_LOOP_TURNS
+        )
         for count in [*appends, 0]:
             for _ in range(count):
                 rounds.add(object())
@@ -324,7 +330,7 @@ def test_a_round_gathers_the_appends_of_later_turns(appends, turn_ms, sizes) -> 
 def test_a_lone_append_is_written_in_its_turn_and_those_of_a_crowded_turn_together() -> None:
     async def story() -> None:
         worker, crashed = Immediate(), asyncio.get_running_loop().create_future()
-        rounds = writer._Rounds(worker, SystemClock(), len, len, crashed)
+        rounds = writer._RoundRunner(worker, SystemClock(), len, len, crashed)
         jobs = []
         for appends in (1, 50, 50, 1, 1, 1, 1, 1):
             for item in range(appends):

@@ -9,10 +9,10 @@ from storage.checkpoints.cache import Checkpoints
 from storage.inspection.check_inputs import CheckOptions
 from storage.inspection.compare import (
     Comparison,
-    GroupOf,
-    by_name,
-    by_topic_id,
+    GroupKeyFunction,
     compare_replicas,
+    group_by_name,
+    group_by_topic_id,
 )
 from storage.inspection.directory_check import check_directories
 from storage.inspection.selection import select_logs
@@ -59,7 +59,7 @@ class Replicas:
         manager.note_high_watermark(topic_id, 0, high_watermark)
         manager.close()
 
-    def compare(self, group_of: GroupOf = by_topic_id) -> list[Comparison]:
+    def compare(self, group_of: GroupKeyFunction = group_by_topic_id) -> list[Comparison]:
         vfs = ReadOnlyVfs(self.disk.vfs)
         selections = select_logs(vfs, list(self.stores))
         reports = check_directories(vfs, selections, CheckOptions(), open_store=self.stores.get)
@@ -163,7 +163,7 @@ def test_other_topic_ids_are_other_partitions_unless_names_are_compared() -> Non
     replicas.add((0, BATCHES))
     replicas.add((0, BATCHES[:3]), topic_id=bytes(15) + b"x")
     assert replicas.compare() == []
-    (found,) = replicas.compare(by_name)
+    (found,) = replicas.compare(group_by_name)
     assert found.difference is None
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from ottla.record.batch import iter_headers
 from storage.inspection.batches import StoredBatch
-from storage.inspection.last_values import Batches, first_disagreement
+from storage.inspection.last_values import BatchSource, first_disagreement
 from tests.support.storage.disk import batch, marker, replicated
 
 Record = tuple[int, bytes, bytes | None]
@@ -16,7 +16,7 @@ Record = tuple[int, bytes, bytes | None]
 ALL: list[Record] = [(0, b"a", b"1"), (1, b"b", b"2"), (2, b"a", b"3"), (3, b"c", b"4")]
 
 
-def replica(records: list[Record]) -> Batches:
+def replica(records: list[Record]) -> BatchSource:
     """One record a batch."""
     from ottla.record.build import build_batch
 
@@ -67,7 +67,7 @@ def test_a_record_beyond_the_end_excuses_the_one_below_it() -> None:
 
 @pytest.mark.parametrize("commit", [True, False])
 def test_records_of_aborted_transactions_do_not_count(commit: bool) -> None:
-    def log(*sent: memoryview) -> Batches:
+    def log(*sent: memoryview) -> BatchSource:
         data = replicated(*sent, base_offset=0)
 
         def batches() -> Iterator[StoredBatch]:

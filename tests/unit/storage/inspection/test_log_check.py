@@ -356,7 +356,7 @@ def test_segments_that_were_copied_elsewhere_need_no_topic_id() -> None:
     disk = stopped()
     for name in ("meta.properties", "stop.mark", "t-0/partition.metadata"):
         disk.vfs.unlink(f"/data/{name}")
-    assert check(disk, stored=False).is_sound
+    assert check(disk, stored=False).has_no_problems
 
 
 def test_a_recovery_point_beyond_the_log() -> None:

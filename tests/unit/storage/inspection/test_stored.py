@@ -11,7 +11,7 @@ from ottla.core.errors import DecodeError
 from storage.checkpoints.cache import Checkpoints, LogCheckpoint, LogKey
 from storage.checkpoints.lmdb_store import LmdbStore
 from storage.errors import NewerFormat
-from storage.inspection.stored import ReadOnlyStore, StoredLog, open_checkpoints
+from storage.inspection.stored import ReadOnlyStore, StoredCheckpoints, open_checkpoints
 from storage.producers.state import ProducerState
 
 KEY = LogKey(bytes(16), bytes(range(16)), 3)
@@ -33,13 +33,13 @@ def directory(tmp_path: Path) -> Path:
 def test_what_is_remembered_of_a_log(directory: Path) -> None:
     checkpoints = open_checkpoints(str(directory))
     assert checkpoints is not None
-    stored = StoredLog.load(checkpoints, KEY)
+    stored = StoredCheckpoints.load(checkpoints, KEY)
     assert stored.checkpoint == LogCheckpoint(5, 4, 1, ((0, 0),))
     assert (stored.high_watermark, stored.clean_offset) == (6, 3)
     assert list(stored.snapshots) == [2, 4]
     assert stored.snapshots[2] is not None
     assert stored.snapshots[4] is None
-    unknown = StoredLog.load(checkpoints, LogKey(bytes(16), bytes(16), 0))
+    unknown = StoredCheckpoints.load(checkpoints, LogKey(bytes(16), bytes(16), 0))
     assert (unknown.checkpoint, unknown.high_watermark, unknown.snapshots) == (None, None, {})
 
 
@@ -48,7 +48,7 @@ def test_nothing_is_made_or_changed(directory: Path) -> None:
     before = {name: (folder / name).read_bytes() for name in os.listdir(folder)}
     checkpoints = open_checkpoints(str(directory))
     assert checkpoints is not None
-    StoredLog.load(checkpoints, KEY)
+    StoredCheckpoints.load(checkpoints, KEY)
     assert {name: (folder / name).read_bytes() for name in os.listdir(folder)} == before
     with pytest.raises(OSError, match="open for reading only"):
         ReadOnlyStore(str(folder)).write({})

@@ -168,7 +168,7 @@ def test_a_file_whose_deletion_is_recorded_is_no_problem():
     disk.manager.close()
     put(disk, disk.path(0), first)
     report = check(disk)
-    assert (verdicts(report), report.is_sound) == ([("deleted", 0, None)], True)
+    assert (verdicts(report), report.has_no_problems) == ([("deleted", 0, None)], True)
 
 
 @pytest.mark.parametrize("field", ["leader epoch", "record"])
@@ -217,7 +217,7 @@ def test_a_manifest_that_its_copy_contradicts_is_an_error(spoil):
 def test_a_log_without_its_manifest_and_the_copy_is_unproven():
     disk = stopped()
     disk.vfs.unlink(MANIFEST)
-    assert check(disk, stored=False).is_sound  # it may not be imported yet
+    assert check(disk, stored=False).has_no_problems  # it may not be imported yet
     disk.store.values.clear()
     report = check(disk)
     assert (verdicts(report), report.as_json()["standing"]) == ([("unproven", 0, None)], "unproven")
@@ -243,7 +243,7 @@ def test_a_folder_that_was_set_aside_is_compared_only_with_its_own_manifest():
     (directory,) = check_directories(
         vfs, select_logs(vfs, [aside]), CheckOptions(), open_store=lambda _: store
     )
-    assert directory.logs[0].is_sound
+    assert directory.logs[0].has_no_problems
     assert directory.logs[0].manifest_generation
 
 
@@ -267,7 +267,7 @@ def test_a_compaction_that_a_crash_interrupted_is_judged_as_if_it_were_complete(
     disk.vfs.process_crash()
     assert any(name.endswith(".log.cleaned") for name in disk.files())
     report = check(disk)
-    assert (report.is_sound, verdicts(report), report.log_end_offset) == (True, [], 40)
+    assert (report.has_no_problems, verdicts(report), report.log_end_offset) == (True, [], 40)
     assert started(disk) == ([], 40, set())
 
 
@@ -315,7 +315,7 @@ def test_no_change_by_a_running_broker_raises_an_alarm(monkeypatch, act, is_last
         )
         report = directory.logs[0]
         assert not verdicts(report), (step, report.findings.kept)
-        assert report.is_sound or is_last_try, (step, report.findings.kept)
+        assert report.has_no_problems or is_last_try, (step, report.findings.kept)
         if next(steps) <= step:
             break
 

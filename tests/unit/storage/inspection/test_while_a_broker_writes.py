@@ -59,7 +59,7 @@ def test_segments_that_retention_removes_are_not_missed(opened: int) -> None:
         open_store=lambda _: Checkpoints(disk.store),
     )
     assert len(log.segments) == 2
-    assert report.logs[0].is_sound, report.logs[0].findings.kept
+    assert report.logs[0].has_no_problems, report.logs[0].findings.kept
 
 
 @pytest.mark.parametrize("opened", range(1, 20))
@@ -77,7 +77,7 @@ def test_segments_that_compaction_replaces_are_not_damaged(opened: int) -> None:
         CheckOptions(deep=True),
         open_store=lambda _: Checkpoints(disk.store),
     )
-    assert report.logs[0].is_sound, report.logs[0].findings.kept
+    assert report.logs[0].has_no_problems, report.logs[0].findings.kept
 
 
 @pytest.mark.parametrize("opened", range(1, 9))

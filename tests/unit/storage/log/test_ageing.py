@@ -5,7 +5,12 @@ import logging
 import pytest
 
 from storage.config import LogConfig
-from storage.log.replay_limit import AGE_MS_MAX, LOGS_PER_ROUND_MAX, Replay, choose_due
+from storage.log.replay_limit import (
+    AGE_MS_MAX,
+    LOGS_PER_ROUND_MAX,
+    ReplayWork,
+    choose_logs_to_snapshot,
+)
 from storage.manager import housekeeping
 from storage.manager.ageing import (
     PRODUCER_CHECK_INTERVAL_MS,
@@ -104,7 +109,7 @@ def test_a_retry_with_old_timestamps_is_still_a_duplicate_after_a_crash():
 
 @pytest.mark.parametrize("stop", [Disk.process_crash, Disk.power_cut])
 def test_a_start_reads_only_the_end_of_a_large_active_segment(stop, monkeypatch):
-    monkeypatch.setattr(housekeeping, "WORK_MAX", 100)
+    monkeypatch.setattr(housekeeping, "REPLAY_WORK_MAX", 100)
     disk = Disk(LogConfig())
     log = disk.open()
     for number in range(2_000):
@@ -135,11 +140,11 @@ def test_a_long_recovery_logs_its_progress(monkeypatch, caplog):
 
 
 def test_the_largest_and_the_oldest_logs_are_due():
-    replays = {"small": Replay(5, 1), "large": Replay(90, 1), "old": Replay(1, 0)}
-    assert choose_due(replays, 96, 1) == []
-    assert choose_due(replays, 95, AGE_MS_MAX) == ["large", "old"]
-    many = {number: Replay(9, 0) for number in range(999)}
-    assert len(choose_due(many, 1, AGE_MS_MAX)) == LOGS_PER_ROUND_MAX
+    replays = {"small": ReplayWork(5, 1), "large": ReplayWork(90, 1), "old": ReplayWork(1, 0)}
+    assert choose_logs_to_snapshot(replays, 96, 1) == []
+    assert choose_logs_to_snapshot(replays, 95, AGE_MS_MAX) == ["large", "old"]
+    many = {number: ReplayWork(9, 0) for number in range(999)}
+    assert len(choose_logs_to_snapshot(many, 1, AGE_MS_MAX)) == LOGS_PER_ROUND_MAX
 
 
 def test_a_snapshot_in_steps_has_the_changes_between_them(monkeypatch):

@@ -8,7 +8,7 @@ from storage.log.durability import Durability
 from storage.log.offsets import LogOffsets
 from storage.manifest.file import ManifestFile
 from storage.manifest.manifest import Manifest
-from storage.manifest.recorder import Recorder
+from storage.manifest.recorder import ManifestRecorder
 from storage.segments.segment import Segment
 from storage.vfs import OpenMode
 from tests.support.storage.disk import Disk, fill
@@ -21,7 +21,7 @@ KEY = LogKey(b"d" * 16, b"t" * 16, 0)
 class FakeLog(LogOffsets):
     """A log of which something changes while it is being flushed."""
 
-    def __init__(self, vfs: MemoryVfs, recorder: Recorder) -> None:
+    def __init__(self, vfs: MemoryVfs, recorder: ManifestRecorder) -> None:
         super().__init__(
             deleted_below=0, log_start_offset=0, log_end_offset=10, recovery_point=0, index_point=0
         )
@@ -52,7 +52,7 @@ def made() -> tuple[Durability, FakeLog, MemoryVfs]:
     vfs = MemoryVfs()
     vfs.mkdirs("/d/t-0")
     vfs.open("/d/t-0/partition.metadata", OpenMode.CREATE)
-    recorder = Recorder(
+    recorder = ManifestRecorder(
         vfs,
         "/d/t-0",
         Manifest(KEY.topic_id, 0),
@@ -120,7 +120,7 @@ def test_noting() -> None:
     log = Disk().open()
     checkpointer = log.checkpointer
     assert checkpointer.noted is None
-    assert not checkpointer.may_be_noted_above(0)
+    assert not checkpointer.may_hold_offset_above(0)
     checkpointer.note()
     first = checkpointer.noted
     checkpointer.note()
@@ -137,8 +137,8 @@ def test_noting() -> None:
     assert found is not None
     assert (found.recovery_point, found.log_start_offset) == (6, 2)
     assert found.index_point == log.active_segment.base_offset < 6
-    assert checkpointer.may_be_noted_above(5)
-    assert not checkpointer.may_be_noted_above(6)
+    assert checkpointer.may_hold_offset_above(5)
+    assert not checkpointer.may_hold_offset_above(6)
 
 
 def test_names_are_synced_once() -> None:

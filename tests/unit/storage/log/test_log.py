@@ -14,7 +14,7 @@ from ottla.record.batch import crc_matches, iter_headers, iter_records, read_hea
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression
 from storage.checkpoints.cache import Checkpoints, MemoryStore
-from storage.directories.free_space import HOLD_MS
+from storage.directories.free_space import REFUSAL_BACKOFF_MS
 from storage.errors import DiskFull
 from storage.log.log import Append, Log, LogConfig, TimestampType
 from storage.manager.manager import LogManager
@@ -224,8 +224,8 @@ def test_how_much_lies_behind_a_slice() -> None:
         found = log.read(offset, 1, end_offset=8)
         assert found is not None
         left = (8 - offset) * len(batch())
-        assert log.reader.holds_more_than(found, left - 1)
-        assert not log.reader.holds_more_than(found, left)
+        assert log.reader.has_more_bytes_than(found, left - 1)
+        assert not log.reader.has_more_bytes_than(found, left)
 
 
 def test_a_follower_takes_over_the_gaps_of_a_compacted_log() -> None:
@@ -260,7 +260,7 @@ def test_a_followers_own_epoch_without_records_does_not_count() -> None:
 
 def look_again(disk: Disk) -> None:
     """Time has passed, and the free space has been measured."""
-    disk.clock.advance(HOLD_MS)
+    disk.clock.advance(REFUSAL_BACKOFF_MS)
     room = disk.manager.directories[0].free_space
     room.note(room.measure())
 

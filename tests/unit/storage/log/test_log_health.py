@@ -18,18 +18,18 @@ def test_a_failed_directory_makes_all_its_logs_unusable_and_a_failed_log_only_it
 def test_a_directory_is_unable_while_it_is_full_or_stuck() -> None:
     directory = Disk().open().directory
     directory.free_space.refused()
-    assert directory.is_unable
+    assert directory.is_full_or_stuck
     directory.is_stuck = True
     directory.free_space.retry_now()
-    assert directory.is_unable
+    assert directory.is_full_or_stuck
     directory.is_stuck = False
-    assert not directory.is_unable
+    assert not directory.is_full_or_stuck
 
 
 def test_the_checked_mode_finds_a_log_that_missed_the_failure_of_its_directory() -> None:
     log = Disk().open()
     fill(log, 2)
-    log.health.resolve_health = lambda: None
+    log.health.update_usable = lambda: None
     log.directory.fail(OSError("broken"))
     with pytest.raises(InvariantError, match="stale state"):
         fill(log, 1)

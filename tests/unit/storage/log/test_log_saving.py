@@ -19,10 +19,10 @@ def test_flushing_moves_the_recovery_point() -> None:
     log = Disk().open()
     fill(log, 7)
     assert log.recovery_point == 0
-    assert log.durability.has_sealed_dirt
+    assert log.durability.needs_sealed_flush
     log.flush_sealed()
     assert log.recovery_point == 5
-    assert not log.durability.has_sealed_dirt
+    assert not log.durability.needs_sealed_flush
     log.flush()
     assert log.recovery_point == 7
 
@@ -61,9 +61,9 @@ def test_no_room_for_an_index_is_no_failure_of_the_directory() -> None:
     with pytest.raises(ProtocolError, match="disk is full"):
         log.flush_sealed()
     assert not log.directory.offline
-    assert log.durability.has_sealed_dirt
+    assert log.durability.needs_sealed_flush
     log.flush_sealed()
-    assert not log.durability.has_sealed_dirt
+    assert not log.durability.needs_sealed_flush
     assert {"0.index", "0.timeindex"} <= disk.files().keys()
     assert log.recovery_point == 5
     assert offsets(disk.power_cut())[:5] == list(range(5))
@@ -99,9 +99,9 @@ def test_a_sync_without_a_descriptor_has_not_happened() -> None:
     with pytest.raises(ProtocolError, match="open files"):
         log.flush()
     assert not log.directory.offline
-    assert (log.recovery_point, log.durability.has_sealed_dirt) == (0, True)
+    assert (log.recovery_point, log.durability.needs_sealed_flush) == (0, True)
     log.flush()
-    assert (log.recovery_point, log.durability.has_sealed_dirt) == (12, False)
+    assert (log.recovery_point, log.durability.needs_sealed_flush) == (12, False)
 
 
 def test_closing_syncs_what_is_not_synced_and_nothing_else() -> None:
@@ -121,7 +121,7 @@ def test_cold_files_are_closed_and_opened_again() -> None:
     fill(log, 12)
     log.flush_sealed()
     for _ in range(2):
-        for segments in log.directory.open_segments.take_warm():
+        for segments in log.directory.open_segments.pop_release_candidates():
             segments.release_cold()
     assert log.segments[0].files.log is None
     assert offsets(log) == list(range(12))

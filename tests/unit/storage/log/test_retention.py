@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 from storage.config import LogConfig
-from storage.log.retention import SegmentAge, decide_deletable
+from storage.log.retention import SegmentAge, count_deletable_segments
 
 DAY = 24 * 3600 * 1000
 FOREVER = LogConfig(retention_ms=None)
@@ -11,7 +11,7 @@ AGES = [SegmentAge(100, 10 * (n + 1), 1_000 + n) for n in range(5)]
 def deletable(
     config: LogConfig, *, now: int = 1_000, start: int = 0, watermark: int = 1_000
 ) -> int:
-    return decide_deletable(
+    return count_deletable_segments(
         AGES, config, timestamp_ms=now, log_start_offset=start, high_watermark=watermark
     )
 
@@ -29,7 +29,7 @@ def test_by_time_strictly_older() -> None:
 
 def test_unknown_age_is_never_too_old() -> None:
     ages = [SegmentAge(100, 10, None), *AGES[1:]]
-    assert not decide_deletable(
+    assert not count_deletable_segments(
         ages, LogConfig(), timestamp_ms=10**15, log_start_offset=0, high_watermark=99
     )
 
@@ -54,7 +54,7 @@ def test_nothing_at_or_above_the_high_watermark() -> None:
 def test_an_empty_last_segment_stays() -> None:
     ages = [*AGES, SegmentAge(0, 50, 1)]
     assert (
-        decide_deletable(
+        count_deletable_segments(
             ages, LogConfig(), timestamp_ms=10**15, log_start_offset=50, high_watermark=50
         )
         == 5

@@ -9,7 +9,7 @@ from crc32c import crc32c
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
 from storage.config import LogConfig
-from storage.log.validation import check_replicated, marker_of, validate_batch
+from storage.log.validation import check_replicated, parse_marker, validate_batch
 from tests.support.storage.disk import batch, marker, replicated
 
 CONFIG = LogConfig(max_message_bytes=2_000, segment_bytes=3_000)
@@ -83,13 +83,13 @@ def test_sizes() -> None:
 
 def test_control_batches_are_for_coordinators() -> None:
     assert code_of(marker(1)) is ErrorCode.INVALID_RECORD
-    assert marker_of(marker(1), validate_batch(marker(1), CONFIG, internal=True)) is not None
+    assert parse_marker(marker(1), validate_batch(marker(1), CONFIG, internal=True)) is not None
     broken = memoryview(
         build_batch([(b"", b"", (), 1)], control=True, producer_id=1, producer_epoch=0)
     )
     header = validate_batch(broken, CONFIG, internal=True)
     with pytest.raises(ProtocolError) as caught:
-        marker_of(broken, header)
+        parse_marker(broken, header)
     assert caught.value.code is ErrorCode.INVALID_RECORD
 
 

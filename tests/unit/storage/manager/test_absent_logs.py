@@ -12,7 +12,7 @@ from storage.directories.used_logs import UsedLogs
 from storage.errors import LogDamaged
 from storage.log.log import Log
 from storage.manager.absent_logs import UNRECORDED_OFFSETS_MAX
-from storage.manifest.standing import Standing
+from storage.manifest.standing import LogTrust
 from storage.vfs import OpenMode
 from tests.support.broker.partitions import TOPIC_ID, make_logs
 from tests.support.storage.disk import fill
@@ -31,7 +31,7 @@ class Broker:
 
     def start(self) -> None:
         self.logs = make_logs(1, self.vfs, ManualClock(), store=self.store)
-        self.logs.use_manifests()
+        self.logs.enable_manifests()
         if self.level >= 31:
             self.logs.track_used_logs()
 
@@ -61,7 +61,7 @@ class Broker:
         self.start()
 
     def accept_loss(self) -> int:
-        self.logs.put_aside("t", 0, TOPIC_ID, accepts_loss=True)
+        self.logs.set_log_aside("t", 0, TOPIC_ID, accepts_loss=True)
         assert self.open().log_end_offset == 0
         return self.resume_offset
 
@@ -232,7 +232,7 @@ def test_a_replica_that_returns_inherits_nothing_from_the_removed_log(is_killed_
     broker.open(is_new=is_killed_before, is_replicated=True)
     broker.restart("kill")
     log = broker.open(is_replicated=True)
-    assert (log.facts.standing, log.recovery_point) == (Standing.SOUND, 0)
+    assert (log.facts.standing, log.recovery_point) == (LogTrust.SOUND, 0)
     assert not log.rewrites.clean_offset
     assert broker.logs.checkpoints.high_watermark(log.key) is None
 

@@ -17,7 +17,7 @@ from storage.compaction.compactor import Compactor
 from storage.config import LogConfig
 from storage.log.log import Log
 from storage.log.replay_limit import AGE_MS_MAX
-from storage.log.retention import NO_HOLD, Hold
+from storage.log.retention import NO_ARCHIVE_HOLD, ArchiveHold
 from storage.manager.ageing import PRODUCER_CHECK_INTERVAL_MS
 from storage.manager.agenda import Deadlines
 from tests.benchmark.lines.counted import count_during
@@ -76,7 +76,7 @@ def idle_lines(count: int) -> Counter[str]:
 @pytest.mark.skipif(sys.version_info < (3, 12), reason="needs sys.monitoring")
 def test_an_idle_log_costs_only_the_check_that_its_file_exists() -> None:
     more = idle_lines(1_000) - idle_lines(10)
-    assert more.keys() <= {"find_missing"}
+    assert more.keys() <= {"find_removed_by_path"}
     assert more.total() <= 990
 
 
@@ -129,16 +129,16 @@ def test_an_idle_log_obeys_a_lower_limit(setting: str) -> None:
 
 
 @pytest.mark.parametrize("limit", [{"retention_ms": 1}, {"retention_bytes": 0}])
-@pytest.mark.parametrize("hold", [Hold(0), Hold(is_suspended=True)])
-def test_retention_follows_the_high_watermark_and_the_archive(limit, hold: Hold) -> None:
+@pytest.mark.parametrize("hold", [ArchiveHold(0), ArchiveHold(is_suspended=True)])
+def test_retention_follows_the_high_watermark_and_the_archive(limit, hold: ArchiveHold) -> None:
     disk, log = idle_log(replace(SMALL, **limit), high_watermark=0)
     log.note_high_watermark(5)
     check_everything(disk)
-    disk.manager.set_holds(lambda _: hold)
+    disk.manager.set_hold_provider(lambda _: hold)
     log.note_high_watermark(12)
     settle(disk)
     assert log.log_start_offset == 5
-    disk.manager.set_holds(lambda _: NO_HOLD)
+    disk.manager.set_hold_provider(lambda _: NO_ARCHIVE_HOLD)
     check_everything(disk)
     assert log.log_start_offset == 12
 
@@ -205,7 +205,7 @@ def test_a_cold_file_is_closed_again_after_a_read() -> None:
 @pytest.mark.parametrize(
     "fail",
     [
-        lambda log: log.reader.fail_damaged(DecodeError("bad")),
+        lambda log: log.reader.report_decode_error(DecodeError("bad")),
         lambda log: log.directory.fail(OSError()),
     ],
     ids=["log", "directory"],

@@ -12,7 +12,7 @@ from ottla.core.errors import ConfigError, DecodeError, ErrorCode, ProtocolError
 from storage.checkpoints.cache import Checkpoints, LogCheckpoint, LogKey, MemoryStore
 from storage.config import LogConfig
 from storage.directories import marks
-from storage.directories.free_space import HOLD_MS
+from storage.directories.free_space import REFUSAL_BACKOFF_MS
 from storage.errors import DiskFull, LogDamaged
 from storage.manager.housekeeping import (
     CHECKPOINT_INTERVAL_MS,
@@ -303,7 +303,7 @@ def test_a_full_disk_refuses_new_logs_until_there_is_room() -> None:
     assert not disk.manager.directories[0].offline
     disk.vfs.capacity = None
     log = disk.open()
-    disk.keep_house(HOLD_MS)
+    disk.keep_house(REFUSAL_BACKOFF_MS)
     fill(log, 1)
     assert not any(name.endswith("-stray") for name in disk.vfs.listdir("/data"))
 
@@ -375,7 +375,7 @@ def test_a_log_that_is_put_aside_meanwhile_is_no_stray() -> None:
     manager = take(vfs, "/data")
     manager.open_log("t", 0, TOPIC_ID, LogConfig())
     vfs.operation = "listdir"
-    vfs.interruption = threading.Thread(target=manager.put_aside, args=("t", 0, TOPIC_ID))
+    vfs.interruption = threading.Thread(target=manager.set_log_aside, args=("t", 0, TOPIC_ID))
     set_all_aside(manager)
     vfs.interruption.join()
     assert strays_in(vfs) == []
@@ -511,7 +511,7 @@ def test_a_damaged_log_is_put_aside_and_made_anew() -> None:
     with pytest.raises(LogDamaged, match="was synced. Nothing was changed"):
         disk.open(is_replicated=True)
     assert disk.vfs.exists(FOLDER)
-    path = disk.manager.put_aside("t", 0, TOPIC_ID)
+    path = disk.manager.set_log_aside("t", 0, TOPIC_ID)
     assert path is not None
     assert path.startswith("/data/t-0.")
     assert path.endswith("-damaged")
@@ -527,14 +527,14 @@ def test_a_damaged_log_is_put_aside_and_made_anew() -> None:
 def test_a_crash_after_a_damaged_log_was_put_aside_loses_nothing_of_it() -> None:
     disk = damaged_disk()
     disk.store.failure = OSError(errno.ENOSPC, "full")
-    path = disk.manager.put_aside("t", 0, TOPIC_ID)
+    path = disk.manager.set_log_aside("t", 0, TOPIC_ID)
     assert path is not None
     disk.store.failure = None
     disk.vfs.process_crash()
     disk.start()
     with pytest.raises(LogDamaged, match="the folder t-0 is missing"):
         disk.open()
-    assert disk.manager.put_aside("t", 0, TOPIC_ID) is None
+    assert disk.manager.set_log_aside("t", 0, TOPIC_ID) is None
     assert disk.open().log_end_offset == 0
     assert disk.vfs.exists(path)
 
@@ -542,7 +542,7 @@ def test_a_crash_after_a_damaged_log_was_put_aside_loses_nothing_of_it() -> None
 def test_a_power_cut_after_a_damaged_log_was_put_aside_cuts_nothing_off() -> None:
     for seed in range(10):
         disk = damaged_disk(seed)
-        assert disk.manager.put_aside("t", 0, TOPIC_ID) is not None
+        assert disk.manager.set_log_aside("t", 0, TOPIC_ID) is not None
         disk.vfs.power_cut()
         disk.start()
         assert disk.open().log_end_offset == 0
@@ -553,10 +553,10 @@ def test_a_log_that_is_found_damaged_while_it_is_open_can_be_put_aside() -> None
     disk = Disk()
     log = disk.open()
     fill(log, 12)
-    log.reader.fail_damaged(DecodeError("somebody removed its files"))
+    log.reader.report_decode_error(DecodeError("somebody removed its files"))
     assert log.health.damaged
-    assert disk.manager.put_aside("t", 0, TOPIC_ID) is not None
-    assert disk.manager.put_aside("t", 0, TOPIC_ID) is None
+    assert disk.manager.set_log_aside("t", 0, TOPIC_ID) is not None
+    assert disk.manager.set_log_aside("t", 0, TOPIC_ID) is None
     assert disk.open().log_end_offset == 0
 
 
@@ -593,13 +593,13 @@ def test_a_lost_high_watermark_is_the_logs_start() -> None:
 
 async def run_until_flushed(manager: LogManager, monkeypatch: pytest.MonkeyPatch) -> None:
     done = asyncio.Event()
-    look_after = manager.housekeeping._look_after
+    look_after = manager.housekeeping._maintain_directory
 
     async def one_round(directory) -> None:
         await look_after(directory)
         done.set()
 
-    monkeypatch.setattr(manager.housekeeping, "_look_after", one_round)
+    monkeypatch.setattr(manager.housekeeping, "_maintain_directory", one_round)
     async with asyncio.timeout(SECONDS_MAX), asyncio.TaskGroup() as group:
         task = group.create_task(manager.housekeeping.run())
         await done.wait()
@@ -687,5 +687,5 @@ def test_a_log_that_is_put_aside_leaves_no_checkpoint_in_any_directory() -> None
     keys = [LogKey(one.directory_id, TOPIC_ID, 0) for one in manager.directories]
     for key in keys:
         manager.checkpoints.note_log(key, LogCheckpoint(10, 10, 0, ()))
-    manager.put_aside("t", 0, TOPIC_ID)
+    manager.set_log_aside("t", 0, TOPIC_ID)
     assert [manager.checkpoints.log(key) for key in keys] == [None, None]

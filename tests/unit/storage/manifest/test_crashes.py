@@ -83,7 +83,7 @@ def stop(disk, log):
 
 def finalize(disk, log):
     disk.manifests = True
-    disk.manager.use_manifests()
+    disk.manager.enable_manifests()
     disk.keep_house()
     assert log.recorder.has_manifest
 
@@ -202,7 +202,7 @@ def test_below_level_29_no_manifest_is_written():
 def test_retention_frees_a_full_disk_and_is_remembered_without_the_checkpoints(is_imported):
     disk, log = prepared(0, manifests=is_imported)
     disk.manifests = True
-    disk.manager.use_manifests()
+    disk.manager.enable_manifests()
     disk.vfs.capacity = used = disk.vfs.used_bytes()
     delete_records(disk, log)
     log.checkpointer.unlink_removed(disk.clock.now_ms())

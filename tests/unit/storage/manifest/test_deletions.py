@@ -4,7 +4,7 @@ from contextlib import suppress
 
 import pytest
 
-from storage.manifest.deletions import Compacted
+from storage.manifest.deletions import CompactionProgress
 from tests.support.storage.compaction import COMPACTED, compact, keyed, records_of
 from tests.support.storage.disk import Disk, append
 from tests.support.storage.memory_vfs import SimulatedCrash
@@ -68,4 +68,4 @@ def test_no_power_cut_leaves_a_removal_without_its_note():
     ],
 )
 def test_a_repair_neither_revives_a_record_nor_loses_a_tombstone(own, source, is_accepted):
-    assert Compacted(*own).accepts(Compacted(*source), 10, 20) is is_accepted
+    assert CompactionProgress(*own).accepts(CompactionProgress(*source), 10, 20) is is_accepted

@@ -11,11 +11,16 @@ from hypothesis import strategies as st
 from ottla.core.errors import DecodeError
 from storage.errors import NewerFormat
 from storage.manifest import manifest as format_
-from storage.manifest.deletions import DeletionState, Pending, Removed
+from storage.manifest.deletions import DeletionState, PendingDeletions, RemovedDeletions
 from storage.manifest.file import SLOT_BYTES_MIN, ManifestFile
 from storage.manifest.manifest import Manifest, decode, encode
-from storage.manifest.standing import Standing
-from storage.segments.entries import DAMAGED_SUM, Content, SegmentEntry, TransactionSum
+from storage.manifest.standing import LogTrust
+from storage.segments.entries import (
+    DAMAGED_INDEX_CHECKSUM,
+    SegmentContent,
+    SegmentEntry,
+    TransactionIndexChecksum,
+)
 from storage.vfs import OpenMode
 from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 
@@ -26,17 +31,19 @@ FULL = Manifest(
     start_offset=12,
     deleted_below=11,
     resets=2,
-    standing=Standing.SHORTENED,
+    standing=LogTrust.SHORTENED,
     is_refilling=True,
     gap_offset=25,
     replay_offset=0,
     damaged_offsets=(13, 21),
     pending_swap=(10, 20),
-    deletions=DeletionState(Removed(15, 99), Pending(18, 16, 1_000, 2_000)),
+    deletions=DeletionState(RemovedDeletions(15, 99), PendingDeletions(18, 16, 1_000, 2_000)),
     segments=(
-        SegmentEntry(10, 20, Content(900, 2**32 - 1, 2, 3, 61), TransactionSum(34, 5)),
-        SegmentEntry(20, 30, None, DAMAGED_SUM),
-        SegmentEntry(30, 30, Content(), None),
+        SegmentEntry(
+            10, 20, SegmentContent(900, 2**32 - 1, 2, 3, 61), TransactionIndexChecksum(34, 5)
+        ),
+        SegmentEntry(20, 30, None, DAMAGED_INDEX_CHECKSUM),
+        SegmentEntry(30, 30, SegmentContent(), None),
     ),
 )
 
@@ -87,8 +94,8 @@ def test_a_newer_format_is_no_damage(monkeypatch):
 
 
 def with_blocks(manifest):
-    entry = SegmentEntry(0, 5, Content(90, 1, 2, 3, 90, has_blocks=True))
-    return manifest.changed(segments=(entry, SegmentEntry(5, 6, Content(70, 4, 5, 5, 70))))
+    entry = SegmentEntry(0, 5, SegmentContent(90, 1, 2, 3, 90, has_blocks=True))
+    return manifest.changed(segments=(entry, SegmentEntry(5, 6, SegmentContent(70, 4, 5, 5, 70))))
 
 
 def test_only_a_manifest_with_checksums_of_blocks_has_version_2():

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from storage.process.buffers import lasting, single_use_buffer
+from storage.process.buffers import retain_or_copy, single_use_buffer
 from storage.process.memory_use import process_bytes
 
 
@@ -13,9 +13,9 @@ from storage.process.memory_use import process_bytes
 def test_a_batch_is_copied_unless_it_nearly_fills_a_buffer_of_its_own(size: int) -> None:
     own = single_use_buffer(size)
     own[:] = b"x" * size
-    assert lasting(own[size // 10 :]).obj is own.obj
-    assert type(lasting(own[size // 2 :])) is bytes
-    assert type(lasting(memoryview(bytearray(size)))) is bytes
+    assert retain_or_copy(own[size // 10 :]).obj is own.obj
+    assert type(retain_or_copy(own[size // 2 :])) is bytes
+    assert type(retain_or_copy(memoryview(bytearray(size)))) is bytes
 
 
 def test_a_very_large_buffer_takes_no_memory_until_its_bytes_arrive() -> None:

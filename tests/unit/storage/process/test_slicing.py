@@ -9,7 +9,7 @@ import pytest
 from ottla.core.clock import ManualClock
 from ottla.core.errors import InvariantError
 from storage.process.slicing import (
-    FREE_STEPS,
+    STEPS_BEFORE_FIRST_PAUSE,
     TURN_MS,
     SharedTurns,
     Work,
@@ -22,7 +22,7 @@ from storage.process.slicing import (
     run_coroutine,
     wait,
 )
-from storage.process.slicing.turns import RESUMED_MAX
+from storage.process.slicing.turns import RESUMED_PER_TURN_MAX
 
 
 def test_tasks_that_wake_together_share_the_time_of_each_turn() -> None:
@@ -92,7 +92,7 @@ def test_many_pieces_of_work_share_the_turns_and_few_advance_together() -> None:
             spend(0.01)
             if step == 3_000:
                 advanced.add(number)
-                assert len(advanced) <= RESUMED_MAX
+                assert len(advanced) <= RESUMED_PER_TURN_MAX
         advanced.remove(number)
 
     async def story() -> None:
@@ -120,7 +120,7 @@ def test_small_work_does_not_pause_in_a_turn_that_is_used_up() -> None:
     async def story() -> None:
         large = Work(partial(count_to, 1_000))
         assert not large.advance()
-        assert Work(partial(count_to, FREE_STEPS)).advance()
+        assert Work(partial(count_to, STEPS_BEFORE_FIRST_PAUSE)).advance()
         assert await large == 1_000
 
     longest_turn_ms(story())

@@ -5,7 +5,7 @@ import warnings
 
 import pytest
 
-from storage.process.tasks import repeat, single_error, start_in
+from storage.process.tasks import repeat, start_in_group, unwrap_single_error
 from tests.support.virtual_time import on_virtual_time
 
 
@@ -15,7 +15,7 @@ async def fail(error: Exception) -> None:
 
 def test_one_cause_stays_itself_however_deep() -> None:
     async def test() -> None:
-        with single_error():
+        with unwrap_single_error():
             async with asyncio.TaskGroup() as outer:
 
                 async def inner() -> None:
@@ -30,7 +30,7 @@ def test_one_cause_stays_itself_however_deep() -> None:
 
 def test_an_error_that_was_also_awaited_counts_once() -> None:
     async def test() -> None:
-        with single_error():
+        with unwrap_single_error():
             async with asyncio.TaskGroup() as group:
                 await group.create_task(fail(KeyError("x")))
 
@@ -39,7 +39,7 @@ def test_an_error_that_was_also_awaited_counts_once() -> None:
 
 
 def test_several_causes_stay_a_group() -> None:
-    with pytest.raises(ExceptionGroup), single_error():
+    with pytest.raises(ExceptionGroup), unwrap_single_error():
         raise ExceptionGroup("two", [KeyError("x"), ValueError("y")])
 
 
@@ -50,7 +50,7 @@ async def answer() -> int:
 def test_a_group_that_runs_takes_work() -> None:
     async def story() -> None:
         async with asyncio.TaskGroup() as group:
-            task = start_in(group, answer())
+            task = start_in_group(group, answer())
             assert task is not None
             assert await task == 42
 
@@ -66,7 +66,7 @@ def test_a_group_that_ends_takes_none_and_nothing_is_left_unawaited() -> None:
             try:
                 await asyncio.sleep(60)
             finally:
-                started.append(start_in(group, answer()))
+                started.append(start_in_group(group, answer()))
 
         async with asyncio.TaskGroup() as group:
             group.create_task(late(group))
@@ -82,7 +82,7 @@ def test_a_group_that_ends_takes_none_and_nothing_is_left_unawaited() -> None:
 
 def test_without_a_group_work_is_closed() -> None:
     work = answer()
-    assert start_in(None, work) is None
+    assert start_in_group(None, work) is None
     with pytest.raises(RuntimeError, match="cannot reuse"):
         work.send(None)
 

@@ -4,7 +4,7 @@ import pytest
 
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import BatchHeader
-from storage.producers.state import DERIVED_ID_MIN, DERIVED_KEPT, ProducerState
+from storage.producers.state import DERIVED_ID_MIN, DERIVED_PRODUCERS_MAX, ProducerState
 
 
 def header(
@@ -180,8 +180,8 @@ def test_a_coordinators_batch_opens_a_transaction_without_a_sequence() -> None:
     batch = header(-1, base_offset=40, transactional=True)
     assert state.check(batch) is None
     state.update(batch, 1)
-    assert state.has_open(7, 0)
-    assert not state.has_open(7, 1)
+    assert state.has_open_transaction(7, 0)
+    assert not state.has_open_transaction(7, 1)
     assert state.first_undecided_offset(100) == 40
     assert state.check(header(-1, base_offset=41, transactional=True)) is None
     assert state.check(header(0, transactional=True)) is None, "its own sequences begin with 0"
@@ -247,13 +247,15 @@ def test_a_coordinators_batches_all_begin_with_sequence_0() -> None:
 def test_only_the_derived_ids_that_appended_last_are_remembered(is_reloaded):
     state = ProducerState()
     state.update(header(0, producer_id=7), 0)
-    for number in range(DERIVED_KEPT):
+    for number in range(DERIVED_PRODUCERS_MAX):
         state.update(header(0, base_offset=1 + number, producer_id=DERIVED_ID_MIN + number), 0)
     state.update(header(1, base_offset=20_000, producer_id=DERIVED_ID_MIN), 0)
     if is_reloaded:
         state = ProducerState.decode(state.encode())
-    state.update(header(0, base_offset=20_001, producer_id=DERIVED_ID_MIN + DERIVED_KEPT), 0)
-    assert len(state) == DERIVED_KEPT + 1
+    state.update(
+        header(0, base_offset=20_001, producer_id=DERIVED_ID_MIN + DERIVED_PRODUCERS_MAX), 0
+    )
+    assert len(state) == DERIVED_PRODUCERS_MAX + 1
     known = [state.get(one) is not None for one in (7, *range(DERIVED_ID_MIN, DERIVED_ID_MIN + 3))]
     assert known == [True, True, False, True]
 
@@ -261,7 +263,7 @@ def test_only_the_derived_ids_that_appended_last_are_remembered(is_reloaded):
 def test_a_derived_id_with_an_open_transaction_is_not_forgotten():
     state = ProducerState()
     state.update(header(0, producer_id=DERIVED_ID_MIN, transactional=True), 0)
-    for number in range(1, DERIVED_KEPT + 1):
+    for number in range(1, DERIVED_PRODUCERS_MAX + 1):
         state.update(header(0, base_offset=number, producer_id=DERIVED_ID_MIN + number), 0)
     assert state.end_transaction(DERIVED_ID_MIN, 0, 0, 20_000, 0) == 0
-    assert state.expire(1_000, 1) == DERIVED_KEPT + 1
+    assert state.expire(1_000, 1) == DERIVED_PRODUCERS_MAX + 1

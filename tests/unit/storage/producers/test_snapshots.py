@@ -3,7 +3,7 @@ from __future__ import annotations
 from ottla.record.batch import read_header
 from ottla.record.build import build_batch
 from storage.checkpoints.cache import Checkpoints, LogKey, MemoryStore
-from storage.producers.replayer import Replayer, Unreplayed
+from storage.producers.replayer import Replayer, UnreplayedRange
 from storage.producers.snapshots import INTERVAL_BYTES, ProducerSnapshots
 from storage.producers.state import ProducerState
 from storage.segments.segment import Segment
@@ -56,13 +56,13 @@ def test_which_are_kept() -> None:
 
 def test_when_they_are_taken() -> None:
     snapshots, checkpoints = made()
-    snapshots.bytes_since = INTERVAL_BYTES + 1
+    snapshots.bytes_since_snapshot = INTERVAL_BYTES + 1
     assert not snapshots.maybe_take(ProducerState(), 5)  # of nobody: not worth it
     assert snapshots.maybe_take(state_of(1), 5)
     assert not snapshots.maybe_take(state_of(1), 6)
     assert checkpoints.snapshot_offsets(KEY) == [5]
     many = state_of(5_000)
-    snapshots.bytes_since = INTERVAL_BYTES + 1
+    snapshots.bytes_since_snapshot = INTERVAL_BYTES + 1
     assert not snapshots.maybe_take(many, 7)  # many producers: dearer, so more seldom
 
 
@@ -94,4 +94,4 @@ def test_replaying_a_segment() -> None:
     segment.file.pwrite(b"\xff", 16)
     replayer = Replayer(0, ProducerState(), 5)
     replayer.replay_segment(segment)
-    assert replayer.unreplayed == [Unreplayed(0, 1, None)]
+    assert replayer.unreplayed == [UnreplayedRange(0, 1, None)]

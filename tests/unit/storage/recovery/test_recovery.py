@@ -13,7 +13,7 @@ from storage.checkpoints.cache import LogCheckpoint, MemoryStore
 from storage.directories import marks
 from storage.log.expiry import delete_old_segments
 from storage.log.log import Log
-from storage.segments.checked_batches import Batches
+from storage.segments.checked_batches import BatchWalker
 from storage.segments.locating import locate
 from storage.segments.scan import walk_headers
 from storage.vfs import OpenMode
@@ -608,7 +608,9 @@ def test_the_checks_of_a_start_share_their_walks_over_a_small_log(
     if has_snapshot:
         log.durability.take_recovery_snapshot()()
         disk.commit(log)
-    with mock.patch.object(Batches, "walk", autospec=True, side_effect=Batches.walk) as walk:
+    with mock.patch.object(
+        BatchWalker, "walk", autospec=True, side_effect=BatchWalker.walk
+    ) as walk:
         log = stop(disk)
     assert walk.call_count == walks
     assert (log.log_end_offset, log.last_epoch, log.segments[0].max_timestamp) == (1, 0, 1_000)

@@ -12,8 +12,8 @@ from storage.errors import DamagedBatch, LogDamaged
 from storage.log.expiry import delete_old_segments
 from storage.manager.manager import LogManager
 from storage.manifest.marker_files import is_marker
-from storage.manifest.standing import Standing
-from storage.recovery.survey import Circumstances, take_survey
+from storage.manifest.standing import LogTrust
+from storage.recovery.survey import RecoveryContext, take_survey
 from storage.recovery.verdict import Verdict, judge
 from storage.segments.checking import SliceCheck
 from storage.segments.slices import LogSlice
@@ -48,7 +48,7 @@ def start(disk, *, is_replicated=True):
 
 
 def verdicts(disk):
-    circumstances = Circumstances(TOPIC_ID, 0, StopState.CLEAN, expects_manifest=True)
+    circumstances = RecoveryContext(TOPIC_ID, 0, StopState.CLEAN, expects_manifest=True)
     judgement = judge(take_survey(disk.vfs, FOLDER, circumstances))
     return [(one.verdict, one.base_offset, one.end_offset) for one in judgement.findings]
 
@@ -79,7 +79,7 @@ def test_removed_segments_are_missing_with_their_exact_offsets(removed, loses_ch
     assert ranges(log) == [(base, base + 5) for base in removed]
     assert (log.log_start_offset, log.deleted_below, log.log_end_offset) == (0, 0, 18)
     is_sound = 0 not in removed and not loses_checkpoints  # they have the leader epochs
-    assert log.facts.standing is (Standing.SOUND if is_sound else Standing.SHORTENED)
+    assert log.facts.standing is (LogTrust.SOUND if is_sound else LogTrust.SHORTENED)
     repair_from(log, batches)
     log.facts.note_compared()
     log = disk.restart()
@@ -194,7 +194,7 @@ def test_the_copy_in_the_checkpoints_stands_for_a_lost_manifest(fault):
     else:
         replace_file(disk.vfs, MANIFEST, older if fault == "older" else b"")
     log = start(disk)
-    assert (served(log), log.deleted_below, log.facts.standing) == (batches, 7, Standing.SHORTENED)
+    assert (served(log), log.deleted_below, log.facts.standing) == (batches, 7, LogTrust.SHORTENED)
     log.facts.note_compared()
     disk.manager.close()
     lose_checkpoints(disk)
@@ -213,7 +213,7 @@ def test_without_its_manifest_and_its_checkpoints_a_log_proves_nothing_until_it_
     for _ in range(3):
         log = start(disk)
         assert (log.log_start_offset, log.deleted_below) == (10, 0)
-        assert log.facts.standing is Standing.UNPROVEN
+        assert log.facts.standing is LogTrust.UNPROVEN
         disk.keep_house(6_000)
 
 
@@ -225,7 +225,7 @@ def test_a_restart_does_not_turn_a_young_logs_missing_start_into_a_deletion(mani
     for _ in range(3):
         log = start(disk)
         assert (log.log_start_offset, log.deleted_below) == (5, 0)
-        assert log.facts.standing >= Standing.START_UNPROVEN
+        assert log.facts.standing >= LogTrust.START_UNPROVEN
         disk.keep_house(6_000)
 
 
@@ -296,7 +296,9 @@ def test_a_foreign_batch_in_the_middle_of_the_active_segment_is_found():
     assert max(served(log)) == 18
 
 
-@pytest.mark.parametrize("check", [LogSlice.read, lambda found: SliceCheck(found).add_read()])
+@pytest.mark.parametrize(
+    "check", [LogSlice.read, lambda found: SliceCheck(found).read_and_check_piece()]
+)
 def test_a_segment_that_is_overwritten_while_the_log_is_open_is_never_served(check):
     disk, _ = stopped()
     log = start(disk)
@@ -343,6 +345,12 @@ def test_a_removed_folder_is_missed_although_another_directory_has_fewer_logs():
 
 def test_a_folder_with_a_manifest_has_at_most_16_kinds_of_file():
     suffixes = {value for name, value in vars(names).items() if name.endswith("_SUFFIX")}
-    kinds = {*suffixes, names.PARTITION_METADATA, names.MANIFEST, names.MOVING, names.UNCLEAN}
+    kinds = {
+        *suffixes,
+        names.PARTITION_METADATA,
+        names.MANIFEST,
+        names.MOVING_MARKER,
+        names.UNCLEAN_MARKER,
+    }
     kinds = {kind for kind in kinds if not is_marker(kind)} - {names.SWAP_SUFFIX}
     assert len(kinds) <= 16, kinds

@@ -181,7 +181,7 @@ async def test_a_stopped_pass_continues_at_its_position_after_a_day():
     async with broker.process():
         await asyncio.sleep(6)
         broker.scrubber.stop()
-        await broker.scrubber.until_saved()
+        await broker.scrubber.wait_until_saved()
     async with broker.process() as scrub:
         await asyncio.sleep(20)
         assert not scrub.read_bytes

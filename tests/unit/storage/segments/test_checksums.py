@@ -7,7 +7,7 @@ import pytest
 from ottla.record.build import build_batch
 from storage.errors import DamagedBatch
 from storage.segments import checksums
-from storage.segments.checked_batches import Batches
+from storage.segments.checked_batches import BatchWalker
 from storage.segments.checking import SliceCheck
 from storage.segments.slices import LogSlice
 from storage.vfs import OpenMode, read_file, replace_file
@@ -23,7 +23,7 @@ COUNT = 100
 @pytest.fixture
 def walked(monkeypatch):
     """The sizes of all that readers and scrubs have checked batch by batch."""
-    sizes, walk_slice, walk_segment = [], LogSlice._walk, Batches.walk
+    sizes, walk_slice, walk_segment = [], LogSlice._walk, BatchWalker.walk
 
     def of_slice(self, view, *rest):
         sizes.append(len(view))
@@ -35,7 +35,7 @@ def walked(monkeypatch):
             yield position, item
 
     monkeypatch.setattr(LogSlice, "_walk", of_slice)
-    monkeypatch.setattr(Batches, "walk", of_segment)
+    monkeypatch.setattr(BatchWalker, "walk", of_segment)
     return sizes
 
 
@@ -73,7 +73,7 @@ def test_a_fetch_checks_pieces_of_whole_blocks(monkeypatch, walked):
     check, pieces = SliceCheck(found), []
     walked.clear()
     while not check.is_done:
-        pieces.append(bytes(check.add_read()))
+        pieces.append(bytes(check.read_and_check_piece()))
     assert sum(walked) < 0.25 * found.size
     assert b"".join(pieces) == found.read()
 
@@ -212,7 +212,7 @@ def test_old_segments_get_their_checksums_at_the_next_scrub(walked):
 
 def test_an_open_log_uses_blocks_from_its_next_segment_on_once_the_level_is_finalized():
     disk, log = written(blocks=False)
-    disk.manager.use_manifests()
+    disk.manager.enable_manifests()
     disk.keep_house()
     fill(log, COUNT)
     assert [one.content.has_blocks for one in log.segments] == [False] * 3 + [True] * 3

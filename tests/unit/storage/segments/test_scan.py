@@ -6,7 +6,7 @@ import pytest
 
 from ottla.core.errors import DecodeError
 from ottla.record.batch import BatchHeader
-from storage.segments.checked_batches import Batches
+from storage.segments.checked_batches import BatchWalker
 from storage.segments.scan import walk_headers
 from storage.vfs import OpenMode, VfsFile
 from tests.support.storage.disk import batch, replicated
@@ -16,7 +16,7 @@ SIZES = [10, 5_000, 100, 70_000, 1, 3 << 20, 2]
 
 
 def scan_batches(file, position, end):
-    return Batches(file, end, 0, None).walk(position)
+    return BatchWalker(file, end, 0, None).walk(position)
 
 
 def made() -> tuple[VfsFile, list[int]]:

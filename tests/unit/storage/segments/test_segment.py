@@ -6,8 +6,8 @@ import pytest
 
 from ottla.core.errors import DecodeError
 from ottla.record.batch import read_header
-from storage.segments.checked_batches import Suspicion
-from storage.segments.indexing import adopt_indexes, open_indexes, rebuild_indexes
+from storage.segments.checked_batches import SuspectedDamage
+from storage.segments.indexing import open_indexes, rebuild_indexes, use_saved_indexes
 from storage.segments.locating import boundary_at, boundary_before, load_first_timestamp, locate
 from storage.segments.segment import Segment
 from storage.segments.truncation import max_timestamp_below, truncate
@@ -119,7 +119,7 @@ def test_adopting_saved_indexes() -> None:
     vfs = disk()
     old = stored(vfs)
     again = Segment(vfs, "/s", 100, size=old.size, next_offset=140)
-    adopt_indexes(again, INTERVAL)
+    use_saved_indexes(again, INTERVAL)
     assert (again.max_timestamp, again.max_timestamp_offset) == (1_191, 139)
 
 
@@ -142,7 +142,7 @@ def test_damaged_indexes_are_not_adopted(suffix: str, damage: str) -> None:
     again = Segment(vfs, "/s", 100, size=old.size, next_offset=140)
     again.sealed = True
     with pytest.raises(DecodeError):
-        adopt_indexes(again, INTERVAL)
+        use_saved_indexes(again, INTERVAL)
     rebuild_indexes(again, INTERVAL)
     assert locate(again, 137)[1].base_offset == 136
     assert again.indexes.times.last() == (1_191, 139)
@@ -153,12 +153,12 @@ def test_an_empty_index_beside_many_batches_is_damage_beside_one_it_is_not() -> 
     many = stored(vfs)
     vfs.open(many.path + ".index", OpenMode.WRITE).truncate(0)
     with pytest.raises(DecodeError, match="empty"):
-        adopt_indexes(Segment(vfs, "/s", 100, size=many.size, next_offset=140), INTERVAL)
+        use_saved_indexes(Segment(vfs, "/s", 100, size=many.size, next_offset=140), INTERVAL)
     one = Segment.create(vfs, "/s", 200, created_ms=5)
     put(one, 5_000)
     one.seal()
     one.flush()
-    adopt_indexes(Segment(vfs, "/s", 200, size=one.size, next_offset=202), INTERVAL)
+    use_saved_indexes(Segment(vfs, "/s", 200, size=one.size, next_offset=202), INTERVAL)
 
 
 def test_an_index_that_points_elsewhere_is_noticed_while_reading() -> None:
@@ -168,7 +168,7 @@ def test_an_index_that_points_elsewhere_is_noticed_while_reading() -> None:
     for number in range(file.size() // 8):
         position = int.from_bytes(file.pread(4, 8 * number + 4), "big")
         file.pwrite((position + 7).to_bytes(4, "big"), 8 * number + 4)
-    with pytest.raises(Suspicion):
+    with pytest.raises(SuspectedDamage):
         locate(segment, 137)
     assert boundary_at(segment, 137)[1] == 136
 
@@ -190,7 +190,7 @@ def test_cutting_seals_and_cuts_the_indexes(on_disk: bool) -> None:
     assert locate(segment, 119)[1].base_offset == 118
     assert segment.flush()
     again = Segment(vfs, "/s", 100, size=position, next_offset=120)
-    adopt_indexes(again, INTERVAL)
+    use_saved_indexes(again, INTERVAL)
     assert again.max_timestamp == 1_091
     assert boundary_before(again, 10**9) == (position, 120)
 

@@ -40,7 +40,7 @@ def test_no_look_up_walks_all_segments() -> None:
             lambda: log.offset_for_timestamp(1_000 + end - 2, end),
             lambda: log.offset_for_timestamp(10**12, end),
             lambda: log.max_timestamp_offset(end),
-            lambda: log.reader.holds_more_than(first, 10**9),
+            lambda: log.reader.has_more_bytes_than(first, 10**9),
         ]
         counts = []
         for look_up in look_ups:

@@ -4,7 +4,7 @@ import pytest
 
 from storage.config import LogConfig
 from storage.segments.segment import Segment
-from storage.segments.segment_list import Segments
+from storage.segments.segment_list import SegmentList
 from storage.segments.write_queue import WriteQueue
 from tests.support.storage.disk import Disk, append, batch, fill
 from tests.support.storage.memory_vfs import MemoryVfs
@@ -34,7 +34,7 @@ def test_reads_do_not_depend_on_which_boundaries_are_remembered() -> None:
     for count in range(600):  # more than twice as many as are remembered
         append(log, batch(1 + count % 3, 10))
     end = log.log_end_offset
-    forgetful = Segments(MemoryVfs(), "/", log.segments, log.writes)
+    forgetful = SegmentList(MemoryVfs(), "/", log.segments, log.writes)
     for offset in range(0, end, 7):
         for max_bytes in (1, 300, 5_000):
             for end_offset in (end, min(end, offset + 20)):
@@ -47,7 +47,7 @@ def test_an_empty_segment_is_replaced_by_the_next() -> None:
     vfs = MemoryVfs()
     vfs.mkdirs("/t-0")
     writes = WriteQueue(on_batches_written=int, on_names_changed=int, fail=print)
-    segments = Segments(vfs, "/t-0", [Segment.create(vfs, "/t-0", 5, created_ms=0)], writes)
+    segments = SegmentList(vfs, "/t-0", [Segment.create(vfs, "/t-0", 5, created_ms=0)], writes)
     before = segments.active
     assert not segments.roll(1)
     assert segments.active is not before

@@ -14,15 +14,15 @@ from ottla.tools.local.diagnosis.facts import (
     ClusterFacts,
 )
 from ottla.tools.local.findings import (
-    MEND_CAUSES,
+    FIX_CAUSES_STEP,
     Finding,
     FindingKind,
     start_step,
 )
 from ottla.tools.local.reachability import (
     DialFailure,
-    advertised_finding,
-    given_finding,
+    advertised_address_finding,
+    bootstrap_address_finding,
     host_of,
     is_loopback,
 )
@@ -32,7 +32,7 @@ _CORRECT_ADDRESS: Final = manual_step(
 ).only_if("if the address is wrong")
 
 
-def failed_addresses(facts: ClusterFacts) -> Iterator[Finding]:
+def check_addresses(facts: ClusterFacts) -> Iterator[Finding]:
     alive = {node.address: node.node_id for node in facts.nodes if node.process_alive}
     stopped = {node.address for node in facts.nodes} - alive.keys()
     for address in facts.addresses:
@@ -49,18 +49,22 @@ def failed_addresses(facts: ClusterFacts) -> Iterator[Finding]:
             step = manual_step(Action.CHANGE_CLIENTS, text)
             yield Finding.with_steps(FindingKind.CLIENT_REFUSED, address.error, step)
         else:
-            yield _unreachable(facts, address, local_id=alive.get(address.address))
+            yield _unreachable_finding(facts, address, local_id=alive.get(address.address))
 
 
-def _unreachable(facts: ClusterFacts, address: AddressFacts, *, local_id: int | None) -> Finding:
+def _unreachable_finding(
+    facts: ClusterFacts, address: AddressFacts, *, local_id: int | None
+) -> Finding:
     """Explain a failed connection. `local_id` is the running local node with this address."""
     kind, broker_id = FindingKind.ADDRESS_UNREACHABLE, address.broker_id
     if broker_id is None:
         subject = address.address
-        explained = given_finding(address.address, address.failure)
+        explained = bootstrap_address_finding(address.address, address.failure)
     else:
         subject = f"broker {broker_id} advertises {address.address}, which"
-        explained = advertised_finding(broker_id, address.address, address.failure, facts.asked)
+        explained = advertised_address_finding(
+            broker_id, address.address, address.failure, facts.asked
+        )
     problem = f"{subject} does not answer ({address.error})"
     if local_id is not None:
         text = f"the process runs but does not serve: 'ottla logs {local_id}' says why"
@@ -69,7 +73,7 @@ def _unreachable(facts: ClusterFacts, address: AddressFacts, *, local_id: int | 
     if explained is not None:
         return explained
     if broker_id is None:
-        return Finding.with_steps(kind, problem, *_steps_for_given(facts, address.address))
+        return Finding.with_steps(kind, problem, *_bootstrap_address_steps(facts, address.address))
     correct = manual_step(
         Action.CHANGE_SETTINGS, "correct its advertised.listeners", node_ids=[broker_id]
     )
@@ -77,10 +81,10 @@ def _unreachable(facts: ClusterFacts, address: AddressFacts, *, local_id: int | 
     return Finding.with_steps(kind, problem, start, correct.only_if("if it runs"))
 
 
-def _steps_for_given(facts: ClusterFacts, address: str) -> list[Step]:
+def _bootstrap_address_steps(facts: ClusterFacts, address: str) -> list[Step]:
     """Return the steps for an address of the user at which nothing responds."""
     if facts.problems:
-        return [MEND_CAUSES]
+        return [FIX_CAUSES_STEP]
     if any(other.error is None for other in facts.addresses):
         forget = manual_step(Action.CHANGE_CLIENTS, "replace it or remove its address")
         return [
@@ -98,7 +102,7 @@ def _steps_for_given(facts: ClusterFacts, address: str) -> list[Step]:
     ]
 
 
-def differing_views(facts: ClusterFacts) -> Iterator[Finding]:
+def check_metadata_agreement(facts: ClusterFacts) -> Iterator[Finding]:
     """Report brokers that disagree on the cluster's id or members, or know no controller."""
     responding = [address for address in facts.addresses if address.error is None]
     clusters = {address.cluster_id for address in responding if address.cluster_id}

@@ -162,7 +162,7 @@ class ClusterFacts:
     def kinds_reported_by(self, node_id: int) -> set[str]:
         return {problem.kind for problem in self.problems if problem.node == f"node {node_id}"}
 
-    def is_reached(self, node_id: int) -> bool:
+    def has_responded(self, node_id: int) -> bool:
         """Return whether the node has responded to the observer, which proves that it runs."""
         fenced_address = self.fenced_brokers.get(node_id)
         return bool(self.kinds_reported_by(node_id)) or any(

@@ -50,22 +50,26 @@ def _leftover_throttles(facts: ClusterFacts) -> Iterator[Finding]:
     # The rates also serve the moves of topics that this user cannot see.
     for broker_id in () if in_use or SOME_TOPICS in facts.unread else facts.throttled_brokers:
         if broker_id is None:
-            yield _leftover("the default of all brokers", _unset(*RATES, "--all-brokers"))
+            yield _leftover_throttle_finding(
+                "the default of all brokers", _unset_step(*RATES, "--all-brokers")
+            )
         else:
-            yield _leftover(f"broker {broker_id}", _unset(*RATES, "--broker", broker_id))
+            yield _leftover_throttle_finding(
+                f"broker {broker_id}", _unset_step(*RATES, "--broker", broker_id)
+            )
     topics = sorted(topic for topic in lists.keys() - in_use if lists[topic])
     for topic in topics[:_THROTTLES_SHOWN_MAX]:
-        yield _leftover(f"topic {topic}", _unset(*LISTS, "--topic", topic))
+        yield _leftover_throttle_finding(f"topic {topic}", _unset_step(*LISTS, "--topic", topic))
     if more := topics[_THROTTLES_SHOWN_MAX:]:
         again = manual_step(Action.WAIT, "remove the throttles above, and ask again for the next")
-        yield _leftover(f"each of {named('more topic', more)}", again)
+        yield _leftover_throttle_finding(f"each of {named('more topic', more)}", again)
 
 
-def _unset(*words: str | int) -> Step:
+def _unset_step(*words: str | int) -> Step:
     return command_step("remove it with {}", "config", "unset", *words)
 
 
-def _leftover(owner: str, step: Step) -> Finding:
+def _leftover_throttle_finding(owner: str, step: Step) -> Finding:
     return Finding.with_steps(
         FindingKind.LEFTOVER_THROTTLE,
         f"{owner} has a replication throttle that no reassignment uses, which can keep a follower "
@@ -91,10 +95,10 @@ def load_hints(facts: ClusterFacts) -> Iterator[Finding]:
                 f"{client.client_id!r} of user {client.user!r} ({client.share:.0%})"
                 for client in load.clients[:NAMES_MAX]
             )
-        yield Finding.with_steps(FindingKind.OVERLOADED, problem, *_relieve(broker_id, load))
+        yield Finding.with_steps(FindingKind.OVERLOADED, problem, *_overload_steps(broker_id, load))
 
 
-def _relieve(broker_id: int, load: BrokerLoad) -> list[Step]:
+def _overload_steps(broker_id: int, load: BrokerLoad) -> list[Step]:
     if load.quota_used >= _UTILIZATION_HIGH > load.running:
         text = f"raise the CPU limit of its container, which is {load.quota_used:.0%} used"
         return [manual_step(Action.REPAIR_HOST, text, node_ids=[broker_id])]

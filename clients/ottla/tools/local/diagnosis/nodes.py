@@ -19,7 +19,7 @@ from ottla.tools.local.diagnosis.facts import (
     NodeFacts,
 )
 from ottla.tools.local.findings import (
-    MEND_CAUSES,
+    FIX_CAUSES_STEP,
     Finding,
     FindingKind,
     procedure_for,
@@ -29,8 +29,8 @@ from ottla.tools.local.findings import (
 AUTO_JOIN: Final = "controller.quorum.auto.join.enable"
 _VOTERS_MIN: Final = 3
 """A smaller quorum does not survive the loss of a voter."""
-_OF_MISSING_NODES: Final = {ProblemKind.NO_QUORUM.value, ProblemKind.BROKER_ISOLATED.value}
-_EXPLAIN_SILENCE: Final = {
+_MISSING_NODE_PROBLEMS: Final = {ProblemKind.NO_QUORUM.value, ProblemKind.BROKER_ISOLATED.value}
+_SILENT_VOTER_CAUSES: Final = {
     ProblemKind.NOT_A_VOTER.value,
     ProblemKind.CONTROLLER_STUCK.value,
     ProblemKind.METADATA_REMOVED.value,
@@ -46,10 +46,12 @@ def stopped_nodes(facts: ClusterFacts) -> Iterator[Finding]:
         return
     for node in stopped:
         problem = node.why_ended or f"node {node.node_id} does not run"
-        yield Finding.with_steps(FindingKind.NODE_STOPPED, problem, _start_local(facts, node))
+        yield Finding.with_steps(
+            FindingKind.NODE_STOPPED, problem, _start_local_node_step(facts, node)
+        )
 
 
-def _start_local(facts: ClusterFacts, node: NodeFacts) -> Step:
+def _start_local_node_step(facts: ClusterFacts, node: NodeFacts) -> Step:
     if node.has_lost_metadata:
         text = "rebuild it from the other nodes with {}"
         return command_step(text, "up", "--detach", node_ids=[node.node_id])
@@ -68,7 +70,7 @@ def reported_problems(facts: ClusterFacts) -> Iterator[Finding]:
     has_unfenced_dead = facts.active_controller_id is None and bool(facts.unreachable_brokers)
     for problem in facts.problems:
         if not (has_unfenced_dead and problem.kind == ProblemKind.BROKER_UNREACHABLE.value):
-            shared = replace(_corrected(facts, problem), node="")
+            shared = replace(_with_corrected_remedy(facts, problem), node="")
             reporters.setdefault(shared, {})[problem.node] = None
     for problem, names in reporters.items():
         yield Finding(
@@ -80,7 +82,7 @@ def reported_problems(facts: ClusterFacts) -> Iterator[Finding]:
         )
 
 
-def _corrected(facts: ClusterFacts, problem: ReportedProblem) -> ReportedProblem:
+def _with_corrected_remedy(facts: ClusterFacts, problem: ReportedProblem) -> ReportedProblem:
     """Replace the remedy of a node that misses other nodes, if the observer knows their state."""
     active_id = facts.active_controller_id
     if problem.kind == ProblemKind.NO_QUORUM.value and active_id is not None:
@@ -88,7 +90,7 @@ def _corrected(facts: ClusterFacts, problem: ReportedProblem) -> ReportedProblem
         return problem.with_steps(manual_step(Action.REPAIR_NETWORK, text, node_ids=[active_id]))
     is_intact = not any(node.has_lost_metadata for node in facts.nodes)
     if (
-        problem.kind in _OF_MISSING_NODES
+        problem.kind in _MISSING_NODE_PROBLEMS
         and active_id is None
         and facts.stopped_nodes
         and is_intact
@@ -104,23 +106,23 @@ def fenced_brokers(facts: ClusterFacts) -> Iterator[Finding]:
     for broker_id, address in sorted(facts.fenced_brokers.items()):
         if broker_id in local_ids or facts.kinds_reported_by(broker_id) & explaining:
             continue
-        if facts.is_reached(broker_id):
+        if facts.has_responded(broker_id):
             yield Finding.with_steps(
                 FindingKind.BROKER_CUT_OFF,
                 f"broker {broker_id} at {address} runs, but is fenced",
-                *_check_link(facts, broker_id),
+                *_check_network_steps(facts, broker_id),
             )
         else:
             yield Finding.with_steps(
                 FindingKind.BROKER_DOWN,
                 f"broker {broker_id} at {address} does not answer the controller, and is fenced",
                 start_step("broker", [broker_id]),
-                _check_running(broker_id),
-                *_give_up_broker(facts, broker_id),
+                _check_log_step(broker_id),
+                *_lost_broker_steps(facts, broker_id),
             )
 
 
-def _give_up_broker(facts: ClusterFacts, broker_id: int) -> list[Step]:
+def _lost_broker_steps(facts: ClusterFacts, broker_id: int) -> list[Step]:
     """Return the alternative for a broker that does not return.
 
     A voter's own finding describes its replacement, which needs more than an empty disk.
@@ -154,29 +156,29 @@ def _can_remove_broker(facts: ClusterFacts, broker_id: int) -> bool:
 def silent_voters(facts: ClusterFacts) -> Iterator[Finding]:
     """Report the controllers that do not respond to the active one."""
     for node_id in sorted(set(facts.silent_voters) - facts.stopped_nodes):
-        if facts.is_reached(node_id):
-            is_explained = facts.kinds_reported_by(node_id) & _EXPLAIN_SILENCE
+        if facts.has_responded(node_id):
+            is_explained = facts.kinds_reported_by(node_id) & _SILENT_VOTER_CAUSES
             yield Finding.with_steps(
                 FindingKind.VOTER_CUT_OFF,
                 f"node {node_id} runs, but its controller does not respond to the active one",
-                *([MEND_CAUSES] if is_explained else _check_link(facts, node_id)),
+                *([FIX_CAUSES_STEP] if is_explained else _check_network_steps(facts, node_id)),
             )
         else:
             yield Finding.with_steps(
                 FindingKind.VOTER_SILENT,
                 f"controller {node_id} does not respond to the active controller",
                 start_step("controller", [node_id]),
-                _check_running(node_id),
-                *_give_up_voter(facts, node_id),
+                _check_log_step(node_id),
+                *_lost_voter_steps(facts, node_id),
             )
 
 
-def _give_up_voter(facts: ClusterFacts, node_id: int) -> list[Step]:
+def _lost_voter_steps(facts: ClusterFacts, node_id: int) -> list[Step]:
     """Return the alternative for a voter that does not return, or none if it may still run."""
     is_unfenced = node_id in facts.members and node_id not in facts.fenced_brokers
     # A node that was asked with --http is known only by its address, so it may be this voter.
     may_be_reporting = any(
-        problem.kind in _EXPLAIN_SILENCE and not problem.node.startswith("node ")
+        problem.kind in _SILENT_VOTER_CAUSES and not problem.node.startswith("node ")
         for problem in facts.problems
     )
     responding_count = len(facts.voters.keys() - {*facts.silent_voters})
@@ -198,12 +200,12 @@ def _give_up_voter(facts: ClusterFacts, node_id: int) -> list[Step]:
     return [remove.only_if(condition), manual_step(Action.REPLACE_NODE, text, node_ids=[node_id])]
 
 
-def _check_running(node_id: int) -> Step:
+def _check_log_step(node_id: int) -> Step:
     step = manual_step(Action.REPAIR_NETWORK, "check its log and its network", node_ids=[node_id])
     return step.only_if("if it runs")
 
 
-def _check_link(facts: ClusterFacts, node_id: int) -> list[Step]:
+def _check_network_steps(facts: ClusterFacts, node_id: int) -> list[Step]:
     """Return the steps for a node that runs, and that the active controller does not hear."""
     read_log = manual_step(
         Action.INVESTIGATE, f"read the log of node {node_id}", node_ids=[node_id]

@@ -14,22 +14,22 @@ from ottla.tools.local.diagnosis.facts import (
     ClusterFacts,
 )
 from ottla.tools.local.findings import (
-    MEND_CAUSES,
+    FIX_CAUSES_STEP,
     Finding,
     FindingKind,
-    in_order,
-    listed,
     named_partitions,
+    nodes_text,
+    sort_user_topics_first,
     start_step,
 )
 
 UNCLEAN: Final = "unclean.leader.election.enable"
-_STARTING: Final = (Action.START_NODE, Action.REPLACE_NODE)
+_START_ACTIONS: Final = (Action.START_NODE, Action.REPLACE_NODE)
 _OPTIONS_MAX: Final = 20
 """The most topics or partitions in one command. The next diagnosis names those that are left."""
 
 
-def faulty_partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Finding]:
+def check_partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Finding]:
     """Report partitions that lack a leader or an in-sync replica. Calls `pause` for each one."""
     # Without a controller, the metadata keeps dead brokers as leaders and in the ISR. With one, a
     # broker that stays in the ISR is alive, even if the observer cannot reach it.
@@ -45,7 +45,7 @@ def faulty_partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterato
         elif lagging_replicas(partition):
             behind.append(partition)
         pause()
-    yield from _without_leader(facts, offline)
+    yield from _leaderless_findings(facts, offline)
     if stuck:
         yield Finding.with_steps(
             FindingKind.ISR_STUCK,
@@ -58,17 +58,19 @@ def faulty_partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterato
             FindingKind.UNDER_MIN_ISR,
             f"{named_partitions(under_min)} with fewer in-sync replicas than min.insync.replicas, "
             "so writes with acks=all are refused",
-            *_start_or_wait(facts, under_min),
+            *_lagging_replica_steps(facts, under_min),
         )
     if behind:
         yield Finding.with_steps(
             FindingKind.REPLICA_LAGS,
             f"{named_partitions(behind)} with a replica that is not in sync",
-            *_start_or_wait(facts, behind),
+            *_lagging_replica_steps(facts, behind),
         )
 
 
-def _without_leader(facts: ClusterFacts, partitions: Sequence[PartitionState]) -> Iterator[Finding]:
+def _leaderless_findings(
+    facts: ClusterFacts, partitions: Sequence[PartitionState]
+) -> Iterator[Finding]:
     live = facts.live_brokers
     waiting_for_broker = [
         partition for partition in partitions if not facts.brokers_with_records([partition]) <= live
@@ -77,11 +79,11 @@ def _without_leader(facts: ClusterFacts, partitions: Sequence[PartitionState]) -
         partition for partition in partitions if facts.brokers_with_records([partition]) <= live
     ]
     if waiting_for_broker:
-        steps = [MEND_CAUSES]
-        if stopped := _stopped(facts, facts.brokers_with_records(waiting_for_broker)):
+        steps = [FIX_CAUSES_STEP]
+        if stopped := _stopped_brokers(facts, facts.brokers_with_records(waiting_for_broker)):
             verb = "has" if len(stopped) == 1 else "have"
             steps = [start_step("broker", stopped, f", which {verb} the data")]
-            steps += _accept_loss(facts, waiting_for_broker, stopped)
+            steps += _unclean_election_steps(facts, waiting_for_broker, stopped)
         problem = f"{named_partitions(waiting_for_broker)} without a leader"
         yield Finding.with_steps(FindingKind.NO_LEADER, problem, *steps)
     if others and facts.active_controller_id is None:
@@ -95,17 +97,17 @@ def _without_leader(facts: ClusterFacts, partitions: Sequence[PartitionState]) -
         )
     elif others and not facts.has_problem(ProblemKind.DIRECTORY_MISSING, ProblemKind.LOG_DAMAGED):
         holders = facts.brokers_with_records(others)
-        text = f"read the log of {listed('broker', holders)}"
+        text = f"read the log of {nodes_text('broker', holders)}"
         yield Finding.with_steps(
             FindingKind.NO_LEADER,
             f"{named_partitions(others)} without a leader, although the brokers with the data run",
-            MEND_CAUSES
+            FIX_CAUSES_STEP
             if facts.has_problem(ProblemKind.LOG_DIRECTORY_OFFLINE)
             else manual_step(Action.INVESTIGATE, text, node_ids=holders),
         )
 
 
-def _accept_loss(
+def _unclean_election_steps(
     facts: ClusterFacts, partitions: Sequence[PartitionState], stopped: set[int]
 ) -> list[Step]:
     """Return the alternative of unclean elections, for the partitions that they give a leader.
@@ -116,7 +118,7 @@ def _accept_loss(
     if facts.active_controller_id is None:
         return []
     live = facts.live_brokers
-    lost_brokers = _stopped(
+    lost_brokers = _stopped_brokers(
         facts, {replica for partition in partitions for replica in partition.replicas}
     )
     lost_brokers -= (facts.members - facts.fenced_brokers.keys()) | facts.stopped_nodes
@@ -129,10 +131,14 @@ def _accept_loss(
         if is_lost and not is_automatic and not usable.isdisjoint(partition.replicas):
             indexes.setdefault(partition.topic, []).append(partition.index)
     counts = Counter(partition.topic for partition in facts.partitions) if indexes else {}
-    whole_topics = [topic for topic in in_order(indexes) if len(indexes[topic]) == counts[topic]]
-    selections = [_repeated("--topic", whole_topics)] if whole_topics else []
-    for topic in in_order(indexes.keys() - {*whole_topics})[:NAMES_MAX]:
-        selections.append(["--topic", topic, *_repeated("--partition", sorted(indexes[topic]))])
+    whole_topics = [
+        topic for topic in sort_user_topics_first(indexes) if len(indexes[topic]) == counts[topic]
+    ]
+    selections = [_repeat_option("--topic", whole_topics)] if whole_topics else []
+    for topic in sort_user_topics_first(indexes.keys() - {*whole_topics})[:NAMES_MAX]:
+        selections.append(
+            ["--topic", topic, *_repeat_option("--partition", sorted(indexes[topic]))]
+        )
     steps = [
         command_step("run {}", "leader", "elect", "--unclean", *selection, loses_records=True)
         for selection in selections
@@ -158,45 +164,47 @@ def _stale_brokers(facts: ClusterFacts) -> set[int]:
         replica
         for partition in leaderless
         if _allows_unclean(facts, partition)
-        and _stopped(facts, facts.brokers_with_records([partition]))
+        and _stopped_brokers(facts, facts.brokers_with_records([partition]))
         for replica in partition.replicas
     }
-    return _stopped(facts, exposed - facts.brokers_with_records(leaderless))
+    return _stopped_brokers(facts, exposed - facts.brokers_with_records(leaderless))
 
 
-def with_safe_order(facts: ClusterFacts, findings: Iterable[Finding]) -> Iterator[Finding]:
+def postpone_unsafe_starts(facts: ClusterFacts, findings: Iterable[Finding]) -> Iterator[Finding]:
     """Postpone each remedy that starts a broker which would lead without the latest records."""
     stale = _stale_brokers(facts)
     wait = manual_step(
         Action.WAIT,
         f"first mend the partitions without a leader, because with {UNCLEAN}, "
-        f"{listed('broker', stale)} would lead them without their latest records",
+        f"{nodes_text('broker', stale)} would lead them without their latest records",
     )
     for finding in findings:
-        starts = (step for step in finding.steps if step.action in _STARTING)
+        starts = (step for step in finding.steps if step.action in _START_ACTIONS)
         if any(stale.intersection(step.node_ids) and not step.loses_records for step in starts):
             yield replace(finding, remedy=wait.text, steps=(wait,))
         else:
             yield finding
 
 
-def _repeated(option: str, values: Sequence[object]) -> list[str]:
+def _repeat_option(option: str, values: Sequence[object]) -> list[str]:
     return [word for value in values[:_OPTIONS_MAX] for word in (option, str(value))]
 
 
-def _start_or_wait(facts: ClusterFacts, partitions: Sequence[PartitionState]) -> list[Step]:
+def _lagging_replica_steps(facts: ClusterFacts, partitions: Sequence[PartitionState]) -> list[Step]:
     lagging = {replica for partition in partitions for replica in lagging_replicas(partition)}
-    if stopped := _stopped(facts, lagging):
+    if stopped := _stopped_brokers(facts, lagging):
         return [start_step("broker", stopped)]
     if any(map(facts.kinds_reported_by, lagging)) or lagging & facts.fenced_brokers.keys():
-        return [MEND_CAUSES]
-    check = manual_step(Action.INVESTIGATE, f"check {listed('broker', lagging)}", node_ids=lagging)
+        return [FIX_CAUSES_STEP]
+    check = manual_step(
+        Action.INVESTIGATE, f"check {nodes_text('broker', lagging)}", node_ids=lagging
+    )
     wait = manual_step(Action.WAIT, "wait", node_ids=lagging)
     return [wait, check.only_if("if it does not catch up by itself")]
 
 
-def _stopped(facts: ClusterFacts, broker_ids: set[int]) -> set[int]:
+def _stopped_brokers(facts: ClusterFacts, broker_ids: set[int]) -> set[int]:
     """Return the brokers that do not run. A broker that has responded runs, even if fenced."""
     running = {node.node_id for node in facts.nodes if node.process_alive}
     missing = broker_ids - facts.live_brokers - running
-    return {broker_id for broker_id in missing if not facts.is_reached(broker_id)}
+    return {broker_id for broker_id in missing if not facts.has_responded(broker_id)}

@@ -12,7 +12,7 @@ from ottla.tools.local.diagnosis.facts import (
     machine_of,
 )
 from ottla.tools.local.findings import (
-    MEND_CAUSES,
+    FIX_CAUSES_STEP,
     Finding,
     FindingKind,
     named_partitions,
@@ -21,7 +21,7 @@ from ottla.tools.local.findings import (
 _PLAN_FILE: Final = "plan.json"
 
 
-def plan_steps(text: str, *options: str | int) -> list[Step]:
+def reassignment_steps(text: str, *options: str | int) -> list[Step]:
     """Return the steps that plan moves with these options, and apply them."""
     return [
         command_step(text, "reassign", "plan", *options, "--out", _PLAN_FILE),
@@ -36,7 +36,7 @@ def shared_machines(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[
         return
     crowded = [
         (partition, replicas)
-        for partition, replicas in _placements(facts, pause)
+        for partition, replicas in _final_placements(facts, pause)
         if len({machine.get(replica, replica) for replica in replicas}) < len(replicas)
     ]
     if not crowded:
@@ -55,7 +55,7 @@ def shared_machines(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[
     yield Finding.with_steps(
         FindingKind.SHARED_MACHINE,
         f"{names} with several replicas on one machine",
-        *_after_outage(facts, [*steps, *plan_steps("run {}")]),
+        *_defer_during_outage(facts, [*steps, *reassignment_steps("run {}")]),
     )
 
 
@@ -64,7 +64,7 @@ def shared_racks(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Fin
     racks = {broker_id: place.rack for broker_id, place in facts.places.items() if place.rack}
     usable = {rack for broker_id, rack in racks.items() if not facts.is_drained(broker_id)}
     crowded = []
-    for partition, replicas in _placements(facts, pause) if usable else ():
+    for partition, replicas in _final_placements(facts, pause) if usable else ():
         used = [racks[replica] for replica in replicas if replica in racks]
         # A stopped broker may be in a rack that seems unused.
         stopped_count = sum(replica not in facts.places for replica in replicas)
@@ -75,17 +75,17 @@ def shared_racks(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Fin
             FindingKind.SHARED_RACK,
             f"{named_partitions(crowded)} on fewer racks than possible, so one rack has several "
             "replicas",
-            *_after_outage(facts, [command_step("run {}", "reassign", "rebalance")]),
+            *_defer_during_outage(facts, [command_step("run {}", "reassign", "rebalance")]),
         )
 
 
-def _after_outage(facts: ClusterFacts, steps: list[Step]) -> list[Step]:
+def _defer_during_outage(facts: ClusterFacts, steps: list[Step]) -> list[Step]:
     """Return `steps`, unless a node is missing: a plan would move the replicas off its broker."""
     is_whole = facts.active_controller_id is not None and not facts.fenced_brokers
-    return steps if is_whole else [MEND_CAUSES]
+    return steps if is_whole else [FIX_CAUSES_STEP]
 
 
-def _placements(
+def _final_placements(
     facts: ClusterFacts, pause: Callable[[], None]
 ) -> Iterator[tuple[PartitionState, tuple[int, ...]]]:
     """Yield each partition with the replicas that it will have when its move has ended."""

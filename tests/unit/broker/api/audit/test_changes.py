@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from broker.api.audit.changes import CHANGES, changed
+from broker.api.audit.changes import CHANGE_SPECS, changed_resources
 from broker.api.handlers import load_all
 from broker.api.security.access import Operation
 from ottla.core.errors import ErrorCode
@@ -482,21 +482,21 @@ def test_each_changed_resource_is_described(
     case: tuple[ApiKey, Any, Any, list[tuple[str, Any, int, dict[str, Any]]]],
 ) -> None:
     key, request, response, expected = case
-    found = changed(CHANGES[key], request, response, 0)
+    found = changed_resources(CHANGE_SPECS[key], request, response, 0)
     assert [(one.resource_type, one.name, one.error, one.change) for one in found] == expected
 
 
-@pytest.mark.parametrize("key", CHANGES, ids=lambda key: key.name)
+@pytest.mark.parametrize("key", CHANGE_SPECS, ids=lambda key: key.name)
 def test_a_request_that_fails_as_a_whole_is_described_by_itself(key: ApiKey) -> None:
     request: Any = next((case[1] for case in CASES.values() if case[0] is key), None)
     if request is None:
         request = api_spec(key).request_type()
         if key is ApiKey.OTTLA_CALL:
             request.name = "/scrub/start"
-        if CHANGES[key].lists or CHANGES[key].parts:
-            assert list(changed(CHANGES[key], request, None, 7)) == []
+        if CHANGE_SPECS[key].lists or CHANGE_SPECS[key].parts:
+            assert list(changed_resources(CHANGE_SPECS[key], request, None, 7)) == []
             return
-    found = list(changed(CHANGES[key], request, None, ErrorCode.REQUEST_TIMED_OUT))
+    found = list(changed_resources(CHANGE_SPECS[key], request, None, ErrorCode.REQUEST_TIMED_OUT))
     assert found
     assert {one.error for one in found} == {ErrorCode.REQUEST_TIMED_OUT}
 
@@ -510,4 +510,4 @@ def test_every_api_that_changes_something_has_a_row() -> None:
         # A topic that these create on demand is not named in a list of changes.
         and spec.api_key not in (ApiKey.METADATA, ApiKey.STREAMS_GROUP_HEARTBEAT)
     }
-    assert needed - CHANGES.keys() == set()
+    assert needed - CHANGE_SPECS.keys() == set()

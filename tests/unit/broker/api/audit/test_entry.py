@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from broker.api.audit.entry import LINE_BYTES_MAX, TEXT_CHARACTERS_MAX, Entry, cut
+from broker.api.audit.entry import LINE_BYTES_MAX, TEXT_CHARACTERS_MAX, AuditEntry, truncate_text
 from ottla.core.errors import ErrorCode
 
-ENTRY = Entry(
+ENTRY = AuditEntry(
     "User:alice", "billing", "10.0.0.7", "CLIENTS", "CREATE_TOPICS", "CREATE", "TOPIC", "orders"
 )
 
@@ -69,7 +69,7 @@ def test_a_long_line_is_written_without_its_change() -> None:
 
 
 def test_the_longest_names_fit_into_a_line() -> None:
-    name = cut("\x00" * 100_000)
+    name = truncate_text("\x00" * 100_000)
     assert len(name) == TEXT_CHARACTERS_MAX + 1
-    line = Entry(name, name, "h" * 45, name, "API", "READ", "TOPIC", name).line(0, 1)
+    line = AuditEntry(name, name, "h" * 45, name, "API", "READ", "TOPIC", name).line(0, 1)
     assert len(line) <= LINE_BYTES_MAX

@@ -11,13 +11,13 @@ from collections.abc import AsyncIterator, Sequence
 import pytest
 
 from broker.api.audit import journal as module
-from broker.api.audit.entry import Entry
+from broker.api.audit.entry import AuditEntry
 from broker.api.audit.journal import WAITING_BYTES_MAX, Journal
 from ottla.core.clock import ManualClock
 from tests.support.in_loop import in_loop, turns
 from tests.support.waiting import SECONDS_MAX, async_wait_until
 
-CHANGE = Entry("User:a", None, "h", "CLIENTS", "CREATE_TOPICS", "CREATE", "TOPIC", "orders")
+CHANGE = AuditEntry("User:a", None, "h", "CLIENTS", "CREATE_TOPICS", "CREATE", "TOPIC", "orders")
 REFUSED = dataclasses.replace(CHANGE, error=29)
 
 
@@ -73,7 +73,7 @@ async def test_a_change_is_written_at_once_and_in_order() -> None:
 
 @in_loop
 async def test_refusals_are_counted_for_a_while(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "COUNT_SECONDS", 0.001)
+    monkeypatch.setattr(module, "REPEAT_WINDOW_SECONDS", 0.001)
     disk = Disk()
     async with running(disk) as journal:
         for _ in range(500):
@@ -128,7 +128,7 @@ async def test_what_cannot_be_written_at_the_end_is_lost(caplog: pytest.LogCaptu
 
 @in_loop
 async def test_what_hangs_at_the_end_is_lost_and_counted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "CLOSE_SECONDS", 0.01)
+    monkeypatch.setattr(module, "CLOSE_TIMEOUT_SECONDS", 0.01)
     disk = Disk()
     async with running(disk) as journal:
         disk.gate.clear()
@@ -199,7 +199,7 @@ async def test_a_lasting_failure_and_a_recent_loss_are_warnings_that_end() -> No
         journal.note(CHANGE)
         await turns()
         assert not [*journal.problems()]
-        clock.advance(module.FAILING_MS)
+        clock.advance(module.FAILURE_REPORTED_AFTER_MS)
         (problem,) = journal.problems()
         assert problem.is_warning
         assert problem.cause == "the audit log cannot be written to audit.log: [Errno 5] broken"

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from broker.api.audit.changes import CHANGES, changed
+from broker.api.audit.changes import CHANGE_SPECS, changed_resources
 from ottla.protocol.api import ApiKey, api_spec
 from tests.property.protocol_trees import SCHEMAS, build
 
@@ -17,7 +17,7 @@ def entries(key: ApiKey, request: dict[str, Any], response: dict[str, Any]) -> l
     asked, got = (
         build(one, one.root, tree) for one, tree in zip(schemas, (request, response), strict=True)
     )
-    return list(changed(CHANGES[key], asked, got, 0))
+    return list(changed_resources(CHANGE_SPECS[key], asked, got, 0))
 
 
 def topics(*codes: int, name: str = "name", field: str = "partitions") -> list[dict[str, Any]]:

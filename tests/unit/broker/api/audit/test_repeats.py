@@ -3,18 +3,20 @@ from __future__ import annotations
 import dataclasses
 import json
 
-from broker.api.audit.entry import Entry
-from broker.api.audit.journal import ENTRIES_MAX, OF_CLIENT_MAX, Repeats
+from broker.api.audit.entry import AuditEntry
+from broker.api.audit.journal import ENTRIES_MAX, ENTRIES_PER_CLIENT_MAX, RepeatCounter
 
-REFUSED = Entry("User:eve", None, "10.0.0.9", "CLIENTS", "FETCH", "READ", "TOPIC", "secret", 29)
+REFUSED = AuditEntry(
+    "User:eve", None, "10.0.0.9", "CLIENTS", "FETCH", "READ", "TOPIC", "secret", 29
+)
 
 
-def named(number: int, principal: str = "User:eve") -> Entry:
+def named(number: int, principal: str = "User:eve") -> AuditEntry:
     return dataclasses.replace(REFUSED, resource_name=f"t{number}", principal=principal)
 
 
 def test_equal_entries_become_one_line_with_their_number() -> None:
-    repeats = Repeats()
+    repeats = RepeatCounter()
     for timestamp_ms in range(5_000, 5_900):
         assert repeats.note(REFUSED, timestamp_ms)
     other = dataclasses.replace(REFUSED, resource_name="other")
@@ -27,9 +29,9 @@ def test_equal_entries_become_one_line_with_their_number() -> None:
 
 
 def test_a_client_that_invents_names_does_not_push_out_others() -> None:
-    repeats = Repeats()
+    repeats = RepeatCounter()
     noted = [repeats.note(named(number), 0) for number in range(10_000)]
-    assert noted == [True] * OF_CLIENT_MAX + [False] * (10_000 - OF_CLIENT_MAX)
+    assert noted == [True] * ENTRIES_PER_CLIENT_MAX + [False] * (10_000 - ENTRIES_PER_CLIENT_MAX)
     assert repeats.note(named(0), 0)  # a known entry is still counted
     assert repeats.note(named(0, "User:bob"), 0)
     repeats.take(1)
@@ -37,7 +39,7 @@ def test_a_client_that_invents_names_does_not_push_out_others() -> None:
 
 
 def test_the_number_of_entries_is_bounded_for_all_clients_together() -> None:
-    repeats = Repeats()
+    repeats = RepeatCounter()
     noted = [repeats.note(named(0, f"User:{number}"), 0) for number in range(ENTRIES_MAX + 1)]
     assert noted.count(False) == 1
     assert len(repeats) == ENTRIES_MAX

@@ -1,9 +1,9 @@
-from broker.api.discovery.metadata_responses import MetadataResponses
+from broker.api.discovery.metadata_responses import MetadataResponseCache
 from tests.support.in_loop import in_loop
 
 
 def test_a_response_lives_as_long_as_the_metadata() -> None:
-    responses = MetadataResponses()
+    responses = MetadataResponseCache()
     responses.put(1, "key", b"body")
     assert responses.get(1, "key") == b"body"
     assert responses.get(1, "other") is None
@@ -13,14 +13,14 @@ def test_a_response_lives_as_long_as_the_metadata() -> None:
 
 
 def test_a_response_of_newer_metadata_drops_the_older_ones() -> None:
-    responses = MetadataResponses()
+    responses = MetadataResponseCache()
     responses.put(1, "old", b"body")
     responses.put(2, "new", b"body")
     assert len(responses) == 1
 
 
 def test_the_number_and_the_bytes_are_bounded() -> None:
-    responses = MetadataResponses(entries_max=2, bytes_max=10)
+    responses = MetadataResponseCache(entries_max=2, bytes_max=10)
     responses.put(1, "a", b"1234")
     responses.put(1, "b", b"1234")
     assert len(responses) == 2
@@ -34,7 +34,7 @@ def test_the_number_and_the_bytes_are_bounded() -> None:
 
 @in_loop
 async def test_clients_that_ask_while_a_response_is_made_wait_for_it() -> None:
-    responses, others = MetadataResponses(), []
+    responses, others = MetadataResponseCache(), []
 
     def make() -> bytes:
         others.append(responses.shared(1, "key", lambda: b"again"))

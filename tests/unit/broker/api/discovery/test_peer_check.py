@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from broker.api.discovery.departures import DEAD_MS_MAX, RECOVERED_MS, Departures
-from broker.api.discovery.peer_check import FENCE_MS_MAX, FRESH_MS, PeerCheck
+from broker.api.discovery.peer_check import CHECK_VALID_MS, FENCE_WAIT_MS_MAX, PeerCheck
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -85,7 +85,7 @@ def test_nobody_dials_itself_a_stranger_or_who_is_fenced(fake_broker: Peers) -> 
 
 def test_a_check_counts_for_a_moment(fake_broker: Peers) -> None:
     assert fake_broker.check(2) == [2]
-    fake_broker.clock.advance(FRESH_MS - 1)
+    fake_broker.clock.advance(CHECK_VALID_MS - 1)
     assert fake_broker.check(2, 3) == [3]
     fake_broker.clock.advance(1)
     assert fake_broker.check(2, 3) == [2]
@@ -94,7 +94,7 @@ def test_a_check_counts_for_a_moment(fake_broker: Peers) -> None:
 def test_the_dead_are_not_dialed_again_before_they_are_doubted(fake_broker: Peers) -> None:
     fake_broker.refusing = {2}
     fake_broker.check(2)
-    fake_broker.clock.advance(FRESH_MS)
+    fake_broker.clock.advance(CHECK_VALID_MS)
     assert fake_broker.check(2) == []
 
 
@@ -102,14 +102,14 @@ def test_the_fence_is_waited_for(fake_broker: Peers) -> None:
     fake_broker.refusing = {2, 3}
     fake_broker.fenced_meanwhile = {2, 3}
     fake_broker.check(2, 3, 4)
-    assert fake_broker.waits == [(8, FENCE_MS_MAX), (9, FENCE_MS_MAX)]
+    assert fake_broker.waits == [(8, FENCE_WAIT_MS_MAX), (9, FENCE_WAIT_MS_MAX)]
     assert fake_broker.dead == frozenset()
 
 
 def test_the_fence_is_not_waited_for_longer_than_once(fake_broker: Peers) -> None:
     fake_broker.refusing = {2}
     fake_broker.check(2)
-    assert fake_broker.waits == [(8, FENCE_MS_MAX)]
+    assert fake_broker.waits == [(8, FENCE_WAIT_MS_MAX)]
     assert fake_broker.peers.check([2]) is None
 
 
@@ -118,7 +118,7 @@ def test_who_asks_meanwhile_waits_for_the_rest(fake_broker: Peers) -> None:
     fake_broker.peers._found_ms[2] = fake_broker.clock.now_ms()
     fake_broker.clock.advance(30)
     assert fake_broker.check(2) == []
-    assert fake_broker.waits == [(8, FENCE_MS_MAX - 30)]
+    assert fake_broker.waits == [(8, FENCE_WAIT_MS_MAX - 30)]
 
 
 def test_a_registration_that_comes_during_the_dial_is_alive(fake_broker: Peers) -> None:
@@ -140,7 +140,11 @@ def test_a_broker_that_outlives_its_refusals_is_left_to_the_controller(fake_brok
     fake_broker.refusing = {2}
     fake_broker.check(2)
     assert fake_broker.dead == {2}
-    for refusing, pause_ms in [({2}, DEAD_MS_MAX), (set(), FRESH_MS), ({2}, 10 * RECOVERED_MS)]:
+    for refusing, pause_ms in [
+        ({2}, DEAD_MS_MAX),
+        (set(), CHECK_VALID_MS),
+        ({2}, 10 * RECOVERED_MS),
+    ]:
         fake_broker.refusing = refusing
         fake_broker.clock.advance(pause_ms)
         fake_broker.check(2)
@@ -158,6 +162,6 @@ def test_a_refusal_counts_again_after_a_restart_or_a_repair(
     fake_broker.state.brokers[2].broker_epoch += is_restarted
     fake_broker.check(2)
     fake_broker.refusing = {2}
-    fake_broker.clock.advance(FRESH_MS)
+    fake_broker.clock.advance(CHECK_VALID_MS)
     fake_broker.check(2)
     assert fake_broker.dead == {2}

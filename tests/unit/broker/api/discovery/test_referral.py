@@ -3,7 +3,11 @@
 import pytest
 
 from broker.api.discovery import referral
-from broker.api.discovery.referral import REPEAT_MS, move_stuck_client, refer_to_others
+from broker.api.discovery.referral import (
+    REPEAT_GAP_MS_MAX,
+    disconnect_stuck_client,
+    refer_to_others,
+)
 from broker.api.security.session import Session
 from broker.confirmation.verdict import Report, Verdict
 from ottla.protocol.messages.metadata_response import (
@@ -64,7 +68,7 @@ def test_only_the_leader_that_no_other_replica_confirms_is_withheld():
     ("replicas", "pause_ms", "closed_at"),
     [
         ((3, 1, 2), 1_000, [5]),
-        ((3, 1, 2), REPEAT_MS + 1, []),
+        ((3, 1, 2), REPEAT_GAP_MS_MAX + 1, []),
         ((3, 1), 1_000, []),
         ((2, 1, 3), 1_000, []),
     ],
@@ -78,5 +82,7 @@ def test_a_client_is_moved_only_if_it_keeps_asking_about_a_possibly_replaced_lea
     state, session, closed = cluster.state, Session("1", "PLAINTEXT"), []
     monkeypatch.setattr(referral, "close_after_response", lambda *_: closed.append(number))
     for number in range(1, 10):
-        move_stuck_client(session, state.topics.values(), state, WITH_THIRD, number * pause_ms)
+        disconnect_stuck_client(
+            session, state.topics.values(), state, WITH_THIRD, number * pause_ms
+        )
     assert closed == closed_at

@@ -14,7 +14,7 @@ from broker.api.handlers.services import BrokerServices
 from broker.api.security.authorizer import AclAuthorizer
 from broker.api.security.session import ANONYMOUS
 from broker.control import security_admin
-from broker.control.metadata_cache import CatchUp
+from broker.control.metadata_cache import MetadataCatchUp
 from broker.control.security_admin import AclAdmin
 from controller.decisions import acl_commands
 from ottla.core.errors import ErrorCode
@@ -51,7 +51,10 @@ class Broker:
         services.metadata = cache
         commands = cast(Any, self.controller)
         services.controller = cast(
-            Any, SimpleNamespace(acls=AclAdmin(commands, cache), catch_up=CatchUp(commands, cache))
+            Any,
+            SimpleNamespace(
+                acls=AclAdmin(commands, cache), catch_up=MetadataCatchUp(commands, cache)
+            ),
         )
         self.become(ANONYMOUS)
 

@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from broker.api.handlers import alter_configs, incremental_alter_configs, list_config_resources
-from broker.api.handlers.calls.old_form import call_in
+from broker.api.handlers.calls.old_form import embedded_call
 from broker.control.config_admin import ConfigAdmin
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -214,7 +214,9 @@ def test_a_topic_is_tiered_only_with_an_archive_and_without_compaction_by_defaul
 def test_the_name_of_a_call_is_reserved_only_for_brokers(name: str) -> None:
     def call_of(resource_type: int) -> object:
         resource = incremental_alter_configs_request.AlterConfigsResource(resource_type, name)
-        return call_in(incremental_alter_configs_request.IncrementalAlterConfigsRequest([resource]))
+        return embedded_call(
+            incremental_alter_configs_request.IncrementalAlterConfigsRequest([resource])
+        )
 
     assert call_of(BROKER) is not None
     assert call_of(TOPIC) is None

@@ -6,7 +6,7 @@ from typing import Any, cast
 import pytest
 
 from broker.api.handlers import load_all
-from broker.api.handlers.api_versions import refuse
+from broker.api.handlers.api_versions import unsupported_version_response
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.messages.api_versions_request import ApiVersionsRequest
@@ -119,7 +119,7 @@ def test_the_session_keeps_the_software_of_the_client(fake_broker: FakeBroker) -
 
 
 def test_an_unsupported_version_gets_a_response_in_version_0_with_the_range() -> None:
-    response = ApiVersionsResponse.decode(refuse(memoryview(b""), 99), 0)
+    response = ApiVersionsResponse.decode(unsupported_version_response(memoryview(b""), 99), 0)
     assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
     assert [(k.api_key, k.min_version, k.max_version) for k in response.api_keys] == [(18, 0, 5)]
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from broker.api.audit.changes import CHANGES, changed
+from broker.api.audit.changes import CHANGE_SPECS, changed_resources
 from broker.api.handlers import incremental_alter_configs
 from broker.api.security.access import CLUSTER_NAME, Operation
 from ottla.core.errors import ErrorCode
@@ -113,7 +113,7 @@ def test_the_audit_log_has_the_action_and_its_arguments(
     fake_broker: FakeBroker, archive: FakeArchive
 ) -> None:
     request = request_of(Action.RESTORE, '{"topic": "orders"}')
-    (entry,) = changed(CHANGES[KEY], request, send(fake_broker, request), 0)
+    (entry,) = changed_resources(CHANGE_SPECS[KEY], request, send(fake_broker, request), 0)
     assert (entry.resource_type, entry.name, entry.error) == ("ARCHIVE", "/archive/restore", 0)
     assert entry.change["configs"][0]["value"] == '{"topic": "orders"}'
 

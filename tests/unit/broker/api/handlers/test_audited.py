@@ -10,8 +10,8 @@ from typing import Any, cast
 import pytest
 
 from broker.api.audit.audit import Audit
-from broker.api.audit.entry import Entry
-from broker.api.audit.journal import OF_CLIENT_MAX
+from broker.api.audit.entry import AuditEntry
+from broker.api.audit.journal import ENTRIES_PER_CLIENT_MAX
 from broker.api.handlers import load_all, sasl
 from broker.api.handlers.spec import CloseConnection
 from broker.api.security.access import CLUSTER_NAME, Operation
@@ -50,7 +50,7 @@ from tests.support.security.required_rights import Case
 from tests.support.security.sasl import credentials
 
 
-class Entries(list[Entry]):
+class Entries(list[AuditEntry]):
     """The journal of an audit log."""
 
     lost = 0
@@ -135,7 +135,7 @@ def test_only_a_change_that_may_take_effect_is_described(
 def test_a_fault_of_the_audit_log_does_not_reach_the_client(
     fake_broker: FakeBroker, entries: Entries, caplog: pytest.LogCaptureFixture
 ) -> None:
-    def fail(entry: Entry) -> None:
+    def fail(entry: AuditEntry) -> None:
         raise KeyError("a fault")
 
     fake_broker.controller.respond = made
@@ -229,7 +229,7 @@ def test_one_request_cannot_fill_the_log(fake_broker: FakeBroker, entries: Entri
     names = [f"t{number}" for number in range(10_000)]
     fake_broker.services.authorizer = Refusing(CLUSTER_NAME, *names)
     listen(fake_broker, entries, ApiKey.CREATE_TOPICS, 7, topics(*names))
-    assert (len(entries), entries.lost) == (OF_CLIENT_MAX, 10_000 - OF_CLIENT_MAX)
+    assert (len(entries), entries.lost) == (ENTRIES_PER_CLIENT_MAX, 10_000 - ENTRIES_PER_CLIENT_MAX)
 
 
 def test_a_request_that_changes_and_refuses_nothing_leaves_no_entry(

@@ -22,7 +22,7 @@ OFFSET = 10
 class InDoubt:
     def __init__(self, reports, is_isolated):
         self.verdict = Verdict(1, OFFSET, reports, is_survivor=True, is_cut_off=is_isolated)
-        self.has_consent = False
+        self.has_operator_override = False
 
     def is_confirmed(self):
         return False
@@ -33,8 +33,8 @@ class InDoubt:
     def problems(self):
         return iter(())
 
-    def assume_survivor(self):
-        self.has_consent = True
+    def declare_silent_brokers_dead(self):
+        self.has_operator_override = True
 
 
 def call(broker, action="serve-reads", *, is_trial=False, reports=None, is_isolated=True):
@@ -44,7 +44,7 @@ def call(broker, action="serve-reads", *, is_trial=False, reports=None, is_isola
     request = IncrementalAlterConfigsRequest([resource], is_trial)
     context = broker.context(ApiKey.INCREMENTAL_ALTER_CONFIGS, 1)
     response = asyncio.run(incremental_alter_configs.handle(broker.services, context, request))
-    return response.responses[0].error_code, confirmation.has_consent
+    return response.responses[0].error_code, confirmation.has_operator_override
 
 
 @pytest.mark.parametrize("is_trial", [False, True])

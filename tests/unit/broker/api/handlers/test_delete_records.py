@@ -102,7 +102,7 @@ def test_the_time_out_is_for_other_brokers_and_not_for_the_own_disk(
     fake_broker: FakeBroker, has_saved: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if not has_saved:
-        monkeypatch.setattr(delete_records, "_OWN_DISK_MS_MAX", 1)
+        monkeypatch.setattr(delete_records, "_LOCAL_DISK_WAIT_MS_MAX", 1)
 
     async def story() -> None:
         alone, followed = led(fake_broker, 0), led(fake_broker, 1)

@@ -126,11 +126,11 @@ def test_markers_are_passed_over_and_never_hold_a_client_back(
 def test_a_response_is_small_and_has_one_record_at_least(
     fake_broker: FakeBroker, partition: Partition
 ) -> None:
-    large = bytes(2 * message_sets.BYTES_MAX)
+    large = bytes(2 * message_sets.MESSAGE_SET_BYTES_MAX)
     write(partition, large, *[b"x" * 1_000] * 200)
     assert read(fetched(fake_broker, 0, 3)[1], 1) == [(0, large)]
     data = fetched(fake_broker, 1, 3)[1]
-    assert len(data) < message_sets.BYTES_MAX + 2_000
+    assert len(data) < message_sets.MESSAGE_SET_BYTES_MAX + 2_000
     assert read(data, 1)[-1][0] > 50
 
 

@@ -86,7 +86,7 @@ def slow_admissions(monkeypatch: pytest.MonkeyPatch) -> list[asyncio.Event]:
         if events:
             await events.pop().wait()
 
-    monkeypatch.setattr(txn_offset_commit, "_wait_admitted", wait_admitted)
+    monkeypatch.setattr(txn_offset_commit, "_wait_until_in_transaction", wait_admitted)
     return events
 
 

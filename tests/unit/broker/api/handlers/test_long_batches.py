@@ -34,7 +34,7 @@ from tests.support.broker.partitions import lead
 from tests.support.turns.measuring import exchange, frame_of, serving
 from tests.support.turns.record_cases import TIME_MS, broker
 
-LARGE = bytes(2 * threads.UNPACKED_BYTES_MAX)
+LARGE = bytes(2 * threads.INLINE_DECOMPRESSED_BYTES_MAX)
 
 
 def batch(value: bytes = LARGE, timestamp: int = TIME_MS, **options: Any) -> bytearray:
@@ -165,7 +165,7 @@ def test_only_a_few_large_batches_are_in_memory_at_a_time(monkeypatch: pytest.Mo
         monkeypatch.setattr(threads, "decompress_to_view", counted)
         await asyncio.gather(*(result(send(services, request(batch()))) for _ in range(40)))
         assert len(ahead) == 40
-        assert max(ahead) <= threads.UNPACKED_BATCHES_MAX
+        assert max(ahead) <= threads.CONCURRENT_DECOMPRESSIONS_MAX
 
     asyncio.run(test())
 

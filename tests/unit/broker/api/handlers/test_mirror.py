@@ -10,7 +10,7 @@ from broker.api.audit.summary import summary
 from broker.api.handlers import incremental_alter_configs
 from broker.api.handlers.lazy_mirror import LazyMirror
 from broker.api.security.access import CLUSTER_NAME, Operation
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.calls.mirror import Action
@@ -33,7 +33,7 @@ def call(broker, action, level=28, is_trial=False):
     service = SimpleNamespace(context=SimpleNamespace(actions=dict.fromkeys(Action, nothing)))
     services.mirror = LazyMirror(services.metadata, lambda: service)
     services.controller = SimpleNamespace(catch_up=SimpleNamespace(wait=nothing))
-    services.metadata.state.features[RULES_FEATURE] = level
+    services.metadata.state.features[METADATA_VERSION_FEATURE] = level
     resource = AlterConfigsResource(
         4, MIRROR + action, [AlterableConfig(MIRROR_ARGUMENTS, 0, "{}")]
     )

@@ -5,12 +5,12 @@ import json
 
 import pytest
 
-from broker.api.audit.changes import CHANGES, changed
+from broker.api.audit.changes import CHANGE_SPECS, changed_resources
 from broker.api.handlers import ottla_call
 from broker.api.handlers.calls import serving
-from broker.api.network.needs import Need, need_of
+from broker.api.network.needs import ConfirmationNeed, need_of
 from broker.api.security.access import CLUSTER_NAME, Operation
-from broker.http.site.read_only import only_reads
+from broker.http.site.read_only import is_read_only_request
 from ottla.core.errors import ErrorCode
 from ottla.core.text.typed_json import without_defaults
 from ottla.protocol.api import ApiKey
@@ -40,7 +40,7 @@ def serve_all_with(monkeypatch, handle):
 
 def audit_entries(call, arguments, code=0):
     request = OttlaCallRequest(call.name, False, without_defaults(arguments).encode())
-    return [*changed(CHANGES[KEY], request, OttlaCallResponse(error_code=code), 0)]
+    return [*changed_resources(CHANGE_SPECS[KEY], request, OttlaCallResponse(error_code=code), 0)]
 
 
 @pytest.mark.parametrize("software", ["apache-kafka-java", "ottla-python", SOFTWARE_NAME])
@@ -120,13 +120,18 @@ def test_the_audit_log_names_the_user_and_hides_secrets():
 def test_an_isolated_broker_serves_the_probe_and_the_call_that_ends_its_isolation():
     names = (PROBE, "/confirmation/serve-reads", "/deleted/list", "/moves/reassign")
     needs = [need_of(KEY, 0, OttlaCallRequest(name), None) for name in names]
-    assert needs == [Need.NOTHING, Need.NOTHING, Need.METADATA, Need.COMMAND]
+    assert needs == [
+        ConfirmationNeed.NOTHING,
+        ConfirmationNeed.NOTHING,
+        ConfirmationNeed.METADATA,
+        ConfirmationNeed.COMMAND,
+    ]
 
 
 def test_a_read_only_console_sends_only_the_probe_and_reports():
     def is_allowed(name):
         header = KEY.to_bytes(2) + b"\0\0\0\0\0\1\0\2id\0"
-        return only_reads(header + OttlaCallRequest(name, True, b"{}").encode(0))
+        return is_read_only_request(header + OttlaCallRequest(name, True, b"{}").encode(0))
 
     assert all(map(is_allowed, (PROBE, "/mirror/status", "/deleted/list")))
     assert not any(map(is_allowed, ("/mirror/verify", "/mirror/create", "/user/alter", "/a/b")))

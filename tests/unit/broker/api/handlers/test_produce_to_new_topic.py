@@ -28,9 +28,9 @@ async def opening(monkeypatch, *, is_known=True):
     """The broker leads partitions 0 and 1, follows 2, and opens them once the event is set.
 
     Unless `is_known`, it learns of them only when it asks the controller."""
-    may_open, open_some = threading.Event(), replica_logs._open_some
+    may_open, open_some = threading.Event(), replica_logs._open_logs
     monkeypatch.setattr(
-        replica_logs, "_open_some", lambda *given: may_open.wait() and open_some(*given)
+        replica_logs, "_open_logs", lambda *given: may_open.wait() and open_some(*given)
     )
     async with running() as node:
         services, _ = broker()

@@ -83,7 +83,9 @@ from tests.support.in_loop import in_loop
 OF_THE_CLUSTER = [
     spec
     for spec in load_all()
-    if any(one.resource is ResourceType.CLUSTER and not one.by_handler for one in spec.access)
+    if any(
+        one.resource is ResourceType.CLUSTER and not one.checked_by_handler for one in spec.access
+    )
 ]
 
 NO_CODE = {

@@ -32,7 +32,7 @@ CASES = [
     pytest.param(spec, one, id=f"{spec.api_key.name}-{one.resource.name}")
     for spec in load_all()
     for one in spec.access
-    if one.resource in KINDS and not one.by_handler
+    if one.resource in KINDS and not one.checked_by_handler
 ]
 
 

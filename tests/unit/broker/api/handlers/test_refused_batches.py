@@ -79,14 +79,14 @@ def test_a_batch_that_cannot_be_retried_is_not_awaited(fake_broker):
 
 def test_later_batches_do_not_prolong_the_wait(fake_broker):
     refuse(fake_broker)
-    fake_broker.clock.advance(refused_batches.KEPT_MS - 1)
+    fake_broker.clock.advance(refused_batches.REFUSAL_TTL_MS - 1)
     assert send(fake_broker, 1) == NOT_LEADER
     fake_broker.clock.advance(1)
     assert send(fake_broker, 1) == 0
 
 
 def test_the_number_of_refusals_is_bounded(fake_broker, monkeypatch):
-    monkeypatch.setattr(refused_batches, "KEPT_MAX", 3)
+    monkeypatch.setattr(refused_batches, "REFUSALS_MAX", 3)
     for producer_id in range(10):
         send(fake_broker, 0, producer_id=producer_id)
     assert len(fake_broker.services.refused_batches.refusals) == 3

@@ -93,7 +93,7 @@ def test_a_client_without_this_right_is_refused_and_changes_nothing(case: Case, 
         assert changed == changes[:-1]  # the member joins, but no topic is created
         return
     assert changed == (changes if need.is_for_response else [])
-    if need.hides:
+    if need.omits_unauthorized:
         assert error_codes(response) <= {ErrorCode.NONE}
         assert len(content(response)) < len(content(complete))
     else:

@@ -45,7 +45,8 @@ def is_forwarded(case: Case) -> bool:
 OF_THE_TOPIC = [
     one
     for one in MISSING
-    if one.values[1].rights[0][1:] == (ResourceType.TOPIC, TOPIC) and not one.values[1].hides
+    if one.values[1].rights[0][1:] == (ResourceType.TOPIC, TOPIC)
+    and not one.values[1].omits_unauthorized
 ]
 BY_NAME = [pytest.param(*one.values, False, id=one.id) for one in OF_THE_TOPIC]
 BY_ID = [

@@ -36,7 +36,7 @@ class CountingParts:
 
     stop = reset_count = start
 
-    async def until_saved(self):
+    async def wait_until_saved(self):
         pass
 
     def retry_now(self):

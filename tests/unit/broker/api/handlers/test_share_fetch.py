@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
-from broker.api.audit.refusals import refused
+from broker.api.audit.refusals import refused_resources
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.control.metadata_cache import MetadataCache
 from broker.shares.delivery.acknowledgements import AcknowledgeType
-from broker.shares.delivery.machine import Counts
+from broker.shares.delivery.machine import RecordCounts
 from controller.metadata.state import QuotasChanged
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.share_fetch_request import FetchPartition, FetchTopic, ForgottenTopic
@@ -70,9 +70,9 @@ async def test_a_revoked_right_stops_a_waiting_fetch_and_acknowledgements():
     broker.produce(1)
     await turns()
     for response in (waiting, await worker.fetch((0, 0, ACCEPT), max_records=0)):
-        audited = list(refused(response.result()))
+        audited = list(refused_resources(response.result()))
         assert audited == [(broker.topic_id, ErrorCode.TOPIC_AUTHORIZATION_FAILED)]
-    assert broker.leader.partitions.counts["g", "topic"] == Counts(acquired=1)
+    assert broker.leader.partitions.counts["g", "topic"] == RecordCounts(acquired=1)
 
 
 @in_loop

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from broker.api.audit.audit import Audit
-from broker.api.audit.entry import Entry
+from broker.api.audit.entry import AuditEntry
 from broker.api.handlers import streams_group_describe as describe
 from broker.api.handlers import streams_group_heartbeat as heartbeat
 from broker.api.handlers import streams_group_topology_description_update as update
@@ -53,7 +53,7 @@ class Broker:
     def __init__(self, cluster: GroupCluster) -> None:
         self.cluster = cluster
         self.created: list[NewTopic] = []
-        self.audited: list[Entry] = []
+        self.audited: list[AuditEntry] = []
         self.refusal: str | None = None
         self.services: Any = services_of(cluster)
         vars(self.services).update(controller=self, topic_creation=TopicCreation(), quotas=None)
@@ -164,7 +164,7 @@ async def test_the_group_asks_for_the_description_until_it_is_stored() -> None:
         ):
             assert (await broker.call(update, request)).error_code == code
         [group] = (await broker.call(describe, DESCRIBE)).groups
-        assert group.topology_description_status == describe.AVAILABLE
+        assert group.topology_description_status == describe.DESCRIPTION_AVAILABLE
         assert asdict(group.topology_description) == asdict(push("count").topology_description)
         broker.cluster.clock.advance(30_000)
         assert not (await broker.call(heartbeat, STAY)).topology_description_required
@@ -182,7 +182,7 @@ async def test_a_large_description_is_refused_and_not_asked_for_again(
         broker.cluster.clock.advance(30_000)
         assert not (await broker.call(heartbeat, STAY)).topology_description_required
         [group] = (await broker.call(describe, DESCRIBE)).groups
-        assert group.topology_description_status == describe.NOT_STORED
+        assert group.topology_description_status == describe.DESCRIPTION_NOT_STORED
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-from broker.api.network.opening import unresolved
+from broker.api.network.opening import unresolved_name_warnings
 from broker.settings.addresses import AddressSettings
 
 SETTINGS = AddressSettings(
@@ -15,7 +15,7 @@ def known(*names: str) -> list[str]:
             raise OSError(-2, "Name or service not known")
         return []
 
-    return unresolved(SETTINGS, resolve)
+    return unresolved_name_warnings(SETTINGS, resolve)
 
 
 def test_names_that_resolve_are_nothing_to_speak_of() -> None:

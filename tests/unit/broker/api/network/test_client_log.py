@@ -1,6 +1,6 @@
 import pytest
 
-from broker.api.network.client_log import CAUSES_MAX, PAUSE_MS, ClientLog
+from broker.api.network.client_log import CAUSES_MAX, LOG_INTERVAL_MS, ClientLog
 from ottla.core.clock import ManualClock
 
 
@@ -12,7 +12,7 @@ def test_a_client_that_tries_again_and_again_is_one_line_a_minute(
     for port in range(100):
         log.warning("10.0.0.7", f"client at 10.0.0.7:{port}", "closed: no TLS")
     assert caplog.messages == ["client at 10.0.0.7:0 closed: no TLS"]
-    clock.advance(PAUSE_MS)
+    clock.advance(LOG_INTERVAL_MS)
     log.warning("10.0.0.7", "client at 10.0.0.7:100", "closed: no TLS")
     assert caplog.messages[1:] == [
         "client at 10.0.0.7:100 closed: no TLS (and 99 times more since the last such line)"

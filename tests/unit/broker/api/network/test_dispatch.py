@@ -318,7 +318,7 @@ def test_small_slices_travel_in_the_response_and_large_ones_as_slices(
                 lambda *_: response,
                 access=(),
                 sends_parts=True,
-                charged_later=True,
+                throttles_in_response=True,
             )
         ],
         SERVICES,

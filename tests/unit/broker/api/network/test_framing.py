@@ -34,7 +34,7 @@ class Reader:
             while (found := self.buffer.next_frame()) is not None:
                 start, end = found
                 self.frames.append(bytes(self.buffer.view[start:end]))
-            wanted = self.buffer.bytes_wanted()
+            wanted = self.buffer.required_buffer_bytes()
             if wanted:
                 self.buffer.grow(wanted)
             else:
@@ -96,7 +96,7 @@ def test_a_frame_that_just_fits_the_pooled_buffer_stays_in_it() -> None:
     content = b"y" * (POOLED_BUFFER_BYTES - 4)
     data = frame(content)
     reader.feed(data[:100])
-    assert reader.buffer.bytes_wanted() == 0
+    assert reader.buffer.required_buffer_bytes() == 0
     reader.feed(data[100:])
     assert reader.frames == [content]
     assert reader.freed == 0

@@ -10,7 +10,7 @@ from broker.api.handlers import handlers
 from broker.api.handlers.share_requests import share_request
 from broker.api.handlers.spec import CloseConnection, RequestContext
 from broker.api.network import gate
-from broker.api.network.needs import NEEDS, Need
+from broker.api.network.needs import NEEDS, ConfirmationNeed
 from broker.api.security.forwarded import FORWARDED
 from broker.api.security.session import Session
 from broker.coordinators.transactions.transaction_coordinator import ProducerIds
@@ -25,13 +25,15 @@ from tests.support.broker.doubting_broker import PATIENCE_SECONDS, doubting_brok
 from tests.support.virtual_time import on_virtual_time
 
 COORDINATED = [
-    key for key, need in NEEDS.items() if need in (Need.COORDINATOR_READ, Need.COORDINATOR_WRITE)
+    key
+    for key, need in NEEDS.items()
+    if need in (ConfirmationNeed.COORDINATOR_READ, ConfirmationNeed.COORDINATOR_WRITE)
 ]
 
 
 def test_every_api_says_which_confirmation_it_needs():
     assert NEEDS.keys() == {handler.api_key for handler in handlers(telemetry=True)}
-    assert {NEEDS[key] for key in FORWARDED} == {Need.COMMAND}
+    assert {NEEDS[key] for key in FORWARDED} == {ConfirmationNeed.COMMAND}
 
 
 @pytest.mark.parametrize("key", COORDINATED, ids=lambda key: key.name)

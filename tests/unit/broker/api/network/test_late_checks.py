@@ -17,9 +17,9 @@ from ottla.record.build import build_batch
 from storage.errors import DamagedBatch
 from storage.process.memory import budget
 from storage.process.slicing import Work
-from storage.process.threads import readers
+from storage.process.threads import reader_pool
 from storage.segments import checking
-from storage.segments.checking import checked
+from storage.segments.checking import check_slice
 from storage.segments.slices import FRESH_MS, LogSlice
 from storage.vfs import OpenMode, OsVfs
 from tests.support.in_loop import in_loop
@@ -49,16 +49,16 @@ def slice_of(tmp_path):
 def test_a_flip_in_any_byte_and_any_cut_is_found(slice_of, piece_bytes, monkeypatch):
     monkeypatch.setattr(checking, "PIECE_BYTES", piece_bytes)
     found, data, reports = slice_of([0, 5, 200, 1, 1, 40])
-    checked(found)
+    check_slice(found)
     for position in range(3, 3 + len(data)):
         flipped = flip_at(found.file.path, position, position % 8)
         with pytest.raises(DamagedBatch):
-            checked(found)
+            check_slice(found)
         flip_at(*flipped)
     for size in reversed(range(3, 3 + len(data))):
         found.file.truncate(size)
         with pytest.raises(DamagedBatch):
-            checked(found)
+            check_slice(found)
     assert len(reports) == 2 * len(data)
 
 
@@ -67,13 +67,13 @@ async def test_the_loop_does_not_wait_for_the_disk(slice_of, monkeypatch):
     found, _, _ = slice_of([50_000] * 6)
     cache = FakePageCache(monkeypatch)
     cache.keeps = False
-    assert (await Work(partial(checked, found))).is_fresh
+    assert (await Work(partial(check_slice, found))).is_fresh
     assert not cache.waits_of_the_loop
 
 
 def test_a_small_slice_is_copied_only_while_its_check_counts(slice_of):
     found, data, _ = slice_of([10])
-    found = checked(found)
+    found = check_slice(found)
     assert read_cached(found) == data
     found.origin.clock.advance(FRESH_MS + 1)
     assert read_cached(found) is None
@@ -88,7 +88,7 @@ async def test_a_slow_client_receives_no_byte_that_has_changed_since_the_check(
 ):
     monkeypatch.setattr(transfer, "HAS_SENDFILE", has_sendfile)
     monkeypatch.setattr(budget, "response_bytes_max", bytes_max)
-    found, data, reports = slice_of([*[9_000] * 100, checking.LOOP_BYTES_MAX, 10, 300_000])
+    found, data, reports = slice_of([*[9_000] * 100, checking.INLINE_PIECE_BYTES_MAX, 10, 300_000])
     loop, (ours, theirs) = asyncio.get_running_loop(), socket.socketpair()
     ours.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 32_768)
 
@@ -105,8 +105,8 @@ async def test_a_slow_client_receives_no_byte_that_has_changed_since_the_check(
             loop.call_soon(transport.close)
 
     transport, _ = await loop.create_connection(Sender, sock=ours)
-    writer = ResponseWriter(loop, transport, readers, on_drained=close, on_failure=close)
-    writer.write_parts([b"head", await Work(partial(checked, found)), b"end"])
+    writer = ResponseWriter(loop, transport, reader_pool, on_drained=close, on_failure=close)
+    writer.write_parts([b"head", await Work(partial(check_slice, found)), b"end"])
     assert writer.held_bytes <= transfer.TLS_CHUNK_BYTES
     found.origin.clock.advance(FRESH_MS + 1)
     if is_damaged:

@@ -40,11 +40,11 @@ def test_requests_and_bytes_are_bounded_and_given_back() -> None:
 
 def test_bytes_beyond_the_bound_are_granted_to_the_only_one_who_asks() -> None:
     account = NodeAccount(requests_max=2, bytes_max=100).of("user")
-    assert account.maybe_take_bytes(1_000)
-    assert not account.maybe_take_bytes(1)
-    account.give_bytes(1_000)
-    assert account.maybe_take_bytes(100)
-    assert not account.maybe_take_bytes(1)
+    assert account.try_reserve_bytes(1_000)
+    assert not account.try_reserve_bytes(1)
+    account.release_bytes(1_000)
+    assert account.try_reserve_bytes(100)
+    assert not account.try_reserve_bytes(1)
 
 
 def test_a_connection_that_waits_for_capacity_is_called_once_and_in_turn() -> None:

@@ -13,7 +13,7 @@ import pytest
 from broker.api.handlers.services import BrokerServices
 from broker.api.network.address_limits import AddressLimits
 from broker.api.network.connection import Connection
-from broker.api.network.descriptors import CONNECTIONS_ASSURED, reserve
+from broker.api.network.descriptors import GUARANTEED_CONNECTIONS, reserved_descriptors
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.limits import NetworkLimits
 from broker.api.network.listener import Listener, Server
@@ -133,7 +133,7 @@ def test_a_name_has_its_current_addresses_and_keeps_them_if_a_look_up_fails() ->
 def test_the_reserve_grows_with_the_logs_and_leaves_descriptors_for_clients(
     limit: int, logs: int, reserved: int
 ) -> None:
-    assert reserve(limit, logs) == reserved
+    assert reserved_descriptors(limit, logs) == reserved
 
 
 def test_without_spare_descriptors_only_the_first_clients_are_accepted(
@@ -141,10 +141,10 @@ def test_without_spare_descriptors_only_the_first_clients_are_accepted(
 ) -> None:
     node, clock = server()
     monkeypatch.setattr("broker.api.network.descriptors.RESERVE_MIN", 2**40)
-    for _ in range(CONNECTIONS_ASSURED):
+    for _ in range(GUARANTEED_CONNECTIONS):
         assert not [*node.problems()]
         assert node.descriptor_refusal(0) is None
-        assert node.descriptor_refusal(CONNECTIONS_ASSURED) is not None
+        assert node.descriptor_refusal(GUARANTEED_CONNECTIONS) is not None
         clock.advance(3_000)
         admit(node, FakeConnection(), "a")
     assert "reserved for logs" in (node.descriptor_refusal(0) or "")

@@ -7,7 +7,7 @@ from broker.api.network.accounts import NodeAccount
 from broker.api.network.buffer_pool import SMALL_BUFFER_BYTES, BufferPool
 from broker.api.network.connection import Connection
 from broker.api.network.framing import FrameBuffer
-from broker.api.network.unsent import SMALL_BYTES, UNCOUNTED_BYTES
+from broker.api.network.unsent import COPY_BYTES_MIN, UNCOUNTED_BYTES
 from storage.process.memory import MIB, budget
 from tests.support.broker.connection_fakes import Fixture
 from tests.support.broker.transport import FakeTransport
@@ -29,7 +29,7 @@ def test_without_a_pooled_buffer_all_but_small_frames_need_the_account():
     for frames in (first, second):
         frames.writable()[:4] = struct.pack(">i", 10_000)
         frames.received(4)
-    assert (first.bytes_wanted(), second.bytes_wanted()) == (0, 10_004)
+    assert (first.required_buffer_bytes(), second.required_buffer_bytes()) == (0, 10_004)
     first.release(is_borrowed=True)
     second.release()
     assert len(first.writable()) > SMALL_BUFFER_BYTES
@@ -38,7 +38,7 @@ def test_without_a_pooled_buffer_all_but_small_frames_need_the_account():
 def test_the_assured_parts_of_many_users_have_a_bound():
     node = NodeAccount(1000, 128 * MIB)
     for number in range(1000):
-        node.of(f"user-{number}").maybe_take_bytes(900_000)
+        node.of(f"user-{number}").try_reserve_bytes(900_000)
     assert 128 * MIB < node.bytes < 193 * MIB
 
 
@@ -53,11 +53,11 @@ async def test_a_response_counts_until_it_is_sent_and_the_slowest_client_yields(
         f.feed(HEARTBEAT)
         clients.append((f.connection, f.transport))
     assert [transport.is_aborted for _, transport in clients] == [True, False, False]
-    assert unsent._budget.response_bytes_max == SMALL_BYTES
+    assert unsent._budget.response_bytes_max == COPY_BYTES_MIN
     clients[1][0].resume_writing()
     clients[2][0].connection_lost(None)
     assert unsent.bytes == 0
-    assert unsent._budget.response_bytes_max > SMALL_BYTES
+    assert unsent._budget.response_bytes_max > COPY_BYTES_MIN
 
 
 @in_loop

@@ -7,7 +7,7 @@ from broker.api.network.proxy_protocol import (
     TRUSTED_PROXIES,
     ProxySettings,
     is_trusted,
-    read_client,
+    read_client_address,
 )
 from broker.ports.addresses import Address
 from ottla.core.errors import ConfigError, DecodeError
@@ -28,7 +28,7 @@ def read(sent, piece_bytes):
         ours, theirs = socket.socketpair()
         with ours, theirs:
             ours.setblocking(False)
-            reading = asyncio.create_task(read_client(ours))
+            reading = asyncio.create_task(read_client_address(ours))
             for start in range(0, len(sent), piece_bytes):
                 theirs.sendall(sent[start : start + piece_bytes])
                 await asyncio.sleep(0)

@@ -7,7 +7,12 @@ import pytest
 
 from broker.api.network import socket_buffers
 from broker.api.network.limits import NetworkLimits
-from broker.api.network.socket_buffers import KEPT_MS, SMALL_BYTES, SocketBuffers, size_warnings
+from broker.api.network.socket_buffers import (
+    LARGE_BUFFERS_KEPT_MS,
+    SMALL_BUFFER_BYTES,
+    SocketBuffers,
+    size_warnings,
+)
 from ottla.core.clock import ManualClock
 from storage.process.memory import MIB, MemoryBudget
 
@@ -54,7 +59,7 @@ def test_idle_connections_yield_to_a_busy_one(clock):
     transports = [Transport(buffers) for _ in range(5)]
     assert growing(transports) == [3, 4]
     buffers.note_need(transports[0])
-    clock.advance(KEPT_MS)
+    clock.advance(LARGE_BUFFERS_KEPT_MS)
     transports += [Transport(buffers) for _ in range(5)]
     assert growing(transports) == [0, 9]
 
@@ -66,7 +71,7 @@ def test_buffers_pass_on_only_when_they_are_idle_and_empty_or_closed(clock):
         buffers.note_need(one)
     assert growing(transports) == [0, 1]
     transports[0].queued = MIB
-    clock.advance(KEPT_MS)
+    clock.advance(LARGE_BUFFERS_KEPT_MS)
     buffers.note_need(transports[2])
     assert growing(transports) == [0, 2]
     buffers.discard(transports[0])
@@ -78,7 +83,7 @@ def test_the_sizes_of_the_settings_count_against_the_limit(clock):
     first, second = Transport(buffers), Transport(buffers)
     buffers.note_need(first)
     assert first.sizes == {socket.SO_SNDBUF: 4 * MIB}
-    assert second.sizes[socket.SO_SNDBUF] == SMALL_BYTES
+    assert second.sizes[socket.SO_SNDBUF] == SMALL_BUFFER_BYTES
 
 
 def test_an_older_kernel_gets_a_large_fixed_size(clock, monkeypatch):

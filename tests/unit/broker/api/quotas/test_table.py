@@ -45,7 +45,7 @@ def test_each_kind_is_looked_up_for_itself() -> None:
 
 
 def test_what_is_remembered_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(table, "RESOLVED_MAX", 3)
+    monkeypatch.setattr(table, "CACHED_LOOK_UPS_MAX", 3)
     found = QuotaTable({(("client-id", None),): {"producer_byte_rate": 7}})
     for number in range(10):
         assert found.find(PRODUCE, Client("u", str(number))) is not None

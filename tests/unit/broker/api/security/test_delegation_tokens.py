@@ -6,8 +6,8 @@ import base64
 import pytest
 
 from broker.api.security.delegation_tokens import DelegationTokens
-from broker.api.security.sasl.credentials import Credentials, Derivations
-from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck, Proof
+from broker.api.security.sasl.credentials import Credentials, KeyDeriver
+from broker.api.security.sasl.exchange import AuthenticationFailed, AuthenticationUnavailable, Proof
 from broker.api.security.sasl.scram import ScramExchange
 from broker.control.metadata_cache import MetadataCache
 from controller.metadata.state import ClusterState, DelegationToken, DelegationTokenRemoved
@@ -26,14 +26,14 @@ def test_tokens_are_found_by_their_hmac_while_they_exist() -> None:
     cache = MetadataCache()
     cache.apply([token("a")], 1, 1)
     tokens = DelegationTokens(cache, "key", CLOCK)
-    assert tokens.with_hmac(tokens.hmac_of("a")) == token("a")
-    assert tokens.with_hmac(b"") is None
-    assert tokens.with_hmac(tokens.hmac_of("b")) is None
+    assert tokens.find_by_hmac(tokens.hmac_of("a")) == token("a")
+    assert tokens.find_by_hmac(b"") is None
+    assert tokens.find_by_hmac(tokens.hmac_of("b")) is None
     cache.apply([token("b"), token("a", 1_500)], 2, 1)
-    assert tokens.with_hmac(tokens.hmac_of("a")) == token("a", 1_500)
-    assert tokens.with_hmac(tokens.hmac_of("b")) == token("b")
+    assert tokens.find_by_hmac(tokens.hmac_of("a")) == token("a", 1_500)
+    assert tokens.find_by_hmac(tokens.hmac_of("b")) == token("b")
     cache.apply([DelegationTokenRemoved("a")], 3, 1)
-    assert tokens.with_hmac(tokens.hmac_of("a")) is None
+    assert tokens.find_by_hmac(tokens.hmac_of("a")) is None
 
 
 def test_a_snapshot_replaces_all_tokens() -> None:
@@ -44,7 +44,7 @@ def test_a_snapshot_replaces_all_tokens() -> None:
     state.replay(token("b"))
     state.replay(token("c"))
     cache.install(state, 2, 1)
-    found = {name: tokens.with_hmac(tokens.hmac_of(name)) for name in "abc"}
+    found = {name: tokens.find_by_hmac(tokens.hmac_of(name)) for name in "abc"}
     assert found == {"a": None, "b": token("b"), "c": token("c")}
 
 
@@ -91,16 +91,16 @@ def test_many_clients_with_one_token_wait_for_one_derivation(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     derived = 0
-    salted = Derivations.salted
+    salted = KeyDeriver.salted
 
     async def counted(*arguments: object) -> bytes:
         nonlocal derived
         derived += 1
         if derived == 1:
-            raise CannotCheck("too many wait")
+            raise AuthenticationUnavailable("too many wait")
         return await salted(*arguments)  # type: ignore[arg-type]
 
-    monkeypatch.setattr(Derivations, "salted", counted)
+    monkeypatch.setattr(KeyDeriver, "salted", counted)
 
     async def test() -> None:
         cache = MetadataCache()
@@ -111,7 +111,7 @@ def test_many_clients_with_one_token_wait_for_one_derivation(
             wanted = [tokens.find("a", ScramMechanism.SCRAM_SHA_256) for _ in range(20)]
             return set(await asyncio.gather(*wanted, return_exceptions=True))
 
-        assert {type(one) for one in await find_often()} == {CannotCheck}
+        assert {type(one) for one in await find_often()} == {AuthenticationUnavailable}
         assert len(await find_often()) == 1
         assert derived == 2
 

@@ -12,7 +12,7 @@ from broker.api.handlers import load_all
 from broker.api.handlers.spec import HandlerSpec
 from broker.api.security.access import Operation, ResourceType
 from broker.api.security.authorizer import AclAuthorizer
-from broker.api.security.permissions import access_checks, may_do_all, permitted
+from broker.api.security.permissions import access_checks, is_fully_authorized, split_by_permission
 from broker.api.security.session import Session
 from broker.control.metadata_cache import MetadataCache
 from controller.metadata.state import AclAdded
@@ -68,7 +68,9 @@ def all_but(name: str) -> AclAuthorizer:
 @pytest.mark.parametrize("spec", load_all(), ids=lambda spec: spec.api_key.name)
 def test_what_a_client_may_not_use_is_refused(spec: HandlerSpec) -> None:
     schema = SCHEMAS[api_spec(spec.api_key).request_type.__name__]
-    asked = {one.resource for one in spec.access if not one.by_handler and not one.or_cluster}
+    asked = {
+        one.resource for one in spec.access if not one.checked_by_handler and not one.or_cluster
+    }
     for version in range(spec.min_version, spec.max_version + 1):
         tree = project(schema, schema.root, full(schema, schema.root, count(1)), version)
         request = build(schema, schema.root, tree)
@@ -82,9 +84,11 @@ def test_what_a_client_may_not_use_is_refused(spec: HandlerSpec) -> None:
         asks = tuple(access_checks(spec.access, type(request), version))
         for denied in (*names, "another name"):
             authorizer, session = all_but(denied), Session("c", "L")
-            left, refused = permitted(authorizer, session, spec.access, request, version, bytes.hex)
+            left, refused = split_by_permission(
+                authorizer, session, spec.access, request, version, bytes.hex
+            )
             assert (left == request) == (denied not in names), (version, denied)
             assert bool(refused) == (denied in names), (version, denied)
             for _ in range(2):  # the second time, the authorizer remembers
-                may_all = may_do_all(authorizer, session, asks, request, bytes.hex)
+                may_all = is_fully_authorized(authorizer, session, asks, request, bytes.hex)
                 assert may_all == (denied not in names), (version, denied)

@@ -3,7 +3,7 @@ from __future__ import annotations
 from typing import Any
 
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
-from broker.api.security.permissions import access_checks, may_do_all, permitted
+from broker.api.security.permissions import access_checks, is_fully_authorized, split_by_permission
 from broker.api.security.session import Session
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import NIL_UUID
@@ -27,9 +27,9 @@ KNOWN, UNKNOWN = b"k" * 16, b"u" * 16
 
 def ask(authorizer: Refusing, access: tuple[Access, ...], request: Any, version: int) -> Any:
     session, names = Session("c", "L"), {KNOWN: "t"}
-    found = permitted(authorizer, session, access, request, version, names.get)
+    found = split_by_permission(authorizer, session, access, request, version, names.get)
     asked = tuple(access_checks(access, type(request), version))
-    assert may_do_all(authorizer, session, asked, request, names.get) == (found[1] == [])
+    assert is_fully_authorized(authorizer, session, asked, request, names.get) == (found[1] == [])
     return found
 
 
@@ -76,7 +76,7 @@ def test_the_cluster_is_asked_for_as_a_whole() -> None:
 
 
 def test_what_a_handler_checks_is_not_asked_here() -> None:
-    access = (Access(Operation.READ, ResourceType.GROUP, by_handler=True),)
+    access = (Access(Operation.READ, ResourceType.GROUP, checked_by_handler=True),)
     assert ask(Refusing("g"), access, commit(), 8)[1] == []
 
 

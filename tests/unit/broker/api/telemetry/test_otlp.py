@@ -6,7 +6,7 @@ import pytest
 from opentelemetry.proto.metrics.v1.metrics_pb2 import Metric, MetricsData
 
 from broker.api.telemetry import otlp
-from broker.api.telemetry.otlp import Point, Reading, read
+from broker.api.telemetry.otlp import DecodedPush, Point, decode_push
 from ottla.core.errors import DecodeError
 from ottla.record.compression import Compression, TooLarge, compress
 from tests.support.broker.telemetry_payloads import DELTA, gauge, payload, total
@@ -14,8 +14,10 @@ from tests.support.broker.telemetry_payloads import DELTA, gauge, payload, total
 MEGABYTE = 1 << 20
 
 
-def read_plain(data: bytes, prefix: str = "", points_max: int = 100) -> Reading:
-    return read(data, Compression.NONE, MEGABYTE, lambda name: name.startswith(prefix), points_max)
+def read_plain(data: bytes, prefix: str = "", points_max: int = 100) -> DecodedPush:
+    return decode_push(
+        data, Compression.NONE, MEGABYTE, lambda name: name.startswith(prefix), points_max
+    )
 
 
 @pytest.mark.parametrize("codec", list(Compression))
@@ -29,7 +31,7 @@ def test_gauges_and_sums_are_read_in_every_codec(codec: Compression) -> None:
         ],
         group_id="billing",
     )
-    reading = read(compress(data, codec), codec, MEGABYTE, lambda _: True, 100)
+    reading = decode_push(compress(data, codec), codec, MEGABYTE, lambda _: True, 100)
     assert reading.points == [
         Point("g", (("topic", "t"),), 1.5, False, False),
         Point("c.total", (), 7, True, False),
@@ -90,11 +92,11 @@ def test_no_more_is_looked_at_than_the_bound(monkeypatch: pytest.MonkeyPatch) ->
 def test_a_bomb_is_refused(codec: Compression) -> None:
     bomb = compress(bytes(64 * MEGABYTE), codec)
     with pytest.raises(TooLarge):
-        read(bomb, codec, MEGABYTE, lambda _: True, 100)
+        decode_push(bomb, codec, MEGABYTE, lambda _: True, 100)
 
 
 @pytest.mark.parametrize("data", [bytes(100), b"\xff" * 100, payload([gauge("g", 1)])[:-1]])
 def test_garbage_is_refused(data: bytes) -> None:
     for codec in Compression:
         with pytest.raises(DecodeError):
-            read(data, codec, MEGABYTE, lambda _: True, 100)
+            decode_push(data, codec, MEGABYTE, lambda _: True, 100)

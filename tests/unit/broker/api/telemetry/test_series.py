@@ -9,7 +9,7 @@ from prometheus_client.openmetrics.parser import text_string_to_metric_families
 from broker.api.telemetry import series
 from broker.api.telemetry.otlp import Point
 from broker.api.telemetry.series import ClientSeries
-from broker.http.metrics.exposition import pieces
+from broker.http.metrics.exposition import encode_in_pieces
 from broker.http.metrics.network import client_families
 
 ONE, TWO = b"1" * 16, b"2" * 16
@@ -29,7 +29,7 @@ def put(shown: ClientSeries, client: bytes, points: Iterable[Point]) -> None:
 
 def values(shown: ClientSeries) -> dict[str, float]:
     """By name and labels, as Prometheus' own parser reads the page."""
-    text = b"".join(pieces(client_families(shown), generate_latest)).decode()
+    text = b"".join(encode_in_pieces(client_families(shown), generate_latest)).decode()
     return {
         f"{sample.name}{sorted(sample.labels.items())}": sample.value
         for family in text_string_to_metric_families(text)  # type: ignore[no-untyped-call]

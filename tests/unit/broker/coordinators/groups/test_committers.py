@@ -92,7 +92,7 @@ def test_an_older_epoch_is_good_for_partitions_that_a_member_has_kept(is_classic
         driver.join(fresh_member_id="m", protocols=protocols)
     else:
         driver.consumer_beat("m", 0)
-    first = driver.consumers.currents["m"].member_epoch
+    first = driver.consumers.current_assignments["m"].member_epoch
     driver.consumer_beat("n", 0)
     everything = frozenset((TOPIC, index) for index in range(6))
     kept = frozenset((TOPIC, index) for index in range(3))
@@ -103,7 +103,7 @@ def test_an_older_epoch_is_good_for_partitions_that_a_member_has_kept(is_classic
     else:
         driver.consumer_beat("m", first, everything)
         driver.consumer_beat("m", first, kept)
-    current = driver.consumers.currents["m"]
+    current = driver.consumers.current_assignments["m"]
     assert (current.member_epoch, current.assigned) == (first + 1, kept)
     wrong = ILLEGAL if is_classic else ErrorCode.STALE_MEMBER_EPOCH
     assert commit(driver, "m", first) is ErrorCode.NONE

@@ -159,9 +159,9 @@ async def test_topics_that_vanished_unnoticed_are_dropped_at_the_second_look() -
         commit(cluster, topic_id=ID_2)
         commit(cluster, "h", topic_id=ID_1)
         commit(cluster, "i")
-        cluster.groups.forget_vanished_topics()
+        cluster.groups.drop_offsets_of_unknown_topics()
         assert fetch(cluster).result()[0].committed is not None
-        cluster.groups.forget_vanished_topics()
+        cluster.groups.drop_offsets_of_unknown_topics()
         assert fetch(cluster).result()[0].committed is None
         assert fetch(cluster, "h").result()[0].committed is not None
         assert fetch(cluster, "i").result()[0].committed is not None

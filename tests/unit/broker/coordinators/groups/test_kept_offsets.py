@@ -151,7 +151,7 @@ async def test_offsets_neither_expire_nor_vanish_until_their_topic_is_purged() -
         for _ in range(2):
             cluster.clock.advance(30 * 86_400_000)
             cluster.groups.runtime.on_deadline(cluster.clock.now_ms())
-            cluster.groups.forget_vanished_topics()
+            cluster.groups.drop_offsets_of_unknown_topics()
         assert machine.offsets.count == 1
         cluster.apply(DeletedTopic(OLD, "t", (1,)))
         assert machine.offsets.count == 0

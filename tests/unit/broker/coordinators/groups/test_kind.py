@@ -15,7 +15,7 @@ from broker.coordinators.groups import records
 from broker.coordinators.groups.group import Group
 from broker.coordinators.groups.kind import GroupKind, KindRequest
 from broker.coordinators.groups.requests import LeavingMember
-from broker.coordinators.groups.stored import GroupPart
+from broker.coordinators.groups.stored import GroupStateRecord
 from ottla.core.errors import ErrorCode
 from tests.support.coordinators.group_driver import GROUP, GroupDriver, offset
 
@@ -28,7 +28,7 @@ class QueueState(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class QueueRecord(GroupPart):
+class QueueRecord(GroupStateRecord):
     kind = "queue"
     group_id: str
     members: tuple[str, ...] | None
@@ -68,7 +68,7 @@ class Queue(Group):
     def next_deadline(self) -> int | None:
         return min(self.members.values(), default=None)
 
-    def check_committer(self, request: Any, now_ms: int, *, is_transactional: bool) -> None: ...
+    def check_offset_commit(self, request: Any, now_ms: int, *, is_transactional: bool) -> None: ...
 
     def topics_in_use(self) -> frozenset[str]:
         return frozenset({"used"} if self.members else ())
@@ -108,7 +108,7 @@ class QueueKind(GroupKind[Queue]):
         return {Enter: self.enter}
 
     def enter(self, request: Enter, ticket: int, turn: Any) -> None:
-        group = self._surroundings.groups.get(request.group_id)
+        group = self._context.groups.get(request.group_id)
         members = (*(group.members if group else ()), request.member_id)
         turn.append(QueueRecord(request.group_id, members))
         turn.respond(ticket, len(members))

@@ -130,9 +130,9 @@ def test_the_fast_way_reads_what_the_slow_way_reads(
     key, value = records.encode(record)
     is_usual = topic_id != NIL_UUID and len(note.encode()) < 127
     assert value is not None
-    assert (records._decode_usual_offset(value) == committed) is is_usual
-    assert records._decode_usual_key(key) == ("grüppe", "tópic", 7)
+    assert (records._decode_offset_fast(value) == committed) is is_usual
+    assert records._decode_key_fast(key) == ("grüppe", "tópic", 7)
     assert records.decode(key, value) == record
-    monkeypatch.setattr(records, "_decode_usual_offset", lambda data: None)
-    monkeypatch.setattr(records, "_decode_usual_key", lambda key: None)
+    monkeypatch.setattr(records, "_decode_offset_fast", lambda data: None)
+    monkeypatch.setattr(records, "_decode_key_fast", lambda key: None)
     assert records.decode(key, value) == record

@@ -12,7 +12,7 @@ from broker.coordinators.groups.stored import OffsetRecord
 from broker.coordinators.runtime.machine import Turn
 from broker.replication.interfaces import TransactionMarker
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.process.slicing import FREE_STEPS, pause
+from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, pause
 from tests.support.coordinators.group_cluster import GroupCluster, code_of, index_of
 from tests.support.coordinators.group_driver import GROUP, join_request, offset
 from tests.support.coordinators.group_handlers import ready_cluster
@@ -32,7 +32,7 @@ def occupy(cluster: GroupCluster) -> asyncio.Event:
         for _ in attempts("the end of the step", pause_seconds=0):
             if done.is_set():
                 break
-            pause(FREE_STEPS)
+            pause(STEPS_BEFORE_FIRST_PAUSE)
         machine.commit(CommitRequest(GROUP, "", None, -1, (offset(1),)), 0, turn)
 
     cluster.groups.runtime.tell(INDEX, decide)
@@ -74,7 +74,9 @@ async def test_a_session_does_not_expire_while_its_heartbeat_waits() -> None:
         groups, runtime = cluster.groups, cluster.groups.runtime
         other = next(f"g{n}" for n in range(99) if index_of(f"g{n}") == INDEX)
         await groups.join(join_request(group_id=other, session_timeout_ms=20_000))
-        runtime.tell(INDEX, lambda machine, turn: machine._deadlines.wake_by(other, 2_000))
+        runtime.tell(
+            INDEX, lambda machine, turn: machine._deadlines.schedule_no_later_than(other, 2_000)
+        )
         done = occupy(cluster)
         cluster.clock.advance(1_000)
         runtime.on_deadline(cluster.clock.now_ms())

@@ -6,7 +6,10 @@ import inspect
 
 import pytest
 
-from broker.coordinators.runtime.replicated_partition import ReplicatedPartition, translate
+from broker.coordinators.runtime.replicated_partition import (
+    ReplicatedPartition,
+    to_coordinator_error,
+)
 from broker.replication.partition import Partition
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.coordinators.memory_partition import MemoryPartition
@@ -40,9 +43,9 @@ def test_the_calls_take_the_same_arguments(name: str) -> None:
     ],
 )
 def test_append_errors_become_a_coordinators(code: ErrorCode, told: ErrorCode) -> None:
-    assert translate(ProtocolError(code)).code is told
+    assert to_coordinator_error(ProtocolError(code)).code is told
 
 
 def test_other_failures() -> None:
-    assert translate(OSError("disk")).code is ErrorCode.NOT_COORDINATOR
-    assert translate(KeyError("bug")).code is ErrorCode.UNKNOWN_SERVER_ERROR
+    assert to_coordinator_error(OSError("disk")).code is ErrorCode.NOT_COORDINATOR
+    assert to_coordinator_error(KeyError("bug")).code is ErrorCode.UNKNOWN_SERVER_ERROR

@@ -76,7 +76,7 @@ def test_only_a_new_partition_of_this_broker_is_waited_for(
 @in_loop
 async def test_a_topic_that_nobody_creates_is_not_waited_for_without_end() -> None:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(internal_topic, "NEWS_MS_MAX", 10)
+        patch.setattr(internal_topic, "NEW_TOPIC_WAIT_MS_MAX", 10)
         with pytest.raises(ProtocolError, match="does not exist yet") as raised:
             await Broker().ask()
     assert raised.value.code is ErrorCode.NOT_COORDINATOR

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from broker.coordinators.transactions.records import VERSION_BUMPING, VERSION_CLASSIC
+from broker.coordinators.transactions.records import TRANSACTION_VERSION_0, TRANSACTION_VERSION_2
 from broker.coordinators.transactions.settings import TransactionSettings
 from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
 from tests.simulation.loop import Process, VirtualLoop
@@ -74,7 +74,7 @@ def with_coordinator(
             running.cancel()
             await asyncio.wait([running])
 
-    @pytest.mark.parametrize("version", [VERSION_CLASSIC, VERSION_BUMPING])
+    @pytest.mark.parametrize("version", [TRANSACTION_VERSION_0, TRANSACTION_VERSION_2])
     @functools.wraps(test, assigned=("__name__", "__module__"))
     def run(version: int) -> None:
         loop = VirtualLoop()

@@ -11,11 +11,11 @@ import pytest
 
 from broker.coordinators.transactions.admission import (
     ATTEMPTS_MAX,
-    WAITING_MAX,
+    WAITING_BATCHES_MAX,
     Admissions,
     AdmittingPartition,
     BatchOrigin,
-    client_code,
+    producer_error_code,
 )
 from broker.coordinators.transactions.interfaces import TopicPartition
 from broker.replication.interfaces import Admission, Appended
@@ -343,7 +343,7 @@ async def test_a_producer_that_is_known_begins_a_transaction_with_any_sequence()
 @in_loop
 async def test_so_many_wait_and_no_more() -> None:
     leader = AdmittingLeader()
-    waiting = [leader.append(b"x") for _ in range(WAITING_MAX)]
+    waiting = [leader.append(b"x") for _ in range(WAITING_BATCHES_MAX)]
     with pytest.raises(ProtocolError) as refused:
         leader.append(b"x")
     assert refused.value.code is ErrorCode.NOT_ENOUGH_REPLICAS
@@ -388,5 +388,5 @@ async def test_without_verification_only_batches_that_add_themselves_ask() -> No
     ],
 )
 def test_codes_that_a_producer_knows(code: ErrorCode, old: ErrorCode, new: ErrorCode) -> None:
-    assert client_code(code, is_implicit=False, is_abortable=False) is old
-    assert client_code(code, is_implicit=True, is_abortable=True) is new
+    assert producer_error_code(code, is_implicit=False, is_abortable=False) is old
+    assert producer_error_code(code, is_implicit=True, is_abortable=True) is new

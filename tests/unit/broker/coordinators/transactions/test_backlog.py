@@ -17,8 +17,8 @@ from tests.unit.broker.coordinators.transactions.coordinator_with_leaders import
 
 @pytest.fixture(autouse=True)
 def small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(backlog, "BEHIND_COUNT", 4)
-    monkeypatch.setattr(backlog, "ACTIVE_MAX", 8)
+    monkeypatch.setattr(backlog, "BACKLOG_THRESHOLD", 4)
+    monkeypatch.setattr(backlog, "ACTIVE_COMPLETIONS_MAX", 8)
 
 
 async def commit(cluster: CoordinatorWithLeaders, name: str, topic: str = "a") -> None:
@@ -37,7 +37,7 @@ async def test_writers_with_ever_new_ids_run_at_the_pace_of_the_markers(
         for turn in range(10):
             await commit(cluster, f"sink-{writer}-{turn}")
             acknowledged += 1
-            assert acknowledged - len(cluster.markers) <= backlog.BEHIND_COUNT + 10
+            assert acknowledged - len(cluster.markers) <= backlog.BACKLOG_THRESHOLD + 10
 
     await asyncio.gather(*map(write, range(10)))
     await asyncio.sleep(5)

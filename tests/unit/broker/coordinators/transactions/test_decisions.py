@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from broker.coordinators.transactions.records import EPOCH_GIVEN_MAX, StoredTransaction
+from broker.coordinators.transactions.records import USABLE_EPOCH_MAX, StoredTransaction
 from broker.coordinators.transactions.requests import NeedsProducerId, ProducerIdentity
 from broker.coordinators.transactions.settings import TransactionSettings
 from broker.coordinators.transactions.states import TransactionState as State
@@ -41,7 +41,7 @@ def test_a_producer_that_names_itself_must_be_the_last() -> None:
 
 def test_epochs_that_are_used_up_give_a_new_id() -> None:
     driver, _ = started()
-    driver.put(StoredTransaction(100, EPOCH_GIVEN_MAX, 1_000, State.EMPTY, 0))
+    driver.put(StoredTransaction(100, USABLE_EPOCH_MAX, 1_000, State.EMPTY, 0))
     assert isinstance(driver.init(), NeedsProducerId)
     assert driver.init(fresh=200) == ProducerIdentity(200, 0)
     assert driver.stored.previous_producer_id == 100
@@ -121,13 +121,13 @@ def test_with_kip_890_an_abort_of_nothing_gives_a_new_epoch_too() -> None:
 
 def test_the_last_epoch_ends_with_a_new_id() -> None:
     driver, _ = started()
-    last = ProducerIdentity(100, EPOCH_GIVEN_MAX)
-    driver.put(StoredTransaction(100, EPOCH_GIVEN_MAX, 1_000, State.EMPTY, 0))
+    last = ProducerIdentity(100, USABLE_EPOCH_MAX)
+    driver.put(StoredTransaction(100, USABLE_EPOCH_MAX, 1_000, State.EMPTY, 0))
     driver.add(last, A)
     assert isinstance(driver.end(last, commit=True, bumps=True), NeedsProducerId)
     fresh = ProducerIdentity(300, 0)
     assert driver.end(last, commit=True, bumps=True, fresh=300) == fresh
-    assert (driver.stored.producer_id, driver.stored.producer_epoch) == (100, EPOCH_GIVEN_MAX + 1)
+    assert (driver.stored.producer_id, driver.stored.producer_epoch) == (100, USABLE_EPOCH_MAX + 1)
     driver.complete()
     assert driver.end(last, commit=True, bumps=True) == fresh
     assert driver.add(fresh, A) == [ErrorCode.NONE]

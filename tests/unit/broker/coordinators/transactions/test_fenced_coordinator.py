@@ -11,8 +11,8 @@ import pytest
 from broker.coordinators.runtime.shard import Shard, ShardLimits
 from broker.coordinators.transactions.machine import TransactionMachine
 from broker.coordinators.transactions.records import (
-    VERSION_BUMPING,
-    VERSION_CLASSIC,
+    TRANSACTION_VERSION_0,
+    TRANSACTION_VERSION_2,
     Record,
     StoredTransaction,
 )
@@ -36,16 +36,20 @@ PRESENT = ProducerIdentity(100, 5)
 LATER = ProducerIdentity(100, 6)
 """Either a successor gave out this epoch, or a power cut has lost it."""
 REQUESTS = [
-    ("end", EndRequest("x", LATER, True, VERSION_BUMPING), ErrorCode.PRODUCER_FENCED),
+    ("end", EndRequest("x", LATER, True, TRANSACTION_VERSION_2), ErrorCode.PRODUCER_FENCED),
     ("add", AddRequest("x", LATER, (("t", 0),), 2), ErrorCode.PRODUCER_FENCED),
     ("add", AddRequest("x", LATER, (("t", 0),), 2, verify_only=True), ErrorCode.PRODUCER_FENCED),
     ("init", InitRequest("x", 1_000, LATER), ErrorCode.PRODUCER_FENCED),
-    ("end", EndRequest("new", NEW, True, VERSION_BUMPING), ErrorCode.INVALID_PRODUCER_ID_MAPPING),
+    (
+        "end",
+        EndRequest("new", NEW, True, TRANSACTION_VERSION_2),
+        ErrorCode.INVALID_PRODUCER_ID_MAPPING,
+    ),
     ("add", AddRequest("new", NEW, (("t", 0),), 2), ErrorCode.INVALID_PRODUCER_ID_MAPPING),
     ("add", AddRequest("x", NEW, (("t", 0),), 2), ErrorCode.INVALID_PRODUCER_ID_MAPPING),
-    ("end", EndRequest("x", OLD, True, VERSION_BUMPING), ErrorCode.PRODUCER_FENCED),
+    ("end", EndRequest("x", OLD, True, TRANSACTION_VERSION_2), ErrorCode.PRODUCER_FENCED),
     ("init", InitRequest("x", 1_000, NEW), ErrorCode.PRODUCER_FENCED),
-    ("end", EndRequest("x", PRESENT, True, VERSION_CLASSIC), ErrorCode.INVALID_TXN_STATE),
+    ("end", EndRequest("x", PRESENT, True, TRANSACTION_VERSION_0), ErrorCode.INVALID_TXN_STATE),
 ]
 
 

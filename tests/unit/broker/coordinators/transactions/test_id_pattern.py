@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from broker.coordinators.transactions.requests import PATTERN_LENGTH_MAX, id_pattern
+from broker.coordinators.transactions.requests import PATTERN_LENGTH_MAX, compile_id_pattern
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
@@ -23,7 +23,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 def test_patterns_mean_what_they_mean_to_kafka(
     pattern: str, transactional_id: str, matches: bool
 ) -> None:
-    assert bool(id_pattern(pattern).fullmatch(transactional_id)) is matches
+    assert bool(compile_id_pattern(pattern).fullmatch(transactional_id)) is matches
 
 
 @pytest.mark.parametrize(
@@ -32,12 +32,12 @@ def test_patterns_mean_what_they_mean_to_kafka(
 )
 def test_what_re2_does_not_know_is_refused(pattern: str) -> None:
     with pytest.raises(ProtocolError) as refused:
-        id_pattern(pattern)
+        compile_id_pattern(pattern)
     assert refused.value.code is ErrorCode.INVALID_REGULAR_EXPRESSION
 
 
 def test_a_pattern_has_a_length_and_an_empty_one_filters_nothing() -> None:
-    assert id_pattern("") is None
-    assert id_pattern(None) is None
+    assert compile_id_pattern("") is None
+    assert compile_id_pattern(None) is None
     with pytest.raises(ProtocolError):
-        id_pattern("a" * (PATTERN_LENGTH_MAX + 1))
+        compile_id_pattern("a" * (PATTERN_LENGTH_MAX + 1))

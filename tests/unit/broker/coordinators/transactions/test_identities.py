@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 
 from broker.coordinators.transactions.records import (
-    EPOCH_GIVEN_MAX,
     EPOCH_MAX,
-    VERSION_BUMPING,
-    VERSION_CLASSIC,
+    TRANSACTION_VERSION_0,
+    TRANSACTION_VERSION_2,
+    USABLE_EPOCH_MAX,
     StoredTransaction,
 )
 from broker.coordinators.transactions.requests import NeedsProducerId, ProducerIdentity
@@ -49,7 +49,7 @@ def holding(
             driver.clock.timestamp_ms(),
             start_timestamp_ms=driver.clock.timestamp_ms(),
             partitions=frozenset([A]) if has_partitions else frozenset(),
-            client_version=VERSION_BUMPING if bumps else VERSION_CLASSIC,
+            client_version=TRANSACTION_VERSION_2 if bumps else TRANSACTION_VERSION_0,
             **more,
         )
     )
@@ -223,27 +223,27 @@ def needs_id(response: Any) -> bool:
 @pytest.mark.parametrize("named", [False, True])
 @pytest.mark.parametrize("state", [State.EMPTY, State.COMPLETE_COMMIT, State.COMPLETE_ABORT])
 def test_after_the_last_epoch_comes_a_new_id(state: State, named: bool) -> None:
-    driver = holding(state, EPOCH_GIVEN_MAX)
-    expected = at(P, EPOCH_GIVEN_MAX) if named else None
+    driver = holding(state, USABLE_EPOCH_MAX)
+    expected = at(P, USABLE_EPOCH_MAX) if named else None
     assert needs_id(driver.init(expected=expected))
     assert driver.init(expected=expected, fresh=Q) == at(Q, 0)
     driver.reload()
-    again = driver.init(expected=at(P, EPOCH_GIVEN_MAX))
+    again = driver.init(expected=at(P, USABLE_EPOCH_MAX))
     assert again == (at(Q, 0) if named else FENCED), "another producer may have the new id"
 
 
 def test_who_asks_for_the_last_epoch_again_gets_it_again() -> None:
     # Kafka returns UNKNOWN_SERVER_ERROR.
-    driver = holding(State.COMPLETE_ABORT, EPOCH_GIVEN_MAX)
-    assert driver.init(expected=at(P, EPOCH_GIVEN_MAX - 1)) == at(P, EPOCH_GIVEN_MAX)
+    driver = holding(State.COMPLETE_ABORT, USABLE_EPOCH_MAX)
+    assert driver.init(expected=at(P, USABLE_EPOCH_MAX - 1)) == at(P, USABLE_EPOCH_MAX)
 
 
 @pytest.mark.parametrize("by_time", [False, True])
 def test_the_epoch_that_only_fences_is_never_given_out(by_time: bool) -> None:
-    last = at(P, EPOCH_GIVEN_MAX)
+    last = at(P, USABLE_EPOCH_MAX)
 
     def aborted() -> TransactionDriver:
-        driver = holding(State.ONGOING, EPOCH_GIVEN_MAX)
+        driver = holding(State.ONGOING, USABLE_EPOCH_MAX)
         if by_time:
             driver.advance(60_000)
         else:
@@ -267,8 +267,8 @@ def test_the_epoch_that_only_fences_is_never_given_out(by_time: bool) -> None:
 
 
 def test_a_producer_may_use_its_new_id_before_its_markers_are_written() -> None:
-    driver = holding(State.ONGOING, EPOCH_GIVEN_MAX)
-    assert driver.end(at(P, EPOCH_GIVEN_MAX), commit=True, bumps=True, fresh=Q) == at(Q, 0)
+    driver = holding(State.ONGOING, USABLE_EPOCH_MAX)
+    assert driver.end(at(P, USABLE_EPOCH_MAX), commit=True, bumps=True, fresh=Q) == at(Q, 0)
     assert driver.add(at(Q, 0), A, bumps=True) is CONCURRENT
     assert driver.end(at(Q, 0), commit=False, bumps=True) is CONCURRENT
     assert driver.init(expected=at(Q, 0)) is CONCURRENT

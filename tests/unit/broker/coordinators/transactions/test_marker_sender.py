@@ -12,7 +12,7 @@ from broker.coordinators.transactions.marker_sender import (
     MarkerSender,
 )
 from broker.coordinators.transactions.records import StoredTransaction
-from broker.coordinators.transactions.requests import Prepared
+from broker.coordinators.transactions.requests import PreparedTransaction
 from broker.coordinators.transactions.service import PARTITIONS_MAX
 from broker.coordinators.transactions.states import TransactionState as State
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -35,7 +35,7 @@ class SenderWithLeaders(FakeLeaders):
         stored = StoredTransaction(
             7, 3, 1_000, State.PREPARE_COMMIT, 0, 0, frozenset(partitions), client_version=2
         )
-        return await self.sender.write_all(Prepared("tx", stored), 5, is_current)
+        return await self.sender.write_all(PreparedTransaction("tx", stored), 5, is_current)
 
 
 @in_loop

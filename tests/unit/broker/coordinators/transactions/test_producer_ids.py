@@ -5,7 +5,10 @@ import contextlib
 
 import pytest
 
-from broker.coordinators.transactions.transaction_coordinator import PRODUCER_IDS_LOW, ProducerIds
+from broker.coordinators.transactions.transaction_coordinator import (
+    PRODUCER_IDS_PREFETCH_THRESHOLD,
+    ProducerIds,
+)
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
@@ -68,7 +71,7 @@ async def settle() -> None:
 @contextlib.asynccontextmanager
 async def keeping(controller, is_wanted=lambda: True):
     ids = ProducerIds(lambda: not controller.has_drawn)
-    task = asyncio.create_task(ids.keep_block(controller.allocate, is_wanted))
+    task = asyncio.create_task(ids.prefetch_blocks(controller.allocate, is_wanted))
     await settle()
     yield ids
     assert task.cancel()
@@ -93,7 +96,7 @@ def test_a_low_block_serves_until_the_controller_has_replaced_it() -> None:
         controller = Controller()
         async with keeping(controller) as ids, asyncio.timeout(10):
             controller.is_up.clear()
-            for _ in range(1_001 - PRODUCER_IDS_LOW):
+            for _ in range(1_001 - PRODUCER_IDS_PREFETCH_THRESHOLD):
                 last = ids.maybe_take()
             await settle()
             assert await ids.take(controller.allocate) == last + 1

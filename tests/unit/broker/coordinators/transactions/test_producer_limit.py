@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from broker.coordinators.transactions.producer_limit import REPORTED_MS, ProducerLimit
+from broker.coordinators.transactions.producer_limit import PROBLEM_DURATION_MS, ProducerLimit
 from broker.coordinators.transactions.settings import TransactionSettings
 from broker.http.metrics.replicas import producer_families
 from ottla.core.clock import ManualClock
@@ -89,7 +89,7 @@ def test_the_producers_that_were_idle_longest_are_forgotten_in_all_replicas() ->
     metrics = values(producer_families(broker.limit))
     assert metrics["ottla_producer_state_entries",] == 90
     assert metrics["ottla_producer_state_forgotten_entries_total",] == 15
-    broker.enforce(REPORTED_MS)
+    broker.enforce(PROBLEM_DURATION_MS)
     assert not [*broker.limit.problems()]
 
 

@@ -9,7 +9,7 @@ import pytest
 from crc32c import crc32c
 
 from broker.coordinators.restoring import read_outcomes
-from broker.coordinators.runtime.machine import Moment, Turn
+from broker.coordinators.runtime.machine import DecisionTime, Turn
 from broker.coordinators.transactions.records import Record, RestoreMark
 from broker.coordinators.transactions.requests import ProducerIdentity
 from ottla.core.errors import ErrorCode
@@ -107,7 +107,7 @@ def test_the_expiry_of_an_id_begins_at_the_restore() -> None:
 
 def test_no_id_expires_by_a_time_that_is_not_confirmed() -> None:
     old, year_ms = lost("committed", bumps=False), 365 * DAY_MS
-    turn: Turn[Record] = Turn(Moment(DAY_MS, old.moment.timestamp_ms + year_ms, year_ms))
+    turn: Turn[Record] = Turn(DecisionTime(DAY_MS, old.moment.timestamp_ms + year_ms, year_ms))
     old.machine.on_deadline(turn)
     assert not turn.records
 

@@ -16,7 +16,7 @@ import pytest
 from broker.coordinators.transactions import waiting_requests
 from broker.coordinators.transactions.admission import Admissions, BatchOrigin
 from broker.coordinators.transactions.channel import TransactionChannel
-from broker.coordinators.transactions.records import VERSION_BUMPING
+from broker.coordinators.transactions.records import TRANSACTION_VERSION_2
 from broker.coordinators.transactions.service import TransactionService
 from broker.replication.interfaces import TransactionMarker
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -40,7 +40,7 @@ class Producer:
 
     def __init__(self, cluster: CoordinatorWithLeaders) -> None:
         self.cluster, self.coordinator = cluster, cluster.coordinator
-        self.is_implicit = cluster.version == VERSION_BUMPING
+        self.is_implicit = cluster.version == TRANSACTION_VERSION_2
         self.partition = Host().partition(replicas=(1,))
         self.where = self.partition.topic, 0
         self.visible_at: list[float] = []
@@ -104,7 +104,7 @@ class Producer:
 
 
 def expected(cluster: CoordinatorWithLeaders) -> list[tuple[float, float]]:
-    following = (5.5, 7) if cluster.version == VERSION_BUMPING else (6, 7.5)
+    following = (5.5, 7) if cluster.version == TRANSACTION_VERSION_2 else (6, 7.5)
     return [(4, 5.5), following, following]
 
 
@@ -160,7 +160,7 @@ async def test_a_failover_that_loses_the_completion_admits_nothing(
     await asyncio.sleep(0.1)
     assert log.log_end_offset == log.high_watermark + 2  # COMPLETE_COMMIT and ONGOING
     verified = coordinator.add_partitions("tx", identity, [("b", 0)], verify_only=True)
-    log.commit(log.high_watermark + (cluster.version == VERSION_BUMPING))
+    log.commit(log.high_watermark + (cluster.version == TRANSACTION_VERSION_2))
     await asyncio.sleep(0.1)
     coordinator.runtime.on_leadership(0, log.change_epoch(keep=log.high_watermark), True)
     log.commits_at_once = True

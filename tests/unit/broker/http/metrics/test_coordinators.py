@@ -12,9 +12,9 @@ from broker.coordinators.groups.offsets import OffsetStore
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
 from broker.http.metrics import coordinators as module
 from broker.http.metrics.coordinators import group_families, runtime_families, transaction_families
-from broker.http.metrics.families import LeftOut
+from broker.http.metrics.families import OmittedSeriesCounts
 from broker.replication.state.partition_machine import Role
-from storage.process.measures import Durations
+from storage.process.measures import DurationHistogram
 from tests.support.broker.metrics_page import values
 from tests.support.coordinators.transaction_driver import TransactionDriver
 
@@ -37,7 +37,7 @@ class Remote:
         report = self.report(topic, index)
         return None if report is None else report[:2]
 
-    def page_is_made(self) -> None:
+    def on_scrape_finished(self) -> None:
         self.pages += 1
 
 
@@ -84,9 +84,11 @@ def replicas(
 
 
 def page(
-    made: Any, here: Any, remote: Remote | None = None, left_out: LeftOut | None = None
+    made: Any, here: Any, remote: Remote | None = None, left_out: OmittedSeriesCounts | None = None
 ) -> dict[tuple[str, ...], float]:
-    return values(group_families(made, here, cast(Any, remote or Remote()), left_out or LeftOut()))
+    return values(
+        group_families(made, here, cast(Any, remote or Remote()), left_out or OmittedSeriesCounts())
+    )
 
 
 def test_the_lag_is_complete_though_other_brokers_have_the_partitions() -> None:
@@ -174,7 +176,7 @@ def test_a_topic_beyond_the_cap_on_partitions_keeps_its_sum(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(module, "GROUP_PARTITIONS_MAX", 7)
-    left_out = LeftOut()
+    left_out = OmittedSeriesCounts()
     made = groups(machine(("g", "t", 0, 1), ("h", "t", 0, 2)))
     found = page(made, replicas({("t", 0): 10}), None, left_out)
     assert offset_lags(found, "g") == (9, {0: 9, 1: -1, 2: -1, 3: -1})
@@ -184,7 +186,7 @@ def test_a_topic_beyond_the_cap_on_partitions_keeps_its_sum(
 
 def test_series_of_groups_are_capped(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "GROUP_TOPICS_MAX", 2)
-    left_out = LeftOut()
+    left_out = OmittedSeriesCounts()
     made = groups(machine(*[("g", f"t{number}", 0, 0) for number in range(5)]))
     found = page(made, replicas({(f"t{number}", 0): 3 for number in range(5)}), None, left_out)
     assert sum(key[0] == "ottla_group_lag_records" for key in found) == 2
@@ -231,13 +233,15 @@ def test_others_have_turns_while_many_groups_are_counted(monkeypatch: pytest.Mon
     committed = [(f"g{number}", "orders", 0, 0) for number in range(40)]
     made = groups(machine(*committed))
     families = list(
-        group_families(made, replicas({("orders", 0): 3}), cast(Any, Remote()), LeftOut())
+        group_families(
+            made, replicas({("orders", 0): 3}), cast(Any, Remote()), OmittedSeriesCounts()
+        )
     )
     assert families.count(None) == 4 + 16  # for the commits, and for the series of partitions
 
 
 def test_runtimes_tell_what_they_load() -> None:
-    loads = Durations()
+    loads = DurationHistogram()
     loads.note(2_000_000_000)
     runtime = SimpleNamespace(
         topic="__consumer_offsets",

@@ -15,8 +15,8 @@ from broker.http.metrics.exposition import (
     LONG_LINES_PER_PIECE,
     SAMPLES_PER_PIECE,
     Encoder,
-    negotiate,
-    pieces,
+    encode_in_pieces,
+    negotiate_format,
 )
 from broker.http.metrics.families import (
     Family,
@@ -26,7 +26,7 @@ from broker.http.metrics.families import (
     with_durations,
     with_series,
 )
-from storage.process.measures import Durations
+from storage.process.measures import DurationHistogram
 
 USERS_TEXT = 'x"\\\n{} 1 # EOF'
 MANY = 3 * SAMPLES_PER_PIECE + 1
@@ -39,7 +39,7 @@ def families() -> list[Family]:
     return [
         with_series(gauge, [((USERS_TEXT, 1), 2), (("y", "é"), 0.5)]),
         CounterMetricFamily("b", "A b.", 7),
-        with_durations(histogram, [((api,), Durations()) for api in ("Fetch", "Produce")]),
+        with_durations(histogram, [((api,), DurationHistogram()) for api in ("Fetch", "Produce")]),
         GaugeMetricFamily("d", "A d without series.", labels=["name"]),
         with_series(
             CounterMetricFamily("e", "Many.", labels=["n"]), [([n], n) for n in range(MANY)]
@@ -53,7 +53,7 @@ def test_pieces_make_the_page_of_the_library(encode: Encoder) -> None:
     for family in whole:
         if family.name in ("a_bytes", "c_seconds"):  # type: ignore[union-attr]
             family.unit = family.name.rpartition("_")[2]  # type: ignore[union-attr]
-    assert b"".join(pieces(families(), encode)) == encode(Registry(*whole))  # type: ignore[arg-type]
+    assert b"".join(encode_in_pieces(families(), encode)) == encode(Registry(*whole))  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("encode", ENCODERS)
@@ -69,7 +69,7 @@ def test_a_long_family_reads_like_one_of_the_library(encode: Encoder) -> None:
         short = kind("x_seconds", "An x.", labels=["a", "b"])
         for labels, number in series:
             short.add_metric(labels, number)
-        assert read(pieces([long], encode)) == read(pieces([short], encode))
+        assert read(encode_in_pieces([long], encode)) == read(encode_in_pieces([short], encode))
 
 
 def read(page: Iterable[bytes]) -> list[tuple[object, ...]]:
@@ -83,14 +83,14 @@ def read(page: Iterable[bytes]) -> list[tuple[object, ...]]:
 
 
 def test_a_place_to_pause_is_an_empty_piece() -> None:
-    made = list(pieces([None, GaugeMetricFamily("a", "An a.", 1)], generate_latest))
+    made = list(encode_in_pieces([None, GaugeMetricFamily("a", "An a.", 1)], generate_latest))
     assert made == [b"", b"# HELP a An a.\n# TYPE a gauge\na 1.0\n", b""]
 
 
 def test_a_piece_has_few_lines() -> None:
     series = [([number], number) for number in range(MANY)]
     short = with_series(GaugeMetricFamily("a", "An a.", labels=["n"]), series)
-    made = list(pieces([short], generate_latest))
+    made = list(encode_in_pieces([short], generate_latest))
     assert [piece.count(b"\na{") + piece.startswith(b"a{") for piece in made[:-1]] == [
         *[SAMPLES_PER_PIECE] * 3,
         1,
@@ -99,7 +99,7 @@ def test_a_piece_has_few_lines() -> None:
         GaugeMetricFamily("a", "An a."),
         (('n="1"', number) for number in range(2 * LONG_LINES_PER_PIECE + 1)),
     )
-    made = list(pieces([long], generate_latest))
+    made = list(encode_in_pieces([long], generate_latest))
     assert [piece.count(b"\n") for piece in made[1:-1]] == [LONG_LINES_PER_PIECE] * 2 + [1]
 
 
@@ -135,7 +135,7 @@ PLAIN_TEXT = "text/plain; version=0.0.4"
     ],
 )
 def test_the_format_is_negotiated(accept: str | None, expected: str) -> None:
-    encode, content_type = negotiate(accept)
+    encode, content_type = negotiate_format(accept)
     assert content_type.startswith(expected)
     assert encode(Registry()) == (b"# EOF\n" if expected is OPEN_METRICS else b"")
     family = GaugeMetricFamily("a_b", "Names are written as they are.", 1)

@@ -7,12 +7,12 @@ from prometheus_client.core import HistogramMetricFamily
 
 from broker.api.telemetry import series
 from broker.http.metrics import families
-from broker.http.metrics.families import LABELS_KEPT, with_durations
-from storage.process.measures import Durations
+from broker.http.metrics.families import LABEL_CACHE_SIZE, with_durations
+from storage.process.measures import DurationHistogram
 
 
 def test_a_bucket_holds_what_is_below_its_bound() -> None:
-    durations = Durations()
+    durations = DurationHistogram()
     for nanoseconds in (0, 200_000, 2**20 - 1, 2**20, 10**12):
         durations.note(nanoseconds)
     family = with_durations(
@@ -33,4 +33,4 @@ def test_the_labels_of_a_full_page_are_kept_for_the_next_one() -> None:
     ours = families.TOPICS_MAX + families.PARTITIONS_MAX + families.GROUP_TOPICS_MAX
     ours += families.GROUP_PARTITIONS_MAX
     ours += families.TOPICS_MAX + families.PARTITIONS_MAX  # those of a controller
-    assert ours + series.SERIES_MAX + series.CLIENTS_MAX <= LABELS_KEPT
+    assert ours + series.SERIES_MAX + series.CLIENTS_MAX <= LABEL_CACHE_SIZE

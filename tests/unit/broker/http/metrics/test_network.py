@@ -7,7 +7,7 @@ from broker.api.quotas.table import QuotaKind
 from broker.http.metrics.network import network_families
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
-from storage.process.measures import Durations, ErrorCounts
+from storage.process.measures import DurationHistogram, ErrorCounts
 from tests.support.broker.metrics_page import values
 
 
@@ -16,7 +16,7 @@ def test_each_count_of_the_client_ports_has_its_series() -> None:
     for _ in range(3):
         errors.note(ApiKey.PRODUCE, int(ErrorCode.NOT_ENOUGH_REPLICAS))
     errors.note(ApiKey.FETCH, 999)  # a code that nobody knows
-    took = Durations()
+    took = DurationHistogram()
     took.note(2_000_000)
     router = SimpleNamespace(
         requests=lambda: [(ApiKey.OFFSET_COMMIT, 8, 5), (ApiKey.OFFSET_COMMIT, 9, 6)],

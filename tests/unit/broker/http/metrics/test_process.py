@@ -5,12 +5,12 @@ import time
 
 import pytest
 
-from broker.http.metrics.node import ProcessReader
+from broker.http.metrics.node import ProcessMetricsReader
 from tests.support.broker.metrics_page import values
 
 
 def test_a_process_reports_what_it_uses() -> None:
-    reader = ProcessReader()
+    reader = ProcessMetricsReader()
     before = values(reader.read())
     assert abs(before["process_start_time_seconds",] - time.time()) < 3_600
     assert 1_000_000 < before["process_resident_memory_bytes",] < 1 << 40
@@ -29,7 +29,7 @@ def test_a_process_reports_what_it_uses() -> None:
 
 @pytest.mark.parametrize("proc", ["/proc", "/nonexistent"])
 def test_systems_without_proc_report_the_names_that_alerts_use(proc: str) -> None:
-    found = values(ProcessReader(time.time(), proc).read())
+    found = values(ProcessMetricsReader(time.time(), proc).read())
     assert found["process_cpu_seconds_total",] > 0
     assert found["process_max_fds",] > 2
     assert abs(found["process_start_time_seconds",] - time.time()) < 3_600

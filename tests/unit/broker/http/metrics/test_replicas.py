@@ -6,7 +6,7 @@ from typing import Any, cast
 import pytest
 
 from broker.http.metrics import replicas as module
-from broker.http.metrics.families import LeftOut
+from broker.http.metrics.families import OmittedSeriesCounts
 from broker.http.metrics.replicas import replica_families, topic_families
 from broker.replication.state.partition_machine import Role
 from broker.replication.traffic import TopicTraffic
@@ -41,8 +41,12 @@ def manager_of(partitions: tuple[Any, ...], traffic: Any = None) -> Any:
     )
 
 
-def page(partitions: list[Any], left_out: LeftOut | None = None) -> dict[tuple[str, ...], float]:
-    return values(replica_families(manager_of(tuple(partitions)), left_out or LeftOut()))
+def page(
+    partitions: list[Any], left_out: OmittedSeriesCounts | None = None
+) -> dict[tuple[str, ...], float]:
+    return values(
+        replica_families(manager_of(tuple(partitions)), left_out or OmittedSeriesCounts())
+    )
 
 
 def test_partitions_are_counted_by_what_is_wrong_with_them() -> None:
@@ -95,7 +99,7 @@ def test_series_of_partitions_are_capped_and_the_rest_is_told(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(module, "PARTITIONS_MAX", 3)
-    left_out = LeftOut()
+    left_out = OmittedSeriesCounts()
     found = page([partition(index, Role.LEADER) for index in range(5)], left_out)
     assert sum(key[0] == "ottla_partition_size_bytes" for key in found) == 3
     assert found["ottla_partitions", "leader"] == 5
@@ -108,14 +112,14 @@ def test_others_have_turns_while_many_are_counted(monkeypatch: pytest.MonkeyPatc
         tuple(partition(index, Role.LEADER) for index in range(35)),
         {bytes([number]) * 16: TopicTraffic() for number in range(25)},
     )
-    assert list(replica_families(manager, LeftOut())).count(None) == 3
+    assert list(replica_families(manager, OmittedSeriesCounts())).count(None) == 3
     state = cast(Any, SimpleNamespace(topics={}))
-    assert list(topic_families(manager, lambda: state, LeftOut())).count(None) == 2
+    assert list(topic_families(manager, lambda: state, OmittedSeriesCounts())).count(None) == 2
 
 
 def test_series_of_topics_are_capped(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "TOPICS_MAX", 2)
-    left_out = LeftOut()
+    left_out = OmittedSeriesCounts()
     ids = [bytes([number]) * 16 for number in range(4)]
     traffic = {topic_id: TopicTraffic() for topic_id in ids}
     traffic[ids[0]].bytes_in = 12

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from broker.http.metrics import shares
-from broker.http.metrics.families import LeftOut
-from broker.shares.delivery.machine import Counts
+from broker.http.metrics.families import OmittedSeriesCounts
+from broker.shares.delivery.machine import RecordCounts
 from broker.shares.state.interfaces import DeliveryState, ShareKey, ShareState, StateBatch
 from tests.support.broker.metrics_page import values
 
@@ -18,7 +18,7 @@ BOUNDS = {0: (0, 10), 1: (6, 10), 2: (0, 10)}
 def lags(states: dict[ShareKey, ShareState]) -> dict[tuple[str, ...], float]:
     machines: Any = [SimpleNamespace(states={key: state}) for key, state in states.items()]
     cluster: Any = SimpleNamespace(topics={JOBS: SimpleNamespace(name="jobs")})
-    left_out = LeftOut()
+    left_out = OmittedSeriesCounts()
     families = shares.share_lag_families(machines, cluster, lambda _, i: BOUNDS.get(i), left_out)
     return values(families) | values(left_out.families())
 
@@ -57,9 +57,9 @@ def test_groups_that_fetch_come_first_at_the_cap(monkeypatch: pytest.MonkeyPatch
     busy = SimpleNamespace(replica=replica, machine=SimpleNamespace(locked_records=lambda: 4))
     loaded: Any = SimpleNamespace(
         by_group={"c": {0: busy, 1: busy, 2: SimpleNamespace(replica=replica, machine=None)}},
-        counts={(group, "jobs"): Counts(lock_timeouts=3, past_limit=1) for group in "abc"},
+        counts={(group, "jobs"): RecordCounts(lock_timeouts=3, past_limit=1) for group in "abc"},
     )
-    left_out = LeftOut()
+    left_out = OmittedSeriesCounts()
     found = values(shares.delivery_families(loaded, left_out))
     in_flight = {key[1]: n for key, n in found.items() if key[0] == "ottla_share_in_flight_records"}
     assert in_flight == {"c": 8, "a": 0}

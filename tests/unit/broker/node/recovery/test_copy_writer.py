@@ -8,7 +8,7 @@ import errno
 import pytest
 
 from broker.control.metadata_cache import MetadataCache
-from broker.node.recovery.copy_writer import CopyWriter
+from broker.node.recovery.copy_writer import MetadataCopyWriter
 from broker.node.recovery.metadata_copy import (
     COPY_NAME,
     PREVIOUS_NAME,
@@ -33,7 +33,7 @@ class Broker:
     def __init__(self, vfs: MemoryVfs) -> None:
         self.cache = MetadataCache()
         self.directories = [LogDirectory(path, bytes(16), StopState.CLEAN) for path in PATHS]
-        self.writer = CopyWriter(vfs, self.cache, ManualClock())
+        self.writer = MetadataCopyWriter(vfs, self.cache, ManualClock())
         self.writer.open(self.directories)
 
     def receive(self, cluster: Cluster) -> None:

@@ -9,10 +9,10 @@ import pytest
 
 from broker.node.recovery import report
 from broker.node.recovery.inventory import Inventory
-from broker.node.recovery.plan import Choices, Plan, plan_recovery
+from broker.node.recovery.plan import OperatorChoices, Plan, plan_recovery
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, encode_snapshot
-from controller.metadata.rules import rules_of
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import TOPIC, PartitionMetadata, TopicMetadata
 from controller.quorum.replacement import StoredVoter
 from ottla.core.errors import ConfigError
@@ -29,7 +29,12 @@ NOW_MS = 1_000_000
 def plan_of(*inventories: Inventory, voters: Sequence[StoredVoter] = (), **choices: Any) -> Plan:
     named = [("controller 1", voter) for voter in voters]
     plan = plan_recovery(
-        CLUSTER, inventories, named, Choices(**choices), from_voters=True, timestamp_ms=NOW_MS
+        CLUSTER,
+        inventories,
+        named,
+        OperatorChoices(**choices),
+        from_voters=True,
+        timestamp_ms=NOW_MS,
     )
     assert decode_snapshot(encode_snapshot(plan.state, plan.index))[0] == plan.state
     return plan
@@ -51,7 +56,7 @@ def partition_of(plan: Plan, index: int = 0) -> PartitionMetadata:
 
 
 def text_of(plan: Plan) -> str:
-    return "\n".join([*report.actions(plan, [1]), *report.risks(plan)])
+    return "\n".join([*report.describe_actions(plan, [1]), *report.describe_risks(plan)])
 
 
 def with_topic(*replicas: Sequence[int], **options: Any) -> tuple[Cluster, Uuid]:
@@ -173,7 +178,7 @@ def test_adopted_topics_keep_all_records_and_internal_ones_are_compacted() -> No
     assert settings["cleanup.policy"] == "delete"
     assert topic_of(plan, "__consumer_offsets").internal
     assert plan.state.configs[TOPIC, "__consumer_offsets"]["cleanup.policy"] == "compact"
-    assert rules_of(plan.state) == 26
+    assert finalized_level(plan.state) == 26
     assert "t-1: no broker has a log" in text_of(plan)
     assert "cleanup.policy=compact for those that were compacted" in text_of(plan)
 

@@ -9,7 +9,7 @@ import pytest
 
 from broker.node.recovery.metadata_copy import COPY_NAME, read_quorum_mark
 from broker.node.recovery.plan import Plan
-from broker.node.recovery.recovery import NodeFolders, execute, read_plan, stopped
+from broker.node.recovery.recovery import NodeFolders, execute, lock_stopped_nodes, read_plan
 from controller.generated import metadata_pb2 as pb
 from controller.quorum import library
 from controller.quorum.bootstrap import format_voter, open_voter, read_mark
@@ -63,7 +63,7 @@ def plan_of(node: NodeFolders, *, from_voters: bool = True) -> Plan:
 
 
 def recover(node: NodeFolders, *, from_voters: bool = True) -> Plan:
-    with stopped([node]):
+    with lock_stopped_nodes([node]):
         plan = plan_of(node, from_voters=from_voters)
         execute(plan, [node], random.Random())
     return plan

@@ -6,8 +6,8 @@ import errno
 import itertools
 
 from broker.node.recovery.inventory import take_inventory
-from broker.node.recovery.plan import Choices, plan_recovery
-from broker.node.recovery.returning_logs import return_logs
+from broker.node.recovery.plan import OperatorChoices, plan_recovery
+from broker.node.recovery.returning_logs import rename_recovered_logs
 from controller.metadata.state import ClusterState
 from storage import names
 from storage.directories import marks
@@ -25,17 +25,17 @@ def disk() -> MemoryVfs:
     return vfs
 
 
-def recovered(vfs: MemoryVfs, choices: Choices | None = None) -> ClusterState:
+def recovered(vfs: MemoryVfs, choices: OperatorChoices | None = None) -> ClusterState:
     inventory = take_inventory(vfs, ["/log"])
     assert inventory is not None
     return plan_recovery(
-        CLUSTER, [inventory], [], choices or Choices(), from_voters=False, timestamp_ms=0
+        CLUSTER, [inventory], [], choices or OperatorChoices(), from_voters=False, timestamp_ms=0
     ).state
 
 
 def start(vfs: MemoryVfs, state: ClusterState) -> LogDirectory:
     directory = LogDirectory("/log", bytes(16), StopState.CLEAN)
-    return_logs(vfs, [directory], state, 1)
+    rename_recovered_logs(vfs, [directory], state, 1)
     return directory
 
 
@@ -69,7 +69,7 @@ def test_two_topics_of_one_name_both_return_after_a_crash_at_any_operation() -> 
         vfs = disk()
         write_log(vfs, f"/log/{stray('t', 0)}", OLD_ID, 0)
         write_log(vfs, "/log/t-0", NEW_ID, 0)
-        state = recovered(vfs, Choices(preferred_topics=frozenset({OLD_ID})))
+        state = recovered(vfs, OperatorChoices(preferred_topics=frozenset({OLD_ID})))
         vfs.crash_after(operations)
         try:
             start(vfs, state)
@@ -86,7 +86,7 @@ def test_a_second_recovery_gives_the_name_to_the_other_topic() -> None:
     vfs = disk()
     write_log(vfs, "/log/t.recovered.61616161-0", OLD_ID, 0)
     write_log(vfs, "/log/t-0", NEW_ID, 0)
-    start(vfs, recovered(vfs, Choices(preferred_topics=frozenset({OLD_ID}))))
+    start(vfs, recovered(vfs, OperatorChoices(preferred_topics=frozenset({OLD_ID}))))
     assert in_use(vfs) == {"t-0": OLD_ID, "t.recovered.62626262-0": NEW_ID}
 
 

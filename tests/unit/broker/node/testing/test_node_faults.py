@@ -8,11 +8,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from broker.node.testing.channel import controlled
+from broker.node.testing.channel import serve_test_control
 from broker.node.testing.controlled import ControlledNode
-from broker.node.testing.disk import Disk, full_disks
+from broker.node.testing.disk import FaultyDisk, full_disks
 from broker.node.testing.network import install, partitions
-from controller.active.fencing import refuses, responds
+from controller.active.fencing import make_refusal_probe, responds
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ConfigError
 from ottla.tools.local.ports import free_ports
@@ -30,7 +30,7 @@ def node(tmp_path, monkeypatch):
 
 
 def test_a_full_disk_refuses_only_growth_and_only_in_log_directories(node, tmp_path):
-    disk = node.state(Disk)
+    disk = node.state(FaultyDisk)
     file = disk.open(str(tmp_path / "segment"), OpenMode.CREATE)
     file.write(b"abc")
     full_disks(node, [{"node": 1}])
@@ -56,10 +56,10 @@ async def test_a_dial_across_a_partition_cannot_prove_that_a_node_is_dead(node):
     (port,) = free_ports(1)
     partitions(node, [{"sides": [[2], [1]], "ports": {"2": port}}])
     knock = asyncio.ensure_future(responds("127.0.0.1", port))
-    assert not await refuses(50)("127.0.0.1", port)
+    assert not await make_refusal_probe(50)("127.0.0.1", port)
     assert not knock.done()
     partitions(node, [{"sides": [[2], [3]], "ports": {"2": port}}])
-    assert await refuses(30_000)("127.0.0.1", port)
+    assert await make_refusal_probe(30_000)("127.0.0.1", port)
     assert not await knock
 
 
@@ -67,6 +67,6 @@ async def test_a_dial_across_a_partition_cannot_prove_that_a_node_is_dead(node):
 async def test_a_node_refuses_a_folder_that_other_users_can_enter(node, tmp_path):
     tmp_path.chmod(0o750)
     with pytest.raises(ConfigError, match="mode 0700"):
-        async with controlled(node.parts, tmp_path):
+        async with serve_test_control(node.parts, tmp_path):
             pass
     assert not list(tmp_path.iterdir())

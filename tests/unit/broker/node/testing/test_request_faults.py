@@ -15,7 +15,7 @@ from broker.api.handlers import handlers
 from broker.api.handlers.spec import CloseConnection
 from broker.api.network.dispatch import Dispatcher
 from broker.api.security.session import Session
-from broker.node.testing.request_faults import Delay, RequestFaults
+from broker.node.testing.request_faults import RequestFaults, ResponseDelay
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import (
     API_SPECS,
@@ -148,7 +148,7 @@ async def test_a_request_whose_response_cannot_report_the_error_is_no_hit(tmp_pa
 
 @in_loop
 async def test_a_delay_holds_every_kind_of_response_until_it_ends():
-    delay = Delay(3_600)
+    delay = ResponseDelay(3_600)
     failing, abandoned = asyncio.Future(), asyncio.Future()
     answers = ("plain", asyncio.sleep(0, "coroutine"), failing)
     held = [asyncio.ensure_future(delay.hold(answer)) for answer in answers]

@@ -81,7 +81,7 @@ def test_data_of_an_unknown_subscription_is_dropped() -> None:
     pair.session.follow(pair.partition)
     pair.talk()
     batch = batch_of(b"stray", leader_epoch=0)
-    pair.session.receive(frames.data_header(99, 0, 0, 0, len(batch)) + batch)
+    pair.session.receive(frames.encode_data_header(99, 0, 0, 0, len(batch)) + batch)
     assert pair.partition.log_end_offset == 0
 
 
@@ -90,7 +90,7 @@ def test_a_gap_makes_it_ask_again() -> None:
     pair.session.follow(pair.partition)
     pair.talk()
     batch = batch_of(b"later", base_offset=5, leader_epoch=0)
-    pair.session.receive(frames.data_header(1, 5, 0, 0, len(batch)) + batch)
+    pair.session.receive(frames.encode_data_header(1, 5, 0, 0, len(batch)) + batch)
     message = b"".join(pair.session.next_message())
     assert message is not None
     assert [kind for kind, _, _ in frames.iter_frames(message)] == [
@@ -106,7 +106,7 @@ def test_a_damaged_batch_is_not_appended() -> None:
     pair.talk()
     batch = batch_of(b"damaged", leader_epoch=0)
     batch[-1] ^= 1
-    pair.session.receive(frames.data_header(1, 0, 0, 0, len(batch)) + batch)
+    pair.session.receive(frames.encode_data_header(1, 0, 0, 0, len(batch)) + batch)
     assert pair.partition.log_end_offset == 0
     pair.talk()
     fill(pair.leader, b"whole")
@@ -143,10 +143,10 @@ def test_on_a_disk_that_filled_up_it_leaves_before_an_append_fails() -> None:
     pair = Pair()
     pair.session.follow(pair.partition)
     pair.talk()
-    pair.session.leave_full()
+    pair.session.pause_full_partitions()
     assert pair.session.streaming_count == 1
     pair.host.logs.directories[0].free_space.refused()
-    pair.session.leave_full()
+    pair.session.pause_full_partitions()
     pair.talk()
     assert pair.leader.machine.followers[2].cannot_append
     (change,) = pair.leader_host.proposals
@@ -160,7 +160,7 @@ def test_a_full_follower_takes_part_in_deletions_and_is_not_counted() -> None:
     fill(pair.leader, b"one", b"two")
     pair.talk()
     pair.host.logs.directories[0].free_space.refused()
-    pair.session.leave_full()
+    pair.session.pause_full_partitions()
     pair.talk()
     for replica in (pair.leader, pair.partition):
         replica.apply(PartitionView(1, 0, 1, (1, 2), (1,), full_replicas=(2,)))
@@ -193,7 +193,7 @@ def test_what_was_only_asked_for_is_given_up_on_a_full_disk() -> None:
     pair = Pair()
     pair.session.follow(pair.partition)
     pair.host.logs.directories[0].free_space.refused()
-    pair.session.leave_full()
+    pair.session.pause_full_partitions()
     pair.talk()
     assert pair.leader.feed.subscriptions == []
     assert pair.session.paused
@@ -267,7 +267,7 @@ def test_durable_it_acknowledges_what_is_synced() -> None:
     fill(pair.leader, b"one")
     assert pair.leader.log is not None
     pair.leader.log.flush()
-    pair.leader.written()
+    pair.leader.on_written()
     pair.talk()
     assert pair.leader.high_watermark == 0
     assert pair.host.flushes
@@ -275,7 +275,7 @@ def test_durable_it_acknowledges_what_is_synced() -> None:
     pair.partition.log.flush()
     fill(pair.leader, b"two")  # arrives after that sync
     pair.leader.log.flush()
-    pair.leader.written()
+    pair.leader.on_written()
     pair.talk()
     pair.session.note_written(pair.partition)
     pair.talk()

@@ -107,7 +107,7 @@ def test_subscribes_follows_and_acknowledges() -> None:
         await leader.write(frames.frame(frames.SUBSCRIBED, 1, frames.SUBSCRIBED_BODY.pack(5, 0, 0)))
         assert await next_kind(leader) == frames.ACKNOWLEDGE
         batch = batch_of(b"one", leader_epoch=0)
-        await leader.write(frames.data_header(5, 0, 0, 0, len(batch)) + batch)
+        await leader.write(frames.encode_data_header(5, 0, 0, 0, len(batch)) + batch)
         ((kind, number, body),) = frames.iter_frames(await leader.read())
         assert (kind, number) == (frames.ACKNOWLEDGE, 5)
         assert frames.OFFSET_BODY.unpack(body) == (1,)
@@ -304,7 +304,7 @@ def test_either_kind_of_stream_has_a_credit_of_its_own() -> None:
     asyncio.run(story())
 
 
-@mock.patch("broker.replication.follower.follower_session.REQUESTS_MAX", 2)
+@mock.patch("broker.replication.follower.follower_session.PENDING_SUBSCRIBES_MAX", 2)
 def test_further_partitions_subscribe_when_the_leader_has_responded() -> None:
     async def asked(leader: MemoryStream) -> list[int]:
         return [
@@ -349,5 +349,5 @@ def test_a_copy_pauses_only_while_other_logs_receive_appends(monkeypatch) -> Non
         ours.incoming.put_nowait(message)
     monkeypatch.setattr(asyncio, "sleep", sleep)
     with pytest.raises(StreamClosed):
-        asyncio.run(stream._read_in_turns(SimpleNamespace(receive=receive), ours))
+        asyncio.run(stream._read_with_pauses(SimpleNamespace(receive=receive), ours))
     assert pauses == [0, 0, 6, 6, 0]

@@ -15,7 +15,7 @@ from ottla.core.health.steps import Action, alternatives
 from storage.config import LogConfig
 from storage.directories.headroom import Headroom
 from storage.log.log import Log
-from storage.log.retention import Hold
+from storage.log.retention import ArchiveHold
 from storage.vfs import Capacity, Inodes
 from tests.support.controller.healing_cluster import HealingCluster
 from tests.support.storage.disk import Disk, fill
@@ -67,7 +67,7 @@ class Broker:
         """Create a topic, and set its log aside. Returns the folder."""
         log = self.store(name, batches)
         log.flush()
-        path = self.logs.put_aside(name, 0, log.topic_id, ending)
+        path = self.logs.set_log_aside(name, 0, log.topic_id, ending)
         assert path is not None
         return path
 
@@ -135,8 +135,10 @@ def test_some_records_are_never_given_up(why: str) -> None:
     broker.store(name, 9, replace(PLAIN, is_tiered=why == "tiered"))
     if why == "protected":
         broker.cluster.state.configs[TOPIC, name] = {DELETION_PROTECTION: "true"}
-    holds = {"restored": Hold(is_suspended=True), "unarchived": Hold(1)}
-    broker.logs.set_holds(lambda log: holds.get(why, Hold()) if log.topic == name else Hold())
+    holds = {"restored": ArchiveHold(is_suspended=True), "unarchived": ArchiveHold(1)}
+    broker.logs.set_hold_provider(
+        lambda log: holds.get(why, ArchiveHold()) if log.topic == name else ArchiveHold()
+    )
     assert plans(broker.full(150_000)) == []
     broker.store("small", 2)
     assert plans(broker.full(150_000)) == [["topic delete-records small --partition 0 --before 2"]]
@@ -209,7 +211,7 @@ def test_a_compacted_topic_can_only_be_deleted_whole() -> None:
 def test_a_tiered_topic_leaves_only_archived_segments_to_the_archive() -> None:
     broker = Broker()
     broker.store("t", 4, replace(PLAIN, is_tiered=True))
-    broker.logs.set_holds(lambda _: Hold(2, tiered_start_offset=0))
+    broker.logs.set_hold_provider(lambda _: ArchiveHold(2, tiered_start_offset=0))
     problem = broker.full(150_000)
     assert "not archived" in problem.cause
     assert plans(problem) == [["config set local.retention.ms=1000 --topic t"]]
@@ -347,7 +349,7 @@ def test_space_that_is_about_to_be_freed_is_not_blamed_on_other_files(is_surveye
     log = broker.store("events", 60)
     broker.full(1_000_000)
     log.advance_log_start(40)
-    broker.logs.housekeeping.ageing.delete_old(log, 0)
+    broker.logs.housekeeping.ageing.delete_expired_segments(log, 0)
     if is_surveyed:
         broker.survey()
     (problem,) = broker.problems()

@@ -13,7 +13,7 @@ from broker.replication.health.peer_watch import TICK_MS, PeerWatch
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
 from broker.replication.state.progress import BrokerView, PartitionView
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import BrokerRegistration
 from ottla.core.health.problems import ProblemKind
 from tests.support.broker.partitions import BROKERS, TOPIC_ID, Host, fill
@@ -33,7 +33,7 @@ class Broker:
         self.is_opening = False
         self.partitions: dict[Any, Partition] = {}
         metadata = self.metadata = MetadataCache()
-        metadata.state.features[RULES_FEATURE] = level
+        metadata.state.features[METADATA_VERSION_FEATURE] = level
         for peer in (1, 2, 3):
             metadata.state.brokers[peer] = BrokerRegistration(
                 peer, peer * 10, bytes(16), (), f"host-{peer}", 9093, None, False, False, ()
@@ -43,7 +43,7 @@ class Broker:
             metadata, self.partitions, fake, fake, SETTINGS, lambda: self.is_opening
         )
 
-    def take_heard(self) -> set[int]:
+    def pop_heard_followers(self) -> set[int]:
         return self.responding
 
     def close_stream(self, follower_id: int) -> bool:
@@ -51,7 +51,7 @@ class Broker:
             partition.machine.on_unsubscribed(follower_id)
         return True
 
-    def take_silence(self, leader_id: int) -> bool:
+    def poll_silence(self, leader_id: int) -> bool:
         return leader_id not in self.reachable
 
     def keep_open(self, leader_id: int) -> None:

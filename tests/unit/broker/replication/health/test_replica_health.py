@@ -27,7 +27,7 @@ class Streams:
     def unfollow(self, key: PartitionKey) -> None:
         self.unfollowed.append(key)
 
-    def leave_full(self) -> None:
+    def pause_full_partitions(self) -> None:
         self.left += 1
 
 
@@ -52,7 +52,7 @@ class TwoDiskHost(Host):
         for index in (0, 1):
             self.partitions[TOPIC_ID, index] = self.partition(index, replicas=(1,))
 
-    def wanted(self, key: PartitionKey) -> None:
+    def assigned_topic(self, key: PartitionKey) -> None:
         return None
 
     def on_all_failed(self) -> None:
@@ -75,7 +75,7 @@ class TwoDiskHost(Host):
 
 def test_where_all_is_well_nothing_is_told() -> None:
     host = TwoDiskHost()
-    host.health.look()
+    host.health.check_replicas()
     assert host.states() == {}
     assert not host.changed.is_set()
 
@@ -96,12 +96,12 @@ def test_a_directory_that_fails_takes_its_own_partitions_offline() -> None:
 def test_a_directory_that_failed_in_the_background_is_found() -> None:
     host = TwoDiskHost()
     host.log(1).directory.fail(OSError(errno.EIO, "sync"))
-    host.health.look()
+    host.health.check_replicas()
     assert host.roles() == [Role.LEADER, Role.OFFLINE]
     assert host.states() == {1: ReplicaState.OFFLINE}
     assert host.changed.is_set()
     host.log(0).directory.fail(OSError(errno.EIO, "sync"))
-    host.health.look()
+    host.health.check_replicas()
     assert host.ended == 1
 
 
@@ -109,17 +109,17 @@ def test_a_full_directory_keeps_its_partitions_and_says_so() -> None:
     host = TwoDiskHost()
     room = host.log(0).directory.free_space
     room.refused()
-    host.health.look()
+    host.health.check_replicas()
     assert host.roles() == [Role.LEADER, Role.LEADER]
     assert host.states() == {0: ReplicaState.FULL}
     assert host.streams.left == 1
     assert host.changed.is_set()
     host.changed.clear()
-    host.health.look()
+    host.health.check_replicas()
     assert not host.changed.is_set()
     assert host.streams.left == 1
     host.check_free_space()
-    host.health.look()
+    host.health.check_replicas()
     assert host.states() == {}
     assert host.changed.is_set()
     assert host.streams.left == 1
@@ -146,7 +146,7 @@ def test_a_damaged_batch_takes_no_replica_offline() -> None:
     host.vfs.open(f"/a/topic-0/{0:020}.log", OpenMode.WRITE).pwrite(bytes(40), 0)
     with pytest.raises(ProtocolError, match="REPLICA_NOT_AVAILABLE"):
         partition.read(0, 100, committed_only=False, at_least_one=True)
-    host.health.look()
+    host.health.check_replicas()
     assert partition.read(2, 100, committed_only=False, at_least_one=True).read()
     assert host.roles() == [Role.LEADER, Role.LEADER]
     assert host.states() == {}
@@ -154,9 +154,9 @@ def test_a_damaged_batch_takes_no_replica_offline() -> None:
 
 def test_damage_that_was_found_in_the_background_is_told() -> None:
     host = TwoDiskHost()
-    host.log(1).reader.fail_damaged(DecodeError("a pass of compaction found it"))
+    host.log(1).reader.report_decode_error(DecodeError("a pass of compaction found it"))
     assert host.states() == {}
-    host.health.look()
+    host.health.check_replicas()
     assert host.roles() == [Role.LEADER, Role.OFFLINE]
     assert host.states() == {1: ReplicaState.DAMAGED}
     assert host.streams.unfollowed == [(TOPIC_ID, 1)]

@@ -21,8 +21,8 @@ def file_of(vfs: Vfs, path: str) -> VfsFile:
     return file
 
 
-async def read(reads: ColdReads, found: LogSlice) -> cold_reads.CheckedRun | OSError:
-    future: asyncio.Future[cold_reads.CheckedRun | OSError] = (
+async def read(reads: ColdReads, found: LogSlice) -> cold_reads.CheckedBatches | OSError:
+    future: asyncio.Future[cold_reads.CheckedBatches | OSError] = (
         asyncio.get_running_loop().create_future()
     )
     reads.read(found, future.set_result)
@@ -36,7 +36,7 @@ def test_reads_in_a_thread_and_answers_on_the_loop(
     threads: list[threading.Thread] = []
     plain = cold_reads._read
 
-    def watched(found: LogSlice) -> cold_reads.CheckedRun | OSError:
+    def watched(found: LogSlice) -> cold_reads.CheckedBatches | OSError:
         threads.append(threading.current_thread())
         return plain(found)
 

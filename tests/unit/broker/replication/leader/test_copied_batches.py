@@ -5,7 +5,7 @@ import pytest
 from broker.replication.leader.copied_batches import (
     RUN_BYTES_MIN,
     abort_open_transactions,
-    append_copied,
+    append_mirrored,
     begin_at,
 )
 from ottla.core.errors import ProtocolError
@@ -18,7 +18,7 @@ from tests.unit.broker.replication.replicating_brokers import Brokers
 def copy(partition, value=b"a", **fields):
     offset = partition.log_end_offset
     batch = build_batch([(None, value, (), 1)], base_offset=offset, leader_epoch=0, **fields)
-    append_copied(partition, batch, 1)
+    append_mirrored(partition, batch, 1)
 
 
 def test_followers_begin_with_their_leader_and_a_commit_waits_for_them():
@@ -58,7 +58,7 @@ def test_a_long_run_of_copied_batches_reaches_the_followers_with_its_producer():
         fields = {"producer_id": 5, "producer_epoch": 0, "base_sequence": offset}
         batches += build_batch([(None, b"a", (), 1)], base_offset=offset, leader_epoch=0, **fields)
     assert len(batches) > RUN_BYTES_MIN
-    append_copied(brokers.leader, batches, 300)
+    append_mirrored(brokers.leader, batches, 300)
     brokers.talk()
     assert brokers.leader.high_watermark == 300
     for replica in brokers.of.values():
@@ -70,7 +70,7 @@ def test_a_refused_append_keeps_the_leader_epoch():
     host = Host()
     partition = host.partition(replicas=(1,))
     with pytest.raises(ProtocolError):
-        append_copied(partition, bytearray(70), 1)
+        append_mirrored(partition, bytearray(70), 1)
     assert partition.consumer_view.offset_for_leader_epoch(0) == (0, 0)
 
 

@@ -373,7 +373,7 @@ def test_durable_positions_count_from_the_first_acknowledgement() -> None:
     fill(partition, b"one")
     assert partition.log is not None
     partition.log.flush()
-    partition.written()
+    partition.on_written()
     session = leader_session(host, partition)
     ask(session, end=1, last_epoch=0)
     assert partition.high_watermark == 0

@@ -11,7 +11,7 @@ from broker.generated.replication_pb2 import (
     StreamHello,
     StreamWelcome,
 )
-from broker.replication.leader.service import Refused, ReplicationService
+from broker.replication.leader.service import HandshakeRefused, ReplicationService
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
 from broker.replication.stream import frames
@@ -86,7 +86,7 @@ def test_strangers_are_refused(first: bytes | None, why: str) -> None:
         ours, theirs = stream_pair()
         if first is not None:
             await theirs.write(first)
-        with pytest.raises(Refused, match=why):
+        with pytest.raises(HandshakeRefused, match=why):
             async with asyncio.timeout(SECONDS_MAX):
                 await served.service.serve(ours, PlaintextCaller())
         assert not served.service.streams
@@ -145,7 +145,7 @@ def test_a_process_that_was_replaced_does_not_take_the_place_of_its_successor() 
         ours, zombie = stream_pair()
         await zombie.write(hello(follower_broker_epoch=20))
         async with asyncio.timeout(SECONDS_MAX):
-            with pytest.raises(Refused, match="another process"):
+            with pytest.raises(HandshakeRefused, match="another process"):
                 await served.service.serve(ours, PlaintextCaller())
         assert set(served.service.streams) == {IN_SYNC}
         assert not task.done()
@@ -185,7 +185,7 @@ def test_a_follower_has_one_stream_of_either_kind() -> None:
         assert set(served.service.streams) == {IN_SYNC}
         ours, zombie = stream_pair()
         await zombie.write(hello(follower_broker_epoch=19, kind=STREAM_KIND_CATCH_UP))
-        with pytest.raises(Refused, match="another process"):
+        with pytest.raises(HandshakeRefused, match="another process"):
             await served.service.serve(ours, PlaintextCaller())
         in_sync.close()
         await first

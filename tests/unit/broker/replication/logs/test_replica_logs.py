@@ -18,7 +18,7 @@ from ottla.core.health.problems import ProblemKind
 from storage.checkpoints.cache import MemoryStore
 from storage.config import LogConfig
 from storage.log.log import Log
-from storage.manifest.standing import Standing
+from storage.manifest.standing import LogTrust
 from tests.support.broker.partitions import TOPIC_ID, make_logs, settled
 from tests.support.storage.disk import fill
 from tests.support.storage.memory_vfs import MemoryVfs
@@ -54,7 +54,7 @@ class FakeReplicaHost:
 
     # ReplicaHost
 
-    def wanted(self, key: PartitionKey) -> TopicMetadata | None:
+    def assigned_topic(self, key: PartitionKey) -> TopicMetadata | None:
         if self.info is None:
             return None
         internal = key[0] == INTERNAL_ID
@@ -70,14 +70,14 @@ class FakeReplicaHost:
     def log_config(self, topic: TopicMetadata) -> LogConfig:
         return LogConfig()
 
-    def take_up(self, topic: TopicMetadata, index: int, log: Log | None) -> None:
+    def add_replica(self, topic: TopicMetadata, index: int, log: Log | None) -> None:
         self.taken.append(log)
         self.order.append((topic.name, index))
 
     def drop_log(self, key: PartitionKey) -> None:
         self.logs.delete_log(*key)
 
-    def let_go(self, key: PartitionKey) -> None:
+    def drop_replica(self, key: PartitionKey) -> None:
         self.let.append(key)
 
     # What happens
@@ -203,9 +203,9 @@ def test_a_damaged_replica_is_made_again_once_another_leads(
 
 
 @pytest.mark.parametrize("leader_id", [2, None])
-@pytest.mark.parametrize("standing", [*Standing][1:])
+@pytest.mark.parametrize("standing", [*LogTrust][1:])
 def test_a_log_that_is_not_sound_leaves_the_isr_once_and_keeps_its_records(
-    standing: Standing, leader_id: int | None
+    standing: LogTrust, leader_id: int | None
 ) -> None:
     host = FakeReplicaHost()
     log = host.logs.open_log("t", 0, TOPIC_ID, LogConfig())
@@ -243,7 +243,7 @@ def test_the_only_replica_uses_a_log_that_is_not_sound() -> None:
     host = FakeReplicaHost()
     host.info = PartitionMetadata(TOPIC_ID, 0, (1,), (1,), 1, 3, 7)
     log = host.logs.open_log("t", 0, TOPIC_ID, LogConfig())
-    log.facts.standing = Standing.UNPROVEN
+    log.facts.standing = LogTrust.UNPROVEN
 
     async def story() -> None:
         host.replicas.queue(KEY)
@@ -256,7 +256,7 @@ def test_the_only_replica_uses_a_log_that_is_not_sound() -> None:
 def test_a_replica_that_is_already_listed_as_offline_waits_for_no_further_metadata() -> None:
     host = FakeReplicaHost()
     log = host.logs.open_log("t", 0, TOPIC_ID, LogConfig())
-    log.facts.standing = Standing.UNPROVEN
+    log.facts.standing = LogTrust.UNPROVEN
     host.tell(leader_id=2)
 
     async def story() -> None:
@@ -273,7 +273,7 @@ def test_a_replica_that_is_already_listed_as_offline_waits_for_no_further_metada
 def test_an_unproven_log_is_not_set_aside_while_it_could_be_elected() -> None:
     host = FakeReplicaHost()
     log = host.logs.open_log("t", 0, TOPIC_ID, LogConfig())
-    log.facts.standing = Standing.UNPROVEN
+    log.facts.standing = LogTrust.UNPROVEN
 
     async def story() -> None:
         host.tell(leader_id=2, offline=False)
@@ -371,7 +371,7 @@ def test_what_had_no_room_is_tried_again() -> None:
         await wait_idle(host, 1)
         assert host.replicas.failed == {KEY: ReplicaState.FULL}
         host.vfs.capacity = None
-        host.replicas.try_full_again()
+        host.replicas.retry_full_logs()
         await wait_idle(host, 2)
         assert host.replicas.failed == {}
         assert [log is not None for log in host.taken] == [False, True]
@@ -382,15 +382,15 @@ def test_what_had_no_room_is_tried_again() -> None:
 def test_a_replica_that_may_be_in_a_failed_directory_is_not_made_anew() -> None:
     host = FakeReplicaHost("/logs", "/more")
     host.logs.directories[0].fail(OSError(errno.EIO, "broken"))
-    topic = host.wanted(KEY)
+    topic = host.assigned_topic(KEY)
     assert topic is not None
     replicas = host.replicas
-    assert replicas._opened(topic, 0, replicas._opener(topic, 0)()) is None
+    assert replicas._record_open_result(topic, 0, replicas._make_opener(topic, 0)()) is None
     assert host.replicas.failed == {KEY: ReplicaState.OFFLINE}
-    host.replicas.try_full_again()
+    host.replicas.retry_full_logs()
     assert not host.replicas.waiting
     new = TopicMetadata("t", TOPIC_ID, (replace(topic.partitions[0], partition_epoch=0),), False)
-    assert replicas._opened(new, 0, replicas._opener(new, 0)()) is not None
+    assert replicas._record_open_result(new, 0, replicas._make_opener(new, 0)()) is not None
 
 
 def test_who_is_made_anew_may_be_although_a_directory_is_offline(
@@ -438,7 +438,7 @@ def test_a_log_without_a_descriptor_has_lost_nothing_and_is_retried(code: int | 
 
         host.vfs.heal()
         host.vfs.files_limit = 1_000
-        host.replicas.try_full_again()
+        host.replicas.retry_full_logs()
         await wait_idle(host, 2)
         assert host.taken[-1] is not None
         assert host.replicas.failed == host.replicas.without_descriptors == {}

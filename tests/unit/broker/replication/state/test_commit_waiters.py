@@ -27,7 +27,7 @@ def test_forgotten_ones_are_not_released() -> None:
 def test_taken_in_the_order_of_arrival() -> None:
     waiters = OffsetWaiters(count(1))
     added = (waiters.add(9), waiters.add(3))
-    assert waiters.take_all() == added
+    assert waiters.pop_all() == added
     assert len(waiters) == 0
     assert waiters.release(10) == ()
 

@@ -8,7 +8,7 @@ import errno
 import pytest
 
 from broker.replication.state.disk_delay import (
-    LEAVE_AFTER_MS,
+    LEAVE_ISR_AFTER_MS,
     RECOVERY_MS_MIN,
     SAMPLE_MS,
     STUCK_SAMPLES,
@@ -30,7 +30,7 @@ def test_a_far_slower_member_leaves_after_some_seconds(slow: int, left: list[int
     brokers = Brokers()
     brokers.measure(SLOW, slow)
     assert brokers.leader in brokers.hosts[1].watched
-    brokers.wait(LEAVE_AFTER_MS - 1)
+    brokers.wait(LEAVE_ISR_AFTER_MS - 1)
     assert not brokers.proposals
     brokers.wait(1)
     assert brokers.proposed() == [left]
@@ -49,7 +49,7 @@ def test_a_far_slower_member_leaves_after_some_seconds(slow: int, left: list[int
 def test_nobody_leaves_unless_enough_healthy_members_remain(options, slow) -> None:
     brokers = Brokers(**options)
     brokers.measure(SLOW, *slow)
-    brokers.wait(2 * LEAVE_AFTER_MS)
+    brokers.wait(2 * LEAVE_ISR_AFTER_MS)
     assert not brokers.proposals
 
 
@@ -57,7 +57,7 @@ def test_short_stalls_do_not_add_up() -> None:
     brokers = Brokers()
     for _ in range(5):
         brokers.measure(SLOW, 3)
-        brokers.wait(LEAVE_AFTER_MS - 1_000)
+        brokers.wait(LEAVE_ISR_AFTER_MS - 1_000)
         brokers.measure(FAST, 3)
     assert not brokers.proposals
 
@@ -65,7 +65,7 @@ def test_short_stalls_do_not_add_up() -> None:
 def without_the_third() -> Brokers:
     brokers = Brokers()
     brokers.measure(SLOW, 3)
-    brokers.wait(LEAVE_AFTER_MS)
+    brokers.wait(LEAVE_ISR_AFTER_MS)
     brokers.accept()
     return brokers
 
@@ -111,7 +111,7 @@ def test_a_frozen_follower_reports_to_a_new_leader_and_its_position_does_not_cou
     brokers.talk()
     assert brokers.leader.machine.followers[3].broker_epoch is None
     brokers.measure(SLOW, 3)
-    brokers.wait(LEAVE_AFTER_MS)
+    brokers.wait(LEAVE_ISR_AFTER_MS)
     assert (brokers.leader.high_watermark, brokers.proposed()) == (0, [[1, 2]])
 
 

@@ -10,7 +10,7 @@ import pytest
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import ReplicaState
 from broker.replication.health.unproven_replicas import UnprovenReplicas
-from broker.replication.interfaces import view_of
+from broker.replication.interfaces import partition_view_of
 from broker.replication.leader.subscription import Subscription
 from broker.replication.state.probation import WAIT_MS
 from broker.replication.stream.frames import Subscribe
@@ -52,7 +52,7 @@ class RestartedLeader:
         state.topics[TOPIC_ID] = TopicMetadata("topic", TOPIC_ID, (info,), False)
         self.cache.install(state, number, 1)
         if applied:
-            self.replica.apply(view_of(info))
+            self.replica.apply(partition_view_of(info))
 
     def refuses(self, follower_id: int, log_end_offset: int, *, differs: bool = False) -> bool:
         """Whether the follower must ask again, and is told neither to append nor to truncate."""

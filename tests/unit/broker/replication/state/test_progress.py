@@ -7,22 +7,22 @@ def test_at_the_end_it_is_in_time_however_long_nothing_came() -> None:
     follower = FollowerProgress()
     follower.subscribe(1, 5, 0)
     follower.advance(5, 5, 0)
-    assert follower.in_time(10**9, 10)
+    assert follower.is_keeping_up(10**9, 10)
 
 
 def test_idle_time_is_no_lag() -> None:
     follower = FollowerProgress()
     follower.subscribe(1, 5, 0)
     follower.advance(5, 5, 0)
-    follower.leader_appended(6, 5_000)
-    assert follower.in_time(5_010, 10)
-    assert not follower.in_time(5_011, 10)
+    follower.on_leader_appended(6, 5_000)
+    assert follower.is_keeping_up(5_010, 10)
+    assert not follower.is_keeping_up(5_011, 10)
 
 
 def test_reaching_the_mark_counts_for_the_time_of_the_mark() -> None:
     follower = FollowerProgress()
     follower.subscribe(1, 5, 0)
-    follower.leader_appended(9, 50)
+    follower.on_leader_appended(9, 50)
     follower.advance(5, 9, 100)
     assert follower.last_caught_up_ms == 0
     assert follower.mark == (9, 100)
@@ -36,15 +36,15 @@ def test_a_newcomer_is_not_in_time_before_it_caught_up() -> None:
     follower = FollowerProgress()
     follower.subscribe(1, 5, 0)
     follower.advance(2, 5, 1)
-    assert not follower.in_time(1, 1_000)
+    assert not follower.is_keeping_up(1, 1_000)
 
 
 def test_who_cannot_append_is_never_in_time() -> None:
     follower = FollowerProgress(5, 1, 0, None, cannot_append=True)
-    assert not follower.in_time(0, 1_000)
+    assert not follower.is_keeping_up(0, 1_000)
     follower.subscribe(1, 5, 0)
     follower.advance(5, 5, 0)
-    assert follower.in_time(0, 1_000)
+    assert follower.is_keeping_up(0, 1_000)
 
 
 def test_eligible_is_the_registered_incarnation() -> None:

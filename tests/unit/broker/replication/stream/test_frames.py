@@ -19,7 +19,7 @@ def test_subscribe_comes_back_as_it_was(last_epoch: int | None) -> None:
 
 
 def test_frames_follow_each_other() -> None:
-    message = frames.data_header(1, 10, 8, 2, 3) + b"abc" + frames.frame(frames.HEARTBEAT, 0)
+    message = frames.encode_data_header(1, 10, 8, 2, 3) + b"abc" + frames.frame(frames.HEARTBEAT, 0)
     (_, number, data), (kind, _, rest) = frames.iter_frames(message)
     assert number == 1
     assert frames.DATA_PREFIX.unpack_from(data) == (10, 8, 2)

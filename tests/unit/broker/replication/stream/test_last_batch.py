@@ -9,7 +9,7 @@ from broker.replication.leader import leader_session as leader_module
 from broker.replication.leader.disputes import dispute_problems
 from broker.replication.state.partition_machine import Role
 from broker.replication.state.progress import PartitionView
-from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.rules import METADATA_VERSION_FEATURE
 from controller.metadata.state import ClusterState
 from storage.lookups import LOADS_MAX
 from storage.segments.placeholders import given_up
@@ -30,7 +30,7 @@ def after_crash(leaders: list, followers: list, level: int = 29) -> Pair:
     pair = Pair(cleanup_policy="compact,delete")
     pair.both_lead(None, 1)
     for replica, batches in ((pair.leader, leaders), (pair.partition, followers)):
-        replica.host.compaction.metadata.state.features[RULES_FEATURE] = level
+        replica.host.compaction.metadata.state.features[METADATA_VERSION_FEATURE] = level
         for one in batches:
             replica.log.append_as_follower(memoryview(one))
     host, configs = pair.host, {"cleanup.policy": "compact,delete"}

@@ -9,17 +9,17 @@ import pytest
 
 from broker.replication.state.disk_delay import DiskDelay
 from broker.replication.stream import frames
-from broker.replication.stream.layout import Layout
+from broker.replication.stream.layout import FrameLayout
 from ottla.core.errors import DecodeError
 from tests.support.broker.partitions import batch_of, fill
 from tests.unit.broker.replication.session_pair import Pair
 
-LAYOUTS = {name: one for name, one in vars(frames).items() if isinstance(one, Layout)}
+LAYOUTS = {name: one for name, one in vars(frames).items() if isinstance(one, FrameLayout)}
 ASK = frames.Subscribe(bytes(16), 3, 7, 20, 99, 6, 12, last_batch=frames.LastBatch(0, 0, 0))
 
 
 def test_the_recipe_adds_a_field_that_brokers_with_and_without_it_accept() -> None:
-    before, after = frames.STATE_BODY, Layout("qq", trailing=("i",))
+    before, after = frames.STATE_BODY, FrameLayout("qq", trailing=("i",))
     assert after.pack(5, 2, 77, level=28) == after.pack(5, 2, 0, level=29) == before.pack(5, 2)
     assert after.unpack(after.pack(5, 2, 77, level=29)) == (5, 2, 77)
     assert before.unpack(after.pack(5, 2, 77, level=29)) == (5, 2)
@@ -30,10 +30,10 @@ def test_the_recipe_adds_a_field_to_data() -> None:
     pair, batch = Pair(), batch_of(b"a", leader_epoch=0)
     pair.session.follow(pair.partition)
     pair.talk()
-    fields = Layout("", trailing=("?I", "q"))
+    fields = FrameLayout("", trailing=("?I", "q"))
     assert fields.pack(False, 0, 77, level=28) == b""
     packed = fields.pack(False, 0, 77, level=29)
-    message = frames.data_header(1, 0, 1, 0, len(batch), packed) + batch
+    message = frames.encode_data_header(1, 0, 1, 0, len(batch), packed) + batch
     pair.session.receive(message)
     assert (pair.partition.log_end_offset, pair.partition.high_watermark) == (1, 1)
     with pytest.MonkeyPatch.context() as patch:
@@ -44,7 +44,7 @@ def test_the_recipe_adds_a_field_to_data() -> None:
 
 @pytest.mark.parametrize("size", range(34))
 def test_long_data_that_ends_before_its_batches_is_the_peers_fault(size: int) -> None:
-    ((_, _, body),) = frames.iter_frames(frames.data_header(1, 0, 0, 0, 0, bytes(8)))
+    ((_, _, body),) = frames.iter_frames(frames.encode_data_header(1, 0, 0, 0, 0, bytes(8)))
     with pytest.raises(DecodeError):
         frames.split_long_data(body[:size])
 
@@ -60,7 +60,7 @@ def test_both_ends_replicate_with_a_peer_that_appends_unknown_fields() -> None:
                 frames.DATA_FIELDS.size, b"\0"
             )
             return (
-                frames.data_header(number, *prefix, len(body) - start, fields + b"new")
+                frames.encode_data_header(number, *prefix, len(body) - start, fields + b"new")
                 + body[start:]
             )
         known = bytes(body).ljust(sizes[kind].size if kind in sizes else 0, b"\0")

@@ -11,8 +11,8 @@ from broker.replication.stream.truncation import (
     EpochEntry,
     Matched,
     ResetTo,
+    compare_logs,
     decide_truncation,
-    decide_verdict,
     end_offset_for,
     last_record_epoch,
 )
@@ -47,28 +47,28 @@ def test_an_epoch_without_records_is_not_the_last() -> None:
 
 
 def test_an_empty_log_matches_within_the_leaders_range() -> None:
-    assert decide_verdict(ask(5, None, 5), [(1, 3)], 3, 9) == Matched()
-    assert decide_verdict(ask(0, None), [(1, 3)], 3, 9) == ResetTo(3)
-    assert decide_verdict(ask(10, None, 10), [(1, 3)], 3, 9) == ResetTo(3)
+    assert compare_logs(ask(5, None, 5), [(1, 3)], 3, 9) == Matched()
+    assert compare_logs(ask(0, None), [(1, 3)], 3, 9) == ResetTo(3)
+    assert compare_logs(ask(10, None, 10), [(1, 3)], 3, 9) == ResetTo(3)
 
 
 def test_below_the_leaders_log_start_it_starts_anew() -> None:
-    assert decide_verdict(ask(2, 1), [(1, 0)], 3, 9) == ResetTo(3)
-    assert decide_verdict(ask(5, 0), [(1, 3)], 3, 9) == ResetTo(3)
+    assert compare_logs(ask(2, 1), [(1, 0)], 3, 9) == ResetTo(3)
+    assert compare_logs(ask(5, 0), [(1, 3)], 3, 9) == ResetTo(3)
 
 
 def test_longer_than_the_leader_in_the_same_epoch() -> None:
-    assert decide_verdict(ask(12, 1), [(1, 0)], 0, 9) == Diverging(1, 9)
+    assert compare_logs(ask(12, 1), [(1, 0)], 0, 9) == Diverging(1, 9)
     assert decide_truncation(Diverging(1, 9), [(1, 0)], 0, 12) == 9
 
 
 def test_an_epoch_that_the_leader_never_saw() -> None:
-    assert decide_verdict(ask(12, 2), [(1, 0), (3, 7)], 0, 9) == Diverging(1, 7)
+    assert compare_logs(ask(12, 2), [(1, 0), (3, 7)], 0, 9) == Diverging(1, 7)
     assert decide_truncation(Diverging(1, 7), [(1, 0), (2, 5)], 0, 12) == 5
 
 
 def test_an_epoch_that_the_follower_never_saw() -> None:
-    assert decide_verdict(ask(5, 2), [(0, 0), (1, 2), (3, 10)], 0, 12) == Diverging(1, 10)
+    assert compare_logs(ask(5, 2), [(0, 0), (1, 2), (3, 10)], 0, 12) == Diverging(1, 10)
     assert decide_truncation(Diverging(1, 10), [(0, 0), (2, 2)], 0, 5) == 2
 
 
@@ -97,7 +97,7 @@ def test_rounds_end_at_a_common_prefix(logs: tuple[list[int], list[int]]) -> Non
     for _ in range(20):
         entries = entries_of(follower)
         last = last_record_epoch(entries, 0, len(follower))
-        verdict = decide_verdict(ask(len(follower), last), entries_of(leader), 0, len(leader))
+        verdict = compare_logs(ask(len(follower), last), entries_of(leader), 0, len(leader))
         if verdict == Matched():
             assert follower == leader[: len(follower)]
             return
@@ -120,7 +120,7 @@ def test_nothing_is_dropped_that_the_leader_has(logs: tuple[list[int], list[int]
     while True:
         entries = entries_of(follower)
         last = last_record_epoch(entries, 0, len(follower))
-        verdict = decide_verdict(ask(len(follower), last), entries_of(leader), 0, len(leader))
+        verdict = compare_logs(ask(len(follower), last), entries_of(leader), 0, len(leader))
         if not isinstance(verdict, Diverging):
             break
         follower = follower[: decide_truncation(verdict, entries, 0, len(follower))]
@@ -133,5 +133,5 @@ def test_a_prefix_always_matches(logs: tuple[list[int], list[int]], length: int)
     leader = logs[0]
     follower = leader[:length]
     last = last_record_epoch(entries_of(follower), 0, len(follower))
-    verdict = decide_verdict(ask(len(follower), last), entries_of(leader), 0, len(leader))
+    verdict = compare_logs(ask(len(follower), last), entries_of(leader), 0, len(leader))
     assert verdict == Matched()

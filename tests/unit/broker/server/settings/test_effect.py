@@ -6,9 +6,9 @@ import pytest
 
 from broker.server.settings import NodeSettings
 from broker.server.settings.check import validate
-from broker.server.settings.effect import without_effect
+from broker.server.settings.effect import no_effect_warnings
 from broker.server.settings.loading import load_node_settings
-from broker.settings.declared import declared, is_settings_class, typed_fields
+from broker.settings.declared import declared_settings, is_settings_class, typed_fields
 from storage.process.setting_fields import OAUTH_LISTENER, SASL_LISTENER, SECTION, TLS_LISTENER
 from tests.support.broker.node_settings import CLUSTER_ID
 
@@ -34,17 +34,19 @@ def test_a_broker_warns_about_the_settings_of_controllers_in_one_line() -> None:
 
 @pytest.mark.parametrize("name", ["log_retention_ms", "group_max_size", "log_dirs", "broker_rack"])
 def test_a_controller_warns_about_a_setting_of_brokers(name: str) -> None:
-    (warning,) = without_effect(node("controller", **{name: 7}))
+    (warning,) = no_effect_warnings(node("controller", **{name: 7}))
     assert warning.startswith(f"{name.replace('_', '.')}: no effect")
-    assert not without_effect(node("broker,controller", **{name: 7}))
-    assert not without_effect(node("controller", settings_shared="true", **{name: 7}))
+    assert not no_effect_warnings(node("broker,controller", **{name: 7}))
+    assert not no_effect_warnings(node("controller", settings_shared="true", **{name: 7}))
 
 
 @pytest.mark.parametrize("role", ["broker", "controller"])
 def test_settings_that_both_roles_read_cause_no_warning(role: str) -> None:
     both = {"broker_session_timeout_ms": 9_000, "broker_heartbeat_interval_ms": 900}
     folders_of_the_image = {"log_dirs": "log", "metadata_log_dir": "metadata"}
-    assert not without_effect(node(role, ottla_scrub_interval_ms=0, **both, **folders_of_the_image))
+    assert not no_effect_warnings(
+        node(role, ottla_scrub_interval_ms=0, **both, **folders_of_the_image)
+    )
 
 
 @pytest.mark.parametrize(
@@ -69,14 +71,14 @@ def test_settings_that_both_roles_read_cause_no_warning(role: str) -> None:
 def test_a_setting_that_needs_another_warns_until_it_has_that(
     given: dict[str, object], cause: str, remedy: dict[str, object]
 ) -> None:
-    (warning,) = without_effect(node("broker", settings_shared="true", **given))
+    (warning,) = no_effect_warnings(node("broker", settings_shared="true", **given))
     assert warning.endswith(cause)
-    assert not without_effect(node("broker", **{**given, **remedy}))
+    assert not no_effect_warnings(node("broker", **{**given, **remedy}))
 
 
 def test_a_default_or_an_empty_value_asks_for_nothing() -> None:
-    assert not without_effect(node("broker", log_file_backups=3, ssl_key_location=""))
-    assert not without_effect(node("controller", ottla_archive_url=""))
+    assert not no_effect_warnings(node("broker", log_file_backups=3, ssl_key_location=""))
+    assert not no_effect_warnings(node("controller", ottla_archive_url=""))
 
 
 def test_a_listener_warns_about_its_own_setting_even_if_another_could_use_it() -> None:
@@ -85,7 +87,7 @@ def test_a_listener_warns_about_its_own_setting_even_if_another_could_use_it() -
         listeners="PLAINTEXT://127.0.0.1:1,SSL://127.0.0.1:2",
         listener_name_plaintext_ssl_client_auth="required",
     )
-    (warning,) = without_effect(settings)
+    (warning,) = no_effect_warnings(settings)
     assert warning.startswith("listener.name.plaintext.ssl.client.auth: no effect")
 
 
@@ -93,13 +95,13 @@ def test_a_broker_uses_only_the_sizes_of_new_topics_that_it_was_given() -> None:
     assert node("broker").automatic_topic_size() == (-1, -1)
     assert node("broker", default_replication_factor=1).automatic_topic_size() == (-1, 1)
     assert node("broker", num_partitions=5).automatic_topic_size() == (5, -1)
-    (warning,) = without_effect(node("broker", num_partitions=5))
+    (warning,) = no_effect_warnings(node("broker", num_partitions=5))
     assert warning.endswith("for topics that clients create, set it on the controllers")
 
 
 def test_every_class_names_its_role_and_every_need_exists() -> None:
     for field, hint in typed_fields(NodeSettings):
         assert not is_settings_class(hint) or SECTION in field.metadata, field.name
-    specs = declared(NodeSettings)
+    specs = declared_settings(NodeSettings)
     for name, spec in specs.items():
         assert spec.needs in {"", TLS_LISTENER, SASL_LISTENER, OAUTH_LISTENER, *specs} - {name}

@@ -6,7 +6,7 @@ import pytest
 
 from broker.server.settings import NodeSettings
 from broker.server.settings.loading import load_node_settings
-from broker.settings.declared import declared
+from broker.settings.declared import declared_settings
 from ottla.core.configs.broker_configs import CLUSTER_WIDE_ONLY, DYNAMIC_BROKER_CONFIGS
 from ottla.core.configs.config_spec import ConfigType
 from ottla.core.configs.topic_configs import TOPIC_CONFIGS
@@ -17,7 +17,7 @@ from tests.support.broker.node_settings import node_settings
 
 
 def test_every_declaration_has_what_a_manual_needs() -> None:
-    for name, spec in declared(NodeSettings).items():
+    for name, spec in declared_settings(NodeSettings).items():
         assert spec.name == name
         assert spec.documentation[0].isupper(), name
         assert spec.documentation.endswith("."), name

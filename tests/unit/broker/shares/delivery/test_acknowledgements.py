@@ -7,7 +7,7 @@ import pytest
 from broker.shares.delivery.acknowledgements import (
     TYPES_MAX,
     AcknowledgeType,
-    acknowledgements_of,
+    parse_acknowledgements,
 )
 from ottla.core.errors import ProtocolError
 from ottla.protocol.messages.share_fetch_request import (
@@ -19,7 +19,7 @@ GAP, ACCEPT, RELEASE, REJECT, RENEW = AcknowledgeType
 
 def test_equal_neighbours_become_one_range() -> None:
     batches = [AcknowledgementBatch(3, 6, [1, 1, 0, 4]), AcknowledgementBatch(9, 2**62, [3])]
-    assert acknowledgements_of(batches, has_renewals=True) == [
+    assert parse_acknowledgements(batches, has_renewals=True) == [
         (3, 4, ACCEPT),
         (5, 5, GAP),
         (6, 6, RENEW),
@@ -43,4 +43,4 @@ def test_equal_neighbours_become_one_range() -> None:
 )
 def test_malformed_batches_are_refused(batches: list[Any]) -> None:
     with pytest.raises(ProtocolError, match="INVALID_REQUEST"):
-        acknowledgements_of([AcknowledgementBatch(*one) for one in batches], has_renewals=False)
+        parse_acknowledgements([AcknowledgementBatch(*one) for one in batches], has_renewals=False)

@@ -9,13 +9,13 @@ from broker.shares.delivery.acknowledgements import (
     Acknowledgement,
     AcknowledgeType,
 )
-from broker.shares.delivery.machine import Counts, ShareMachine
-from broker.shares.delivery.rules import Rules
+from broker.shares.delivery.machine import RecordCounts, ShareMachine
+from broker.shares.delivery.rules import ShareGroupRules
 from broker.shares.delivery.runs import OVERSHOOT_RECORDS_MAX
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = AcknowledgeType
 
-RULES = Rules(in_flight_records_max=100)
+RULES = ShareGroupRules(in_flight_records_max=100)
 
 
 def take(machine: ShareMachine, count: int, log_end: int = 10**9, *, is_strict: bool = True) -> Any:
@@ -32,7 +32,7 @@ def settle(machine: ShareMachine, ranges: Any, outcome: AcknowledgeType) -> None
 
 @pytest.mark.parametrize("poison", [0, 37, 79])
 def test_a_record_that_fails_its_whole_delivery_reaches_the_limit_alone(poison: int) -> None:
-    machine = ShareMachine(0, (), RULES, Counts())
+    machine = ShareMachine(0, (), RULES, RecordCounts())
     sizes = []
     while ranges := take(machine, 500, log_end=80, is_strict=False):
         fails = any(first <= poison <= last for first, last, _ in ranges)
@@ -44,8 +44,8 @@ def test_a_record_that_fails_its_whole_delivery_reaches_the_limit_alone(poison: 
 
 
 def test_the_portions_of_failing_records_halve_once_for_each_failure() -> None:
-    rules = Rules(delivery_count_limit=10)
-    machine = ShareMachine(0, (), rules, Counts())
+    rules = ShareGroupRules(delivery_count_limit=10)
+    machine = ShareMachine(0, (), rules, RecordCounts())
     sizes: defaultdict[int, set[int]] = defaultdict(set)
     while offer := machine.offer(512, rules):
         if not (ranges := machine.acquire("a", offer, [(0, 511, True)], rules, 0, is_strict=False)):
@@ -62,7 +62,7 @@ def test_the_portions_of_failing_records_halve_once_for_each_failure() -> None:
 def test_a_redelivery_passes_a_bounded_number_of_finished_records(
     accepted: int, new: list[tuple[int, int, int]]
 ) -> None:
-    machine = ShareMachine(0, (), RULES, Counts())
+    machine = ShareMachine(0, (), RULES, RecordCounts())
     take(machine, 1 + accepted)
     settle(machine, [(1, accepted)], ACCEPT)
     settle(machine, [(0, 0)], RELEASE)
@@ -70,7 +70,7 @@ def test_a_redelivery_passes_a_bounded_number_of_finished_records(
 
 
 def test_a_slow_record_neither_stalls_the_partition_nor_makes_it_grow() -> None:
-    machine = ShareMachine(0, (), RULES, Counts())
+    machine = ShareMachine(0, (), RULES, RecordCounts())
     take(machine, 1)
     for _ in range(100):
         settle(machine, take(machine, 500), ACCEPT)
@@ -78,7 +78,7 @@ def test_a_slow_record_neither_stalls_the_partition_nor_makes_it_grow() -> None:
 
 
 def test_mixed_outcomes_behind_a_slow_record_are_bounded() -> None:
-    machine = ShareMachine(0, (), RULES, Counts())
+    machine = ShareMachine(0, (), RULES, RecordCounts())
     slow = take(machine, 1)
     for outcome in (ACCEPT, REJECT) * 100:
         settle(machine, take(machine, 1), outcome)
@@ -88,13 +88,13 @@ def test_mixed_outcomes_behind_a_slow_record_are_bounded() -> None:
 
 
 def test_a_huge_batch_is_not_acquired_whole() -> None:
-    machine = ShareMachine(0, (), RULES, Counts())
+    machine = ShareMachine(0, (), RULES, RecordCounts())
     assert take(machine, 500, is_strict=False) == [(0, 99 + OVERSHOOT_RECORDS_MAX, 1)]
     assert take(machine, 500, is_strict=False) == []
 
 
 def test_records_that_are_accepted_in_order_write_only_the_start_offset() -> None:
-    machine = ShareMachine(0, (), RULES, Counts())
+    machine = ShareMachine(0, (), RULES, RecordCounts())
     take(machine, 50)
     machine.acknowledge("a", [Acknowledgement(0, 39, ACCEPT)], RULES, 0)
     assert machine.begin_write()[1:] == (40, [])

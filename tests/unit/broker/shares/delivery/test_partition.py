@@ -6,7 +6,7 @@ import pytest
 
 from broker.shares.delivery import loaded, partition
 from broker.shares.delivery.acknowledgements import AcknowledgeType
-from broker.shares.delivery.machine import Counts
+from broker.shares.delivery.machine import RecordCounts
 from broker.shares.state.interfaces import DeadLetterCause, DeliveryState
 from tests.support.broker.partitions import lead
 from tests.support.in_loop import in_loop, turns
@@ -31,7 +31,7 @@ async def test_a_lock_expires_unless_it_is_renewed():
     await broker.advance(29_999)
     assert await other.take((0, 0, ACCEPT)) == [(1, 1, 2)]
     assert broker.leader.partitions.counts == {
-        ("g", "topic"): Counts(acquired=4, accepted=1, renewed=1, lock_timeouts=2)
+        ("g", "topic"): RecordCounts(acquired=4, accepted=1, renewed=1, lock_timeouts=2)
     }
 
 

@@ -24,8 +24,10 @@ async def test_records_wake_only_the_fetches_that_waited_longest(monkeypatch: py
     broker = ShareBroker()
     waiting = [await Worker(broker, str(n)).fetch(max_records=1) for n in range(20)]
     woken = []
-    on_change = poll.Poll.on_change
-    monkeypatch.setattr(poll.Poll, "on_change", lambda *both: woken.append(on_change(*both)))
+    on_change = poll.PendingFetch.on_change
+    monkeypatch.setattr(
+        poll.PendingFetch, "on_change", lambda *both: woken.append(on_change(*both))
+    )
     broker.produce(*[1] * 9)
     await turns()
     assert [acquired(one) for one in waiting[:9]] == [[(n, n, 1)] for n in range(9)]
@@ -51,7 +53,7 @@ async def fetch_after_a_silence():
     broker = ShareBroker(partitions=3)
     worker = Worker(broker)
     await worker.take()
-    await broker.advance(2 * poll.SILENCE_MS)
+    await broker.advance(2 * poll.FETCH_GAP_MS)
     broker.produce(1)
     broker.produce(1, index=1)
     broker.states.holds = True
@@ -76,11 +78,11 @@ async def test_a_fetch_after_a_silence_has_the_records_of_all_partitions():
 @in_loop
 async def test_a_slow_coordinator_delays_the_other_partitions_only_briefly():
     broker, response = await fetch_after_a_silence()
-    await broker.advance(poll.GATHERING_MS_MAX)
+    await broker.advance(poll.CONFIRMATION_WAIT_MS_MAX)
     assert served_partitions(response) == [0]
 
 
-@pytest.mark.parametrize("pause_ms", [0, 2 * poll.SILENCE_MS])
+@pytest.mark.parametrize("pause_ms", [0, 2 * poll.FETCH_GAP_MS])
 @in_loop
 async def test_a_busy_partition_does_not_starve_another(pause_ms: int):
     broker = ShareBroker(partitions=2)
@@ -173,9 +175,9 @@ async def test_a_fetch_touches_only_the_partitions_that_changed(
     broker = ShareBroker(partitions=1 + idle)
     worker = await idle_worker(broker)
     touched: set[int] = set()
-    real = SharePartition.stays_open
+    real = SharePartition.check_still_open
     monkeypatch.setattr(
-        SharePartition, "stays_open", lambda one: touched.add(one.key.index) or real(one)
+        SharePartition, "check_still_open", lambda one: touched.add(one.key.index) or real(one)
     )
     waiting = await worker.fetch(topics=[])
     broker.produce(1, index=7)

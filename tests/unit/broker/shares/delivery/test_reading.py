@@ -10,7 +10,7 @@ import pytest
 from broker.replication.interfaces import TransactionMarker
 from broker.shares.delivery import reading
 from broker.shares.delivery.acknowledgements import AcknowledgeType
-from broker.shares.delivery.rules import Rules
+from broker.shares.delivery.rules import ShareGroupRules
 from ottla.core.errors import ProtocolError
 from ottla.record.batch import iter_headers
 from ottla.record.build import build_batch
@@ -165,7 +165,7 @@ async def test_a_new_group_starts_where_its_setting_says(reset: str, start_offse
 def test_latest_is_unknown_until_a_new_leader_knows_the_high_watermark() -> None:
     replica: Any = SimpleNamespace(high_watermark=3, epoch_start_offset=5)
     with pytest.raises(ProtocolError, match="OFFSET_NOT_AVAILABLE"):
-        reading.reset_offset(replica, Rules(), 0)
+        reading.reset_offset(replica, ShareGroupRules(), 0)
 
 
 @in_loop

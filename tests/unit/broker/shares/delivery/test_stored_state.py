@@ -91,7 +91,7 @@ async def test_a_reset_takes_effect_although_the_state_is_loaded(comeback: str, 
     if comeback == "new session":
         worker = Worker(broker, "b")
     elif comeback == "after a pause":
-        await broker.advance(poll.SILENCE_MS)
+        await broker.advance(poll.FETCH_GAP_MS)
     else:
         await worker.fetch(max_wait_ms=poll.CONFIRMED_MS_MAX)
         await broker.advance(poll.CONFIRMED_MS_MAX)

@@ -82,7 +82,7 @@ async def test_a_topic_that_is_deleted_during_a_failover_is_forgotten_later() ->
         cluster.delete_topic(T)
         await cluster.fail_over()
         for kept in ({T, U}, {U}):
-            cluster.groups.forget_vanished_topics()
+            cluster.groups.drop_offsets_of_unknown_topics()
             assert (await cluster.groups.ask(ListTopics(GROUP))).keys() == kept
 
 

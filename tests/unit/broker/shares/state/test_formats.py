@@ -12,13 +12,13 @@ from broker.shares.state.interfaces import (
     parse_key,
     state_partition,
 )
-from broker.shares.state.operations import OPERATIONS_MAX, Kind, Operation
+from broker.shares.state.operations import OPERATIONS_MAX, Operation, OperationKind
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from tests.support.shares.share_states import MemoryShareStates
 
 KEY = ShareKey("a:b", bytes(range(16)), 7)
 BATCH = StateBatch(11, 12, DeliveryState.ACKNOWLEDGED, 3)
-OPENING = (Operation(Kind.INITIALIZE, KEY), Operation(Kind.READ, KEY))
+OPENING = (Operation(OperationKind.INITIALIZE, KEY), Operation(OperationKind.READ, KEY))
 
 
 def test_a_key_has_the_partition_that_kafka_4_4_computes() -> None:
@@ -65,19 +65,19 @@ def test_a_snapshot_follows_the_configured_number_of_updates() -> None:
     states = MemoryShareStates(updates_per_snapshot=2)
     states.execute(*OPENING)
     for offset in range(6):
-        states.execute(Operation(Kind.WRITE, KEY, start_offset=offset))
+        states.execute(Operation(OperationKind.WRITE, KEY, start_offset=offset))
     assert [key[1] for key, _ in states.log] == [0, 1, 1, 0, 1, 1, 0]
 
 
 @pytest.mark.parametrize(
     "operation",
     [
-        Operation(Kind.INITIALIZE, KEY._replace(group_id="ü" * 20_000)),
-        Operation(Kind.INITIALIZE, KEY._replace(topic_id=b"short")),
-        Operation(Kind.WRITE, KEY, start_offset=-1),
-        Operation(Kind.WRITE, KEY, batches=(BATCH._replace(last_offset=3),)),
-        Operation(Kind.WRITE, KEY, batches=(BATCH._replace(delivery_count=2**15),)),
-        Operation(Kind.WRITE, KEY, batches=(StateBatch(0, 0, DeliveryState.ACQUIRED, 1),)),
+        Operation(OperationKind.INITIALIZE, KEY._replace(group_id="ü" * 20_000)),
+        Operation(OperationKind.INITIALIZE, KEY._replace(topic_id=b"short")),
+        Operation(OperationKind.WRITE, KEY, start_offset=-1),
+        Operation(OperationKind.WRITE, KEY, batches=(BATCH._replace(last_offset=3),)),
+        Operation(OperationKind.WRITE, KEY, batches=(BATCH._replace(delivery_count=2**15),)),
+        Operation(OperationKind.WRITE, KEY, batches=(StateBatch(0, 0, DeliveryState.ACQUIRED, 1),)),
     ],
 )
 def test_an_invalid_operation_fails_alone(operation: Operation) -> None:
@@ -92,9 +92,9 @@ def test_an_invalid_operation_fails_alone(operation: Operation) -> None:
     "operations",
     [
         [pb.Operation(kind=1)],
-        [pb.Operation(kind=Kind.WRITE, batches=[1, 2, 0])],
-        [pb.Operation(kind=Kind.WRITE, batches=[1, 2, 9, 1])],
-        [pb.Operation(kind=Kind.READ)] * (OPERATIONS_MAX + 1),
+        [pb.Operation(kind=OperationKind.WRITE, batches=[1, 2, 0])],
+        [pb.Operation(kind=OperationKind.WRITE, batches=[1, 2, 9, 1])],
+        [pb.Operation(kind=OperationKind.READ)] * (OPERATIONS_MAX + 1),
     ],
 )
 def test_a_malformed_request_is_refused(operations: list[pb.Operation]) -> None:

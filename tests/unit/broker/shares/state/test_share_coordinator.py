@@ -160,7 +160,9 @@ async def test_an_operation_waits_until_the_coordinator_knows_a_new_topic() -> N
 @in_loop
 async def test_a_busy_log_is_pruned_and_idle_keys_survive(monkeypatch, turn_ms) -> None:
     monkeypatch.setattr("storage.process.slicing.turns.TURN_MS", turn_ms)
-    monkeypatch.setattr(share_coordinator, "LOOK_MS", 0)  # so it also looks while a step pauses
+    monkeypatch.setattr(
+        share_coordinator, "CHECK_INTERVAL_MS", 0
+    )  # so it also looks while a step pauses
     async with share_brokers(outdated_records_max=10) as brokers:
         states = brokers.one.states
         idle = [KEY._replace(group_id=f"idle-{n}") for n in range(250)]

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from broker.server.settings import NodeSettings
-from broker.settings.declared import declared
+from broker.settings.declared import declared_settings
 from ottla.core.health.host import HostReport
 from ottla.tools.local.checklist import CHECKS, UNCLEAN, lacks_required, with_checklist
 from ottla.tools.local.doctor import BrokerPlace, ClusterFacts, NodeFacts, PartitionFacts, diagnose
@@ -38,7 +38,7 @@ SAFE = ClusterFacts(
 
 
 def setting(name, value):
-    assert name in declared(NodeSettings)
+    assert name in declared_settings(NodeSettings)
     return {"settings": {i: {**SETTINGS, name: value} for i in IDS}}
 
 

@@ -222,7 +222,7 @@ def test_consumer_offsets_are_shown_and_found():
     assert '"topics": ["a"]' in offsets.value(group).text
     log = FakeLog([[batch([commit, group])]])
     assert everything(Scan(log, log.whole(), Filter(offsets, text='"offset": 4711'))) == [commit]
-    for kind in [*offsets_format._KINDS, 30_000]:
+    for kind in [*offsets_format._RECORD_KINDS, 30_000]:
         damaged = record(b"\0", kind.to_bytes(2))
         assert {offsets.key(damaged).kind, offsets.value(damaged).kind} == {"hex"}
 

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from broker.api.security.sasl.exchange import AuthenticationFailed, Proof
 from broker.api.security.sasl.key_sets import parse_keys
-from broker.api.security.sasl.oauthbearer import BearerTokens, OAuthBearerExchange
+from broker.api.security.sasl.oauthbearer import BearerTokenValidator, OAuthBearerExchange
 from broker.api.security.sasl.settings import OAuthSettings
 from broker.api.security.sasl.token_keys import TokenKeys
 from tests.support.security.identity_provider import (
@@ -32,14 +32,14 @@ def check(token: bytes, provider: IdentityProvider = PROVIDER, **settings: Any) 
     return asyncio.run(OAuthBearerExchange(issuer_of(provider.key_set(), **settings)).step(token))
 
 
-def issuer_of(key_set: bytes, **settings: Any) -> BearerTokens:
+def issuer_of(key_set: bytes, **settings: Any) -> BearerTokenValidator:
     wanted = OAuthSettings(
         **{"keys_source": "keys.json", "issuer": ISSUER, "audience": (AUDIENCE, "b"), **settings}
     )
     keys = None
     if wanted.keys_source is not None:
         keys = TokenKeys(wanted, read=lambda source: parse_keys(key_set))
-    return BearerTokens(wanted, keys)
+    return BearerTokenValidator(wanted, keys)
 
 
 @pytest.mark.parametrize("algorithm", ["RS256", "ES256"])

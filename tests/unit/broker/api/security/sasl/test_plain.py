@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from broker.api.security.sasl.credentials import Credentials, Derivations
-from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck, Proof
+from broker.api.security.sasl.credentials import Credentials, KeyDeriver
+from broker.api.security.sasl.exchange import AuthenticationFailed, AuthenticationUnavailable, Proof
 from broker.api.security.sasl.plain import PlainExchange
 from broker.control.metadata_cache import MetadataCache
 from ottla.core.security.scram import ScramMechanism
@@ -17,10 +17,10 @@ from tests.support.security.sasl import metadata
 def check(
     token: bytes,
     cache: MetadataCache | None = None,
-    derivations: Derivations | None = None,
+    derivations: KeyDeriver | None = None,
 ) -> Proof:
     known = Credentials(metadata({"alice": "secret"}) if cache is None else cache)
-    return asyncio.run(PlainExchange(known, derivations or Derivations()).step(token))
+    return asyncio.run(PlainExchange(known, derivations or KeyDeriver()).step(token))
 
 
 @pytest.mark.parametrize("mechanism", ScramMechanism)
@@ -55,10 +55,10 @@ def test_nobody_acts_as_another_user() -> None:
 
 
 def test_a_full_queue_is_no_wrong_password() -> None:
-    with pytest.raises(CannotCheck, match="0 passwords wait"):
-        check(b"\0alice\0secret", derivations=Derivations(waiting_max=0))
+    with pytest.raises(AuthenticationUnavailable, match="0 passwords wait"):
+        check(b"\0alice\0secret", derivations=KeyDeriver(waiting_max=0))
 
 
 def test_without_metadata_nobody_has_a_wrong_password() -> None:
-    with pytest.raises(CannotCheck):
+    with pytest.raises(AuthenticationUnavailable):
         check(b"\0alice\0secret", MetadataCache())

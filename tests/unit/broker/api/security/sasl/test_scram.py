@@ -11,7 +11,12 @@ from dataclasses import dataclass
 import pytest
 
 from broker.api.security.sasl.credentials import Credentials, TokenCredential
-from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck, Challenge, Proof
+from broker.api.security.sasl.exchange import (
+    AuthenticationFailed,
+    AuthenticationUnavailable,
+    Challenge,
+    Proof,
+)
 from broker.api.security.sasl.scram import ScramExchange
 from broker.control.metadata_cache import MetadataCache
 from controller.metadata.state import ScramCredentialChanged
@@ -181,7 +186,7 @@ def test_a_malformed_message_fails(first: bytes) -> None:
 
 
 def test_without_metadata_nobody_has_a_wrong_password() -> None:
-    with pytest.raises(CannotCheck):
+    with pytest.raises(AuthenticationUnavailable):
         asyncio.run(ScramExchange(SHA_256, Credentials(MetadataCache())).step(b"n,,n=a,r=a"))
 
 

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck
+from broker.api.security.sasl.exchange import AuthenticationFailed, AuthenticationUnavailable
 from broker.api.security.sasl.key_sets import Keys, parse_keys, read_keys
-from broker.api.security.sasl.oauthbearer import BearerTokens, OAuthBearerExchange
+from broker.api.security.sasl.oauthbearer import BearerTokenValidator, OAuthBearerExchange
 from broker.api.security.sasl.settings import OAuthSettings
-from broker.api.security.sasl.token_keys import EARLY_MS_MIN, TokenKeys
+from broker.api.security.sasl.token_keys import REFRESH_INTERVAL_MS_MIN, TokenKeys
 from ottla.core.clock import ManualClock
 from tests.support.in_loop import in_loop
 from tests.support.security.identity_provider import AUDIENCE, ISSUER, IdentityProvider, message
@@ -41,7 +41,7 @@ async def test_an_unknown_key_is_looked_for_but_not_at_each_attempt() -> None:
     source.text = ONE.key_set(TWO.entry())
     assert await keys.find("two") == ()
     assert source.reads == 1
-    clock.advance(EARLY_MS_MIN)
+    clock.advance(REFRESH_INTERVAL_MS_MIN)
     assert await keys.find("two")
     assert await keys.find("three") == ()
     assert source.reads == 2
@@ -53,7 +53,7 @@ async def test_known_keys_stay_when_the_set_cannot_be_read() -> None:
     keys = TokenKeys(OAuthSettings(keys_source="https://a/keys"), clock, source.read)
     assert await keys.find("one")
     source.text = None
-    clock.advance(EARLY_MS_MIN)
+    clock.advance(REFRESH_INTERVAL_MS_MIN)
     assert await keys.find("two") == ()
     assert await keys.find("one")
 
@@ -64,7 +64,7 @@ async def test_without_any_keys_no_token_is_called_invalid() -> None:
     source.text = None
     keys = TokenKeys(OAuthSettings(keys_source="https://a/keys"), ManualClock(), source.read)
     for _ in range(2):
-        with pytest.raises(CannotCheck):
+        with pytest.raises(AuthenticationUnavailable):
             await keys.find("one")
     assert source.reads == 1
 
@@ -101,7 +101,7 @@ async def test_a_broker_is_not_ready_before_it_has_read_the_keys_once() -> None:
     assert "secret" not in reason
     await keys.find("one")
     source.text = None
-    clock.advance(EARLY_MS_MIN)
+    clock.advance(REFRESH_INTERVAL_MS_MIN)
     await keys.find("two")
     assert (source.reads, list(keys.reasons())) == (2, [])
 
@@ -110,10 +110,10 @@ async def test_a_broker_is_not_ready_before_it_has_read_the_keys_once() -> None:
 async def test_a_key_that_is_replaced_under_its_id_is_found() -> None:
     source, clock, newer = Source(), ManualClock(), IdentityProvider("one")
     settings = OAuthSettings(keys_source="https://a/keys", issuer=ISSUER, audience=(AUDIENCE,))
-    tokens = BearerTokens(settings, TokenKeys(settings, clock, source.read))
+    tokens = BearerTokenValidator(settings, TokenKeys(settings, clock, source.read))
     await tokens.check(ONE.token())
     source.text = newer.key_set()
-    clock.advance(EARLY_MS_MIN)
+    clock.advance(REFRESH_INTERVAL_MS_MIN)
     assert (await tokens.check(newer.token())).principal == "User:alice"
     with pytest.raises(AuthenticationFailed):
         await OAuthBearerExchange(tokens).step(message(ONE.token()))

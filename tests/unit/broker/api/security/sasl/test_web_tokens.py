@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 
 from broker.api.security.sasl.exchange import AuthenticationFailed
 from broker.api.security.sasl.key_sets import parse_keys
-from broker.api.security.sasl.oauthbearer import BearerTokens, OAuthBearerExchange
+from broker.api.security.sasl.oauthbearer import BearerTokenValidator, OAuthBearerExchange
 from broker.api.security.sasl.settings import OAuthSettings
 from broker.api.security.sasl.token_keys import TokenKeys
 from broker.api.security.sasl.web_tokens import check_signed
@@ -61,7 +61,7 @@ def ottla_accepts(token, entry):
         keys = parse_keys(json.dumps({"keys": [entry]}).encode())
     except ValueError:
         return False
-    tokens = BearerTokens(SETTINGS, TokenKeys(SETTINGS, read=lambda source: keys))
+    tokens = BearerTokenValidator(SETTINGS, TokenKeys(SETTINGS, read=lambda source: keys))
     try:
         asyncio.run(OAuthBearerExchange(tokens).step(message(token)))
     except AuthenticationFailed:

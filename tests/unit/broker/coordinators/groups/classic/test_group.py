@@ -10,14 +10,14 @@ from broker.coordinators.groups.classic.records import (
     StoredGroup,
     StoredMember,
 )
-from broker.coordinators.groups.classic.states import VALID_PREVIOUS, GroupState
+from broker.coordinators.groups.classic.states import VALID_PREVIOUS_STATES, GroupState
 from ottla.core.errors import ErrorCode, InvariantError, ProtocolError
 from tests.support.coordinators.group_driver import join_request
 
 
 def member(member_id: str, *protocols: str, instance_id: str | None = None) -> Member:
     named = tuple((name, name.encode()) for name in protocols or ("range",))
-    return Member.of_request(member_id, join_request(protocols=named, instance_id=instance_id))
+    return Member.from_request(member_id, join_request(protocols=named, instance_id=instance_id))
 
 
 def group_of(*members: Member) -> ClassicGroup:
@@ -37,7 +37,7 @@ def stored(*assignments: bytes, generation: int = 1) -> StoredGroup:
 
 
 def test_only_valid_transitions() -> None:
-    for target, previous in VALID_PREVIOUS.items():
+    for target, previous in VALID_PREVIOUS_STATES.items():
         for state in GroupState:
             group = ClassicGroup("g")
             group.state = state

@@ -124,7 +124,7 @@ def test_the_names_of_members_count_for_the_record() -> None:
 
 
 def test_ids_given_out_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "PENDING_MAX", 2)
+    monkeypatch.setattr(module, "PENDING_MEMBERS_MAX", 2)
     driver = GroupDriver()
     for name in ("a", "b"):
         driver.join(fresh_member_id=name, requires_known_member_id=True)

@@ -3,12 +3,12 @@ from __future__ import annotations
 from typing import Any
 
 from broker.coordinators.groups.classic.member import NEW_MEMBER_JOIN_MS_MAX, Member
-from broker.coordinators.groups.classic.records import StoredMember, names_bytes
+from broker.coordinators.groups.classic.records import StoredMember, member_overhead_bytes
 from tests.support.coordinators.group_driver import join_request
 
 
 def member(**fields: Any) -> Member:
-    return Member.of_request("m", join_request(**fields))
+    return Member.from_request("m", join_request(**fields))
 
 
 def test_a_session_runs_unless_the_member_waits_for_us() -> None:
@@ -34,7 +34,7 @@ def test_metadata_is_that_of_the_chosen_protocol() -> None:
     chosen = member(protocols=(("a", b"1"), ("b", b"22")))
     assert chosen.metadata("b") == b"22"
     assert chosen.metadata("c") == chosen.metadata(None) == b""
-    assert chosen.record_bytes == 2 + names_bytes(
+    assert chosen.record_bytes == 2 + member_overhead_bytes(
         chosen.member_id, chosen.instance_id, chosen.client_id
     )
     assert chosen.to_stored("b", b"mine").subscription == b"22"
@@ -42,8 +42,8 @@ def test_metadata_is_that_of_the_chosen_protocol() -> None:
 
 def test_a_stored_member_comes_back_with_its_one_protocol() -> None:
     stored = StoredMember("m", "i", "c", "/h", 1, 2, b"sub", b"mine")
-    loaded = Member.of_stored(stored, "range")
+    loaded = Member.from_stored(stored, "range")
     assert not loaded.is_new
     assert loaded.is_static
     assert loaded.to_stored("range", b"mine") == stored
-    assert Member.of_stored(stored, None).protocols == ()
+    assert Member.from_stored(stored, None).protocols == ()

@@ -8,8 +8,8 @@ from random import Random
 import pytest
 
 from broker.coordinators.groups.consumer.group import ConsumerGroup
-from broker.coordinators.groups.consumer.records import StoredCurrent
-from broker.coordinators.groups.modern.records import NOTHING, MemberState
+from broker.coordinators.groups.consumer.records import CurrentAssignment
+from broker.coordinators.groups.modern.records import NO_PARTITIONS, MemberState
 from broker.coordinators.groups.records import encode
 from broker.coordinators.runtime.partitions import GroupedPartitions
 from controller.metadata.state import ConfigsChanged
@@ -33,7 +33,7 @@ def joined(count: int, driver: ConsumerDriver | None = None) -> ConsumerDriver:
 def test_members_that_join_within_the_interval_get_one_assignment() -> None:
     driver = joined(5)
     waiting = driver.response(driver.consumer_beat("late", 0))
-    assert (waiting.member_epoch, waiting.assignment) == (3, NOTHING)
+    assert (waiting.member_epoch, waiting.assignment) == (3, NO_PARTITIONS)
     assert waiting.heartbeat_interval_ms == 1_000
     driver.advance(999)
     driver.consumer_beat("late", 3)
@@ -89,8 +89,8 @@ def test_a_partition_stays_held_if_the_log_names_its_next_owner_first() -> None:
     group.replay(group.current_record("m0", None))
     assert group.is_free("next", partition)
     assert not group.is_free("third", partition)
-    group.replay(group.current_record("next", replace(owning, assigned=NOTHING)))
-    assert (group.held, group.extra_holders, group.assigned_since) == (set(), {}, {})
+    group.replay(group.current_record("next", replace(owning, assigned=NO_PARTITIONS)))
+    assert (group.held, group.extra_owner_counts, group.assigned_since) == (set(), {}, {})
 
 
 @in_loop
@@ -100,7 +100,7 @@ async def test_a_large_share_group_waits_too() -> None:
         await cluster.reset(bytes([3] * 16), 0, 0)
         for member in "abcd":
             result = await cluster.beat(member, "large")
-        assert (result.assignment, result.heartbeat_interval_ms) == (NOTHING, 1_000)
+        assert (result.assignment, result.heartbeat_interval_ms) == (NO_PARTITIONS, 1_000)
         cluster.advance(0)
         cluster.advance(1_000)
         await cluster.beat("d")
@@ -139,7 +139,7 @@ def test_holders_are_known_after_any_order_of_assignments_and_tombstones() -> No
         member_id, epoch = random.choice("abc"), step // 3
         held = random.sample(partitions, random.randrange(5))
         assigned, revoked = frozenset(held[:2]), frozenset(held[2:])
-        current = StoredCurrent(epoch, 0, MemberState.STABLE, assigned, revoked)
+        current = CurrentAssignment(epoch, 0, MemberState.STABLE, assigned, revoked)
         group.replay(group.current_record(member_id, current if held else None))
         model[member_id] = {one: model[member_id].get(one, epoch) for one in held}
         since = group.assigned_since.get(member_id, {})

@@ -37,7 +37,7 @@ def test_a_single_member_joins_and_leaves() -> None:
     assert log.beat("a", 2).assignment is None
     log.beat("a", -1)
     assert log.consumers.state.value == "Empty"
-    assert not log.consumers.currents
+    assert not log.consumers.current_assignments
 
 
 def test_a_changed_assignment_is_repeated_until_the_member_confirms_it() -> None:

@@ -12,14 +12,14 @@ from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.machine import GroupMachine
 from broker.coordinators.groups.requests import CommitRequest, OffsetToCommit
 from broker.coordinators.groups.settings import GroupSettings
-from broker.coordinators.runtime.machine import Moment, Turn
+from broker.coordinators.runtime.machine import DecisionTime, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
 
 VIEW = TopicsView({"t": (bytes([1] * 16), 2)})
 
 
 def do(machine: GroupMachine, decide: Callable[[Turn[Any]], None], now_ms: int = 0) -> Turn[Any]:
-    turn: Turn[Any] = Turn(Moment(now_ms, now_ms))
+    turn: Turn[Any] = Turn(DecisionTime(now_ms, now_ms))
     decide(turn)
     for record in turn.records:
         again = machine.decode(*machine.encode(record))
@@ -30,7 +30,7 @@ def do(machine: GroupMachine, decide: Callable[[Turn[Any]], None], now_ms: int =
 
 def joined() -> GroupMachine:
     machine = GroupMachine(GroupSettings(), lambda: VIEW)
-    machine.loaded(Moment(0, 0))
+    machine.loaded(DecisionTime(0, 0))
     beat = ConsumerHeartbeat("g", "m", 0, None, None, "c", "/h", 10_000, ("t",), None, frozenset())
     do(machine, lambda turn: machine.ask(beat, 1, turn))
     return machine
@@ -73,7 +73,7 @@ def test_a_silent_member_is_removed_and_the_group_can_be_deleted() -> None:
 
 def test_the_dead_members_of_all_groups_are_removed_once_in_one_turn() -> None:
     machine = GroupMachine(GroupSettings(), lambda: VIEW)
-    machine.loaded(Moment(0, 0))
+    machine.loaded(DecisionTime(0, 0))
     for name in ("g", "h", "i"):
         beat = ConsumerHeartbeat(name, "m", 0, None, None, "c", "/h", 9, ("t",), None, frozenset())
         do(machine, lambda turn, beat=beat: machine.ask(beat, 1, turn))

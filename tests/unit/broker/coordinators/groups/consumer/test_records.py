@@ -7,19 +7,19 @@ import pytest
 from broker.coordinators.groups.consumer.records import (
     CONSUMER,
     FORMAT,
-    ClassicSide,
+    ClassicMemberState,
     RegexRecord,
     StoredRegex,
     StoredSubscriber,
 )
 from broker.coordinators.groups.modern.records import (
-    CurrentRecord,
+    CurrentAssignmentRecord,
     EpochRecord,
     MemberRecord,
     ModernRecord,
     StoredEpoch,
+    TargetAssignmentRecord,
     TargetEpochRecord,
-    TargetRecord,
 )
 
 
@@ -34,14 +34,22 @@ from broker.coordinators.groups.modern.records import (
             "g",
             "m",
             StoredSubscriber(
-                "i", "r", "c", "/h", ("t",), 5, None, "a.*", ClassicSide(6_000, (("range", b"x"),))
+                "i",
+                "r",
+                "c",
+                "/h",
+                ("t",),
+                5,
+                None,
+                "a.*",
+                ClassicMemberState(6_000, (("range", b"x"),)),
             ),
             CONSUMER,
         ),
         MemberRecord("g", "m", None, CONSUMER),
         TargetEpochRecord("g", None, CONSUMER),
-        TargetRecord("g", "m", None, CONSUMER),
-        CurrentRecord("g", "m", None, CONSUMER),
+        TargetAssignmentRecord("g", "m", None, CONSUMER),
+        CurrentAssignmentRecord("g", "m", None, CONSUMER),
     ],
 )
 def test_round_trip(record: ModernRecord) -> None:

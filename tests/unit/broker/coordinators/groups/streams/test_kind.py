@@ -19,7 +19,7 @@ def test_an_older_epoch_commits_only_tasks_that_the_member_has_had_since(
     def commit(member_id: str, member_epoch: int, topic: str, index: int) -> ErrorCode:
         request = CommitRequest(GROUP, member_id, None, member_epoch, (offset(1, topic, index),))
         try:
-            driver.streams.check_committer(request, 0, is_transactional=is_transactional)
+            driver.streams.check_offset_commit(request, 0, is_transactional=is_transactional)
         except ProtocolError as error:
             return error.code
         return ErrorCode.NONE
