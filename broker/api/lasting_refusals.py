@@ -111,14 +111,14 @@ class LastingRefusals:
 
     def _remedy_steps(self) -> Iterator[Step]:
         confirmation, node_id = self._services.confirmation, self._services.node_id
-        if confirmation is None or confirmation.standing is None:
+        if confirmation is None or confirmation.current_verdict is None:
             yield manual_step(Action.WAIT, "resolve the other findings of the doctor first")
             text = f"look for the partition in the log of broker {node_id}"
             step = manual_step(Action.INVESTIGATE, text, node_ids=[node_id])
             yield step.only_if("if there are none")
             return
         yield manual_step(Action.START_NODE, "start the controllers, or repair the network to them")
-        if confirmation.standing.silent:
+        if confirmation.current_verdict.silent:
             step = command_step("{} lets clients read", "broker", "serve-reads", node_id)
             yield step.only_if("if they stay down")
 

@@ -65,7 +65,7 @@ class Confirmation:
         heartbeat_ms: int,
         patience_ms: int,
     ) -> None:
-        self.standing: Verdict | None = None
+        self.current_verdict: Verdict | None = None
         """The latest verdict of the other brokers, or None while the controller still has time to
         respond.
         """
@@ -229,13 +229,13 @@ class Confirmation:
     def _update_verdict(self) -> None:
         metadata = self._metadata
         state = metadata.state
-        verdict = self._machine.standing(
+        verdict = self._machine.current_verdict(
             state.brokers, metadata.applied_offset, self._response_timeout_ms
         )
         self._was_isolated_at_override &= self._machine.has_operator_override
-        if verdict != self.standing:  # a survey reads all partitions
+        if verdict != self.current_verdict:  # a survey reads all partitions
             was_isolated, was_refusing = self.is_isolated, self.is_refusing
-            self.standing = verdict
+            self.current_verdict = verdict
             self.survey = VerdictSummary() if verdict is None else verdict.survey(state)
             self.is_refusing = verdict is not None and (
                 verdict.is_cut_off or self.survey.refuses_partition

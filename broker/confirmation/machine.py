@@ -127,7 +127,7 @@ class ConfirmationMachine:
 
     # ---- conclusions. `patience_ms` is how long a node may take to respond.
 
-    def standing(
+    def current_verdict(
         self, brokers: Mapping[int, BrokerRegistration], offset: int, patience_ms: int
     ) -> Verdict | None:
         """Return the verdict from the latest responses, or None while the controller still has time

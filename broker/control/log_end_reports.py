@@ -171,7 +171,7 @@ class LogEndReports:
                 index=position.partition,
                 last_epoch=position.last_epoch,
                 log_end_offset=position.log_end_offset,
-                directory_id=position.directory_id if partition.held_in else b"",
+                directory_id=position.directory_id if partition.former_directories else b"",
                 is_unreadable=position.is_unreadable,
             )
         if not report.partitions:

@@ -25,7 +25,7 @@ from broker.server.settings.memory import LIMIT_SETTING
 from broker.settings.node import MemorySettings
 from ottla.core.clock import Clock
 from ottla.core.health.problems import Problem, ProblemKind
-from ottla.core.health.remedies import LIMIT_CONNECTIONS
+from ottla.core.health.remedies import LIMIT_CONNECTIONS_STEP
 from ottla.core.health.steps import Action, manual_step
 from storage.process import memory_use
 from storage.process.buffers import return_freed_memory
@@ -147,7 +147,7 @@ class MemoryWatch:
             f"{user} uses {self._budget.used_bytes // MIB} of {self._limit_bytes // MIB} MiB of "
             f"memory, {effect}",
             manual_step(action, f"raise {limit}, or add brokers"),
-            LIMIT_CONNECTIONS.only_if("if that is impossible"),
+            LIMIT_CONNECTIONS_STEP.only_if("if that is impossible"),
         )
 
     async def _refresh_limit_and_children(self) -> None:

@@ -241,7 +241,7 @@ class AssignedPartitions:
             partition.suspend()
         partition.metadata = info
         partition.is_unmatched = node_id in info.unmatched_replicas or (
-            bool(info.held_in) and node_id in info.replicas_missing_directory
+            bool(info.former_directories) and node_id in info.replicas_missing_directory
         )
         partition.apply(partition_view_of(info))
         if partition.machine.is_suspended and not must_wait:

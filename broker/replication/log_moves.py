@@ -20,7 +20,7 @@ from storage.errors import DISK_FULL, DamagedBatch, is_shortage
 from storage.lookups import run_lookup
 from storage.manager.moving import promote_copy
 from storage.manager.pending_moves import PendingMove
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.names import LOG_SUFFIX
 
 if TYPE_CHECKING:
@@ -237,7 +237,7 @@ class LogMoves:
                 self._end(move)
             return
         log = partition.log
-        if log is None or log.damage.ranges or log.facts.standing is not LogTrust.SOUND:
+        if log is None or log.damage.ranges or log.facts.trust is not LogTrust.SOUND:
             return
         if log.directory is directory:  # a damaged log was replicated again, into the target
             self._end(move)

@@ -43,7 +43,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.record.control import end_transaction_batch
 from storage.lookups import NotDownloaded
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.process.slicing import no_pauses
 
 if TYPE_CHECKING:
@@ -285,7 +285,7 @@ class Partition:
     def is_unproven(self) -> bool:
         """Whether the log may be replaced once it is compared with the leader's (SAFETY
         rule 49)."""
-        return self.log is not None and self.log.facts.standing >= LogTrust.START_UNPROVEN
+        return self.log is not None and self.log.facts.trust >= LogTrust.START_UNPROVEN
 
     @property
     def log_end_offset(self) -> int:

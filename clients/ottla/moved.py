@@ -247,12 +247,12 @@ NAMES: Final = {
 def old_module_spec(name: str) -> ModuleSpec | None:
     """Return the import spec of a moved module, or None if no release had a module of this name."""
     old = name.removeprefix("ottla.")
-    if _successor(old) is None:
+    if _new_module_name(old) is None:
         return None
     return ModuleSpec(name, _OldModuleLoader(), is_package=old in PACKAGES)
 
 
-def _successor(old: str) -> str | None:
+def _new_module_name(old: str) -> str | None:
     package = next((name for name in PACKAGES if f"{old}.".startswith(f"{name}.")), None)
     if old in MODULES or package is None:
         return MODULES.get(old)
@@ -263,9 +263,9 @@ def _successor(old: str) -> str | None:
 class _OldModuleLoader(Loader):
     def exec_module(self, module: ModuleType) -> None:
         old = module.__name__.removeprefix("ottla.")
-        new = str(_successor(old))
+        new = str(_new_module_name(old))
         if not new.startswith("ottla."):
-            _find_server(module.__name__)
+            _add_server_to_path(module.__name__)
         successor = vars(import_module(new))
         vars(module).update({name: successor[name] for name in successor if name[:2] != "__"})
         for name, place in NAMES.get(old, {}).items():
@@ -273,7 +273,7 @@ class _OldModuleLoader(Loader):
             setattr(module, name, getattr(import_module(holder or new), new_name))
 
 
-def _find_server(name: str) -> None:
+def _add_server_to_path(name: str) -> None:
     try:
         add_to_path = import_module("ottla_server").add_to_path
     except (ModuleNotFoundError, AttributeError):  # an uninstall can leave a folder with caches

@@ -227,7 +227,7 @@ class ActiveController:
             return
 
     def _activation_command(self, term: int) -> pb.Command:
-        command = pb.TakeOffice(
+        command = pb.ActivateController(
             controller_id=self._settings.node_id,
             cluster_id=self._settings.cluster_id,
             default_min_insync_replicas=self._settings.min_insync_replicas,
@@ -240,7 +240,7 @@ class ActiveController:
             if level > Level.FIRST:  # a voter of the first release does not know the fields
                 command.level_of_new_cluster = level
                 command.first_credentials.extend(self._first_users)
-        return pb.Command(controller_epoch=term, take_office=command)
+        return pb.Command(controller_epoch=term, activate_controller=command)
 
     def _level_of_new_cluster(self) -> int:
         known = [level for level in self._voter_levels().values() if level is not None]

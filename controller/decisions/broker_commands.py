@@ -65,7 +65,9 @@ from ottla.core.security.scram import ScramMechanism
 PRODUCER_ID_BLOCK: Final = 1000
 
 
-def take_office(state: ClusterState, position: CommandPosition, command: pb.TakeOffice) -> Decision:
+def activate_controller(
+    state: ClusterState, position: CommandPosition, command: pb.ActivateController
+) -> Decision:
     """Make a controller the active one. Its epoch is the term in which it was elected. The first
     active controller also creates the cluster, with the level and the users of its command.
 

@@ -91,7 +91,9 @@ class CommandKind(Generic[Message]):
 BROKER, CONTROLLER = Sender.BROKER, Sender.CONTROLLER
 COMMANDS: Final[Mapping[str, CommandKind[Any]]] = {
     # the active controller and the brokers
-    "take_office": CommandKind(CONTROLLER, broker_commands.take_office, by_position=True),
+    "activate_controller": CommandKind(
+        CONTROLLER, broker_commands.activate_controller, by_position=True
+    ),
     "register_broker": CommandKind(
         BROKER,
         broker_commands.register_broker,
@@ -247,7 +249,7 @@ def apply(state: ClusterState, index: int, command: pb.Command) -> Decision:
 def _decide(state: ClusterState, index: int, command: pb.Command) -> Decision:
     kind = command.WhichOneof("kind")
     # A controller becomes active with the new epoch that this command begins.
-    if kind != "take_office" and command.controller_epoch != state.controller_epoch:
+    if kind != "activate_controller" and command.controller_epoch != state.controller_epoch:
         raise ProtocolError(
             ErrorCode.STALE_CONTROLLER_EPOCH,
             f"the command has controller epoch {command.controller_epoch}, but the active "

@@ -16,7 +16,7 @@ from controller.decisions.decision import Decision
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import folder_from_message
 from controller.metadata.state import BrokerRegistration, ClusterState, SetAsideFolder
-from ottla.core.health.remedies import saving_steps, start_step
+from ottla.core.health.remedies import salvage_steps, start_step
 from ottla.core.health.steps import command_step
 from ottla.protocol.calls.healing import Obstacle
 from storage.names import parse_set_aside
@@ -76,7 +76,7 @@ def folder_obstacle(state: ClusterState, broker_id: int | None) -> Obstacle | No
         paths += f" and {more} more"
     path, node_ids = folders[0].path, () if broker_id is None else (broker_id,)
     topic, _ = parse_set_aside(os.path.basename(path)) or ("records", 0)
-    steps = saving_steps(path, topic, node_ids)
+    steps = salvage_steps(path, topic, node_ids)
     if not all(map(state.is_active, node_ids)):  # only a running broker reports the deletion
         steps.insert(0, start_step(node_ids))
     words = ("reassign", "give-up", str(broker_id), "--execute")

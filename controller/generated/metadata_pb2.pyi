@@ -727,7 +727,7 @@ class PartitionRecord(_message.Message):
     FULL_REPLICAS_FIELD_NUMBER: _builtins.int
     ADDING_REPLICAS_FIELD_NUMBER: _builtins.int
     REMOVING_REPLICAS_FIELD_NUMBER: _builtins.int
-    HELD_IN_FIELD_NUMBER: _builtins.int
+    FORMER_DIRECTORIES_FIELD_NUMBER: _builtins.int
     UNMATCHED_REPLICAS_FIELD_NUMBER: _builtins.int
     MOVE_REASON_FIELD_NUMBER: _builtins.int
     LAST_LEADER_ID_FIELD_NUMBER: _builtins.int
@@ -773,7 +773,7 @@ class PartitionRecord(_message.Message):
     @_builtins.property
     def removing_replicas(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     @_builtins.property
-    def held_in(self) -> _containers.RepeatedCompositeFieldContainer[Global___HeldIn]:
+    def former_directories(self) -> _containers.RepeatedCompositeFieldContainer[Global___FormerDirectory]:
         """The log directories that brokers had before one of them went missing."""
 
     @_builtins.property
@@ -805,7 +805,7 @@ class PartitionRecord(_message.Message):
         full_replicas: _abc.Iterable[_builtins.int] | None = ...,
         adding_replicas: _abc.Iterable[_builtins.int] | None = ...,
         removing_replicas: _abc.Iterable[_builtins.int] | None = ...,
-        held_in: _abc.Iterable[Global___HeldIn] | None = ...,
+        former_directories: _abc.Iterable[Global___FormerDirectory] | None = ...,
         unmatched_replicas: _abc.Iterable[_builtins.int] | None = ...,
         move_reason: _builtins.int = ...,
         last_leader_id: _builtins.int | None = ...,
@@ -815,7 +815,7 @@ class PartitionRecord(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_last_leader_id", b"_last_leader_id", "_leader_id", b"_leader_id", "last_leader_id", b"last_leader_id", "leader_id", b"leader_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_leader_id", b"_last_leader_id", "_leader_id", b"_leader_id", "adding_replicas", b"adding_replicas", "elr", b"elr", "full_replicas", b"full_replicas", "given_up_replicas", b"given_up_replicas", "held_in", b"held_in", "index", b"index", "isr", b"isr", "last_known_elr", b"last_known_elr", "last_leader_id", b"last_leader_id", "leader_epoch", b"leader_epoch", "leader_id", b"leader_id", "log_ends", b"log_ends", "move_rate", b"move_rate", "move_reason", b"move_reason", "offline_replicas", b"offline_replicas", "original_order", b"original_order", "partition_epoch", b"partition_epoch", "removing_replicas", b"removing_replicas", "replicas", b"replicas", "topic_id", b"topic_id", "unmatched_replicas", b"unmatched_replicas"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_leader_id", b"_last_leader_id", "_leader_id", b"_leader_id", "adding_replicas", b"adding_replicas", "elr", b"elr", "former_directories", b"former_directories", "full_replicas", b"full_replicas", "given_up_replicas", b"given_up_replicas", "index", b"index", "isr", b"isr", "last_known_elr", b"last_known_elr", "last_leader_id", b"last_leader_id", "leader_epoch", b"leader_epoch", "leader_id", b"leader_id", "log_ends", b"log_ends", "move_rate", b"move_rate", "move_reason", b"move_reason", "offline_replicas", b"offline_replicas", "original_order", b"original_order", "partition_epoch", b"partition_epoch", "removing_replicas", b"removing_replicas", "replicas", b"replicas", "topic_id", b"topic_id", "unmatched_replicas", b"unmatched_replicas"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__last_leader_id: _TypeAlias = _typing.Literal["last_leader_id"]  # noqa: Y015
     _WhichOneofArgType__last_leader_id: _TypeAlias = _typing.Literal["_last_leader_id", b"_last_leader_id"]  # noqa: Y015
@@ -867,7 +867,7 @@ class Goal(_message.Message):
 Global___Goal: _TypeAlias = Goal  # noqa: Y015
 
 @_typing.final
-class HeldIn(_message.Message):
+class FormerDirectory(_message.Message):
     """A log directory in which a replica may be (controller/partitions/missing_directories.py)."""
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -897,7 +897,7 @@ class HeldIn(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___HeldIn: _TypeAlias = HeldIn  # noqa: Y015
+Global___FormerDirectory: _TypeAlias = FormerDirectory  # noqa: Y015
 
 @_typing.final
 class ReplicaDirectory(_message.Message):
@@ -1695,7 +1695,7 @@ class Command(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     CONTROLLER_EPOCH_FIELD_NUMBER: _builtins.int
-    TAKE_OFFICE_FIELD_NUMBER: _builtins.int
+    ACTIVATE_CONTROLLER_FIELD_NUMBER: _builtins.int
     REGISTER_BROKER_FIELD_NUMBER: _builtins.int
     FENCE_BROKER_FIELD_NUMBER: _builtins.int
     UNFENCE_BROKER_FIELD_NUMBER: _builtins.int
@@ -1742,7 +1742,7 @@ class Command(_message.Message):
     controller_epoch: _builtins.int
     """Of the controller that proposes; another one that is active refuses the command."""
     @_builtins.property
-    def take_office(self) -> Global___TakeOffice: ...
+    def activate_controller(self) -> Global___ActivateController: ...
     @_builtins.property
     def register_broker(self) -> Global___RegisterBroker: ...
     @_builtins.property
@@ -1833,7 +1833,7 @@ class Command(_message.Message):
         self,
         *,
         controller_epoch: _builtins.int = ...,
-        take_office: Global___TakeOffice | None = ...,
+        activate_controller: Global___ActivateController | None = ...,
         register_broker: Global___RegisterBroker | None = ...,
         fence_broker: Global___FenceBroker | None = ...,
         unfence_broker: Global___UnfenceBroker | None = ...,
@@ -1878,18 +1878,18 @@ class Command(_message.Message):
         give_up_folders: Global___GiveUpFolders | None = ...,
         report_directories: Global___ReportDirectories | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_ids", b"allocate_producer_ids", "alter_account", b"alter_account", "alter_configs", b"alter_configs", "alter_partitions", b"alter_partitions", "alter_quotas", b"alter_quotas", "alter_scram_credentials", b"alter_scram_credentials", "change_mirror", b"change_mirror", "commit_manifest", b"commit_manifest", "create_acls", b"create_acls", "create_delegation_token", b"create_delegation_token", "create_mirrored_topics", b"create_mirrored_topics", "create_partitions", b"create_partitions", "create_topics", b"create_topics", "delete_acls", b"delete_acls", "delete_mirror_link", b"delete_mirror_link", "delete_topics", b"delete_topics", "elect_leaders", b"elect_leaders", "elect_preferred_leaders", b"elect_preferred_leaders", "expire_delegation_token", b"expire_delegation_token", "fence_broker", b"fence_broker", "finish_restores", b"finish_restores", "follow_topics", b"follow_topics", "give_up_folders", b"give_up_folders", "give_up_replicas", b"give_up_replicas", "kind", b"kind", "note_missed_markers", b"note_missed_markers", "purge_expired_topics", b"purge_expired_topics", "pursue_goals", b"pursue_goals", "raise_archive_floors", b"raise_archive_floors", "reassign_partitions", b"reassign_partitions", "register_broker", b"register_broker", "release_replicas", b"release_replicas", "release_restores", b"release_restores", "remove_expired_tokens", b"remove_expired_tokens", "renew_delegation_token", b"renew_delegation_token", "report_directories", b"report_directories", "report_log_ends", b"report_log_ends", "report_replicas", b"report_replicas", "restore_topics", b"restore_topics", "shut_down_broker", b"shut_down_broker", "take_office", b"take_office", "undelete_topic", b"undelete_topic", "unfence_broker", b"unfence_broker", "unregister_broker", b"unregister_broker", "update_features", b"update_features"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["activate_controller", b"activate_controller", "allocate_producer_ids", b"allocate_producer_ids", "alter_account", b"alter_account", "alter_configs", b"alter_configs", "alter_partitions", b"alter_partitions", "alter_quotas", b"alter_quotas", "alter_scram_credentials", b"alter_scram_credentials", "change_mirror", b"change_mirror", "commit_manifest", b"commit_manifest", "create_acls", b"create_acls", "create_delegation_token", b"create_delegation_token", "create_mirrored_topics", b"create_mirrored_topics", "create_partitions", b"create_partitions", "create_topics", b"create_topics", "delete_acls", b"delete_acls", "delete_mirror_link", b"delete_mirror_link", "delete_topics", b"delete_topics", "elect_leaders", b"elect_leaders", "elect_preferred_leaders", b"elect_preferred_leaders", "expire_delegation_token", b"expire_delegation_token", "fence_broker", b"fence_broker", "finish_restores", b"finish_restores", "follow_topics", b"follow_topics", "give_up_folders", b"give_up_folders", "give_up_replicas", b"give_up_replicas", "kind", b"kind", "note_missed_markers", b"note_missed_markers", "purge_expired_topics", b"purge_expired_topics", "pursue_goals", b"pursue_goals", "raise_archive_floors", b"raise_archive_floors", "reassign_partitions", b"reassign_partitions", "register_broker", b"register_broker", "release_replicas", b"release_replicas", "release_restores", b"release_restores", "remove_expired_tokens", b"remove_expired_tokens", "renew_delegation_token", b"renew_delegation_token", "report_directories", b"report_directories", "report_log_ends", b"report_log_ends", "report_replicas", b"report_replicas", "restore_topics", b"restore_topics", "shut_down_broker", b"shut_down_broker", "undelete_topic", b"undelete_topic", "unfence_broker", b"unfence_broker", "unregister_broker", b"unregister_broker", "update_features", b"update_features"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_ids", b"allocate_producer_ids", "alter_account", b"alter_account", "alter_configs", b"alter_configs", "alter_partitions", b"alter_partitions", "alter_quotas", b"alter_quotas", "alter_scram_credentials", b"alter_scram_credentials", "change_mirror", b"change_mirror", "commit_manifest", b"commit_manifest", "controller_epoch", b"controller_epoch", "create_acls", b"create_acls", "create_delegation_token", b"create_delegation_token", "create_mirrored_topics", b"create_mirrored_topics", "create_partitions", b"create_partitions", "create_topics", b"create_topics", "delete_acls", b"delete_acls", "delete_mirror_link", b"delete_mirror_link", "delete_topics", b"delete_topics", "elect_leaders", b"elect_leaders", "elect_preferred_leaders", b"elect_preferred_leaders", "expire_delegation_token", b"expire_delegation_token", "fence_broker", b"fence_broker", "finish_restores", b"finish_restores", "follow_topics", b"follow_topics", "give_up_folders", b"give_up_folders", "give_up_replicas", b"give_up_replicas", "kind", b"kind", "note_missed_markers", b"note_missed_markers", "purge_expired_topics", b"purge_expired_topics", "pursue_goals", b"pursue_goals", "raise_archive_floors", b"raise_archive_floors", "reassign_partitions", b"reassign_partitions", "register_broker", b"register_broker", "release_replicas", b"release_replicas", "release_restores", b"release_restores", "remove_expired_tokens", b"remove_expired_tokens", "renew_delegation_token", b"renew_delegation_token", "report_directories", b"report_directories", "report_log_ends", b"report_log_ends", "report_replicas", b"report_replicas", "restore_topics", b"restore_topics", "shut_down_broker", b"shut_down_broker", "take_office", b"take_office", "undelete_topic", b"undelete_topic", "unfence_broker", b"unfence_broker", "unregister_broker", b"unregister_broker", "update_features", b"update_features"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["activate_controller", b"activate_controller", "allocate_producer_ids", b"allocate_producer_ids", "alter_account", b"alter_account", "alter_configs", b"alter_configs", "alter_partitions", b"alter_partitions", "alter_quotas", b"alter_quotas", "alter_scram_credentials", b"alter_scram_credentials", "change_mirror", b"change_mirror", "commit_manifest", b"commit_manifest", "controller_epoch", b"controller_epoch", "create_acls", b"create_acls", "create_delegation_token", b"create_delegation_token", "create_mirrored_topics", b"create_mirrored_topics", "create_partitions", b"create_partitions", "create_topics", b"create_topics", "delete_acls", b"delete_acls", "delete_mirror_link", b"delete_mirror_link", "delete_topics", b"delete_topics", "elect_leaders", b"elect_leaders", "elect_preferred_leaders", b"elect_preferred_leaders", "expire_delegation_token", b"expire_delegation_token", "fence_broker", b"fence_broker", "finish_restores", b"finish_restores", "follow_topics", b"follow_topics", "give_up_folders", b"give_up_folders", "give_up_replicas", b"give_up_replicas", "kind", b"kind", "note_missed_markers", b"note_missed_markers", "purge_expired_topics", b"purge_expired_topics", "pursue_goals", b"pursue_goals", "raise_archive_floors", b"raise_archive_floors", "reassign_partitions", b"reassign_partitions", "register_broker", b"register_broker", "release_replicas", b"release_replicas", "release_restores", b"release_restores", "remove_expired_tokens", b"remove_expired_tokens", "renew_delegation_token", b"renew_delegation_token", "report_directories", b"report_directories", "report_log_ends", b"report_log_ends", "report_replicas", b"report_replicas", "restore_topics", b"restore_topics", "shut_down_broker", b"shut_down_broker", "undelete_topic", b"undelete_topic", "unfence_broker", b"unfence_broker", "unregister_broker", b"unregister_broker", "update_features", b"update_features"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["take_office", "register_broker", "fence_broker", "unfence_broker", "shut_down_broker", "alter_partitions", "create_topics", "delete_topics", "create_partitions", "alter_configs", "allocate_producer_ids", "elect_preferred_leaders", "report_log_ends", "report_replicas", "alter_quotas", "reassign_partitions", "elect_leaders", "unregister_broker", "update_features", "alter_scram_credentials", "create_acls", "delete_acls", "create_delegation_token", "renew_delegation_token", "expire_delegation_token", "remove_expired_tokens", "undelete_topic", "purge_expired_topics", "note_missed_markers", "commit_manifest", "raise_archive_floors", "restore_topics", "finish_restores", "release_restores", "alter_account", "pursue_goals", "change_mirror", "delete_mirror_link", "create_mirrored_topics", "follow_topics", "release_replicas", "give_up_replicas", "give_up_folders", "report_directories"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["activate_controller", "register_broker", "fence_broker", "unfence_broker", "shut_down_broker", "alter_partitions", "create_topics", "delete_topics", "create_partitions", "alter_configs", "allocate_producer_ids", "elect_preferred_leaders", "report_log_ends", "report_replicas", "alter_quotas", "reassign_partitions", "elect_leaders", "unregister_broker", "update_features", "alter_scram_credentials", "create_acls", "delete_acls", "create_delegation_token", "renew_delegation_token", "expire_delegation_token", "remove_expired_tokens", "undelete_topic", "purge_expired_topics", "note_missed_markers", "commit_manifest", "raise_archive_floors", "restore_topics", "finish_restores", "release_restores", "alter_account", "pursue_goals", "change_mirror", "delete_mirror_link", "create_mirrored_topics", "follow_topics", "release_replicas", "give_up_replicas", "give_up_folders", "report_directories"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
 Global___Command: _TypeAlias = Command  # noqa: Y015
 
 @_typing.final
-class TakeOffice(_message.Message):
+class ActivateController(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     CONTROLLER_ID_FIELD_NUMBER: _builtins.int
@@ -1932,7 +1932,7 @@ class TakeOffice(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___TakeOffice: _TypeAlias = TakeOffice  # noqa: Y015
+Global___ActivateController: _TypeAlias = ActivateController  # noqa: Y015
 
 @_typing.final
 class DirectoryReport(_message.Message):
@@ -3762,7 +3762,7 @@ class PartitionLogEnd(_message.Message):
     last_epoch: _builtins.int
     log_end_offset: _builtins.int
     directory_id: _builtins.bytes
-    """Where the log is. Set only if the partition has `held_in`."""
+    """Where the log is. Set only if the partition has `former_directories`."""
     is_unreadable: _builtins.bool
     """The log is damaged and cannot be opened, so it has no known end. From level 29 on."""
     def __init__(

@@ -43,7 +43,7 @@ from controller.metadata.state import (
     DirectoryMount,
     Endpoint,
     FeatureChanged,
-    HeldIn,
+    FormerDirectory,
     LogEnd,
     MissedMarker,
     MoveReason,
@@ -120,8 +120,8 @@ def _fill_partition(message: pb.PartitionRecord, partition: PartitionMetadata) -
         message.adding_replicas.extend(partition.adding_replicas)
         message.removing_replicas.extend(partition.removing_replicas)
         message.original_order.extend(partition.original_order)
-    for directory in partition.held_in:
-        message.held_in.add(
+    for directory in partition.former_directories:
+        message.former_directories.add(
             broker_id=directory.broker_id,
             directory_id=directory.directory_id,
             marked_epochs=directory.marked_epochs or (),
@@ -165,7 +165,7 @@ def partition_from_message(
         tuple(message.full_replicas[:]),
         tuple(message.adding_replicas[:]),
         tuple(message.removing_replicas[:]),
-        tuple(map(_former_directory_from_message, message.held_in[:])),
+        tuple(map(_former_directory_from_message, message.former_directories[:])),
         tuple(message.unmatched_replicas[:]),
         _MOVE_REASONS[message.move_reason],
         message.last_leader_id if message.HasField("last_leader_id") else None,
@@ -181,11 +181,11 @@ def _log_end_from_message(end: pb.LogEnd) -> LogEnd:
     )
 
 
-def _former_directory_from_message(message: pb.HeldIn) -> HeldIn:
+def _former_directory_from_message(message: pb.FormerDirectory) -> FormerDirectory:
     epochs = (
         (message.marked_epochs[0], message.marked_epochs[-1]) if message.marked_epochs else None
     )
-    return HeldIn(message.broker_id, message.directory_id, epochs, message.was_eligible)
+    return FormerDirectory(message.broker_id, message.directory_id, epochs, message.was_eligible)
 
 
 def endpoint_messages(endpoints: Iterable[Endpoint]) -> list[pb.Endpoint]:

@@ -14,7 +14,7 @@ Invariants of every partition (tests/property/test_cluster_state.py checks them)
     move_reason is NONE and move_rate is None without a reassignment
     original_order is empty, or has the replicas of a reassignment that are not adding
     offline_replicas are in neither isr nor elr
-    held_in and unmatched_replicas name only replicas outside the isr
+    former_directories and unmatched_replicas name only replicas outside the isr
     full_replicas are in isr only if all isr members are full
     leader_epoch never falls; partition_epoch rises with every change
 """
@@ -173,7 +173,7 @@ class LogEnd:
 
 
 @dataclass(frozen=True, slots=True)
-class HeldIn:
+class FormerDirectory:
     """A former log directory of a broker, which may contain its replica
     (missing_directories.py)."""
 
@@ -262,7 +262,7 @@ class PartitionMetadata(_GcUntracked):
     """During a reassignment, the replicas that it adds (KIP-455)."""
     removing_replicas: tuple[int, ...] = ()
     """During a reassignment, the replicas that it removes (removal_commands.py)."""
-    held_in: tuple[HeldIn, ...] = ()
+    former_directories: tuple[FormerDirectory, ...] = ()
     """The former directories of replicas whose broker lacks one of them (SAFETY.md, rule 21)."""
     unmatched_replicas: tuple[int, ...] = ()
     """Replicas that were not in sync since an election that may have lost records. They keep their
@@ -282,7 +282,7 @@ class PartitionMetadata(_GcUntracked):
     @property
     def replicas_missing_directory(self) -> frozenset[int]:
         """The replicas whose log may be in a directory that their broker lacks."""
-        return frozenset(directory.broker_id for directory in self.held_in)
+        return frozenset(directory.broker_id for directory in self.former_directories)
 
     @property
     def is_reassigning(self) -> bool:

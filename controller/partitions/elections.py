@@ -169,8 +169,10 @@ def elect(
         log_ends=tuple(e for e in partition.log_ends if waiting and e.broker_id not in lost_data),
         offline_replicas=unable.offline,
         full_replicas=unable.full,
-        held_in=tuple(
-            directory for directory in partition.held_in if directory.broker_id not in elected.isr
+        former_directories=tuple(
+            directory
+            for directory in partition.former_directories
+            if directory.broker_id not in elected.isr
         ),
         unmatched_replicas=tuple(r for r in unmatched if r not in elected.isr),
         last_leader_id=_last_leader(partition, elected, rules),
@@ -364,8 +366,10 @@ def with_isr(
         elr=elr,
         last_known_elr=last_known,
         partition_epoch=partition.partition_epoch + 1,
-        held_in=tuple(
-            directory for directory in partition.held_in if directory.broker_id not in members
+        former_directories=tuple(
+            directory
+            for directory in partition.former_directories
+            if directory.broker_id not in members
         ),
         unmatched_replicas=tuple(r for r in partition.unmatched_replicas if r not in members),
     )
@@ -423,8 +427,10 @@ def with_replicas(
         given_up_replicas=tuple(r for r in partition.given_up_replicas if r not in replicas),
         last_known_elr=tuple(r for r in partition.last_known_elr if r in replicas),
         log_ends=tuple(e for e in partition.log_ends if e.broker_id in replicas),
-        held_in=tuple(
-            directory for directory in partition.held_in if directory.broker_id in replicas
+        former_directories=tuple(
+            directory
+            for directory in partition.former_directories
+            if directory.broker_id in replicas
         ),
         unmatched_replicas=tuple(r for r in partition.unmatched_replicas if r in replicas),
     )
@@ -468,7 +474,7 @@ def awaits_log_ends(partition: PartitionMetadata) -> bool:
 
 def awaited_directories(partition: PartitionMetadata) -> list[int]:
     """Return the brokers for whose missing log directories a partition without a leader waits."""
-    if not partition.held_in or not awaits_log_ends(partition):
+    if not partition.former_directories or not awaits_log_ends(partition):
         return []
     return _awaited_members(partition, partition.replicas_missing_directory)
 

@@ -2,7 +2,7 @@
 
 An empty directory proves nothing (SAFETY.md, rule 21): the disk may be dead, or only not mounted.
 If a broker registers without one of its directories, or with an older copy of one, each of its
-partitions remembers all directories that the broker had (`PartitionMetadata.held_in`). From level
+partitions remembers all directories that the broker had (`PartitionMetadata.former_directories`). From level
 30 on, a replica is exempt if the broker had reported its log in a directory that is still there.
 The partition forgets the directories when:
 
@@ -27,7 +27,7 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import (
     BrokerRegistration,
     DirectoryMount,
-    HeldIn,
+    FormerDirectory,
     PartitionMetadata,
     ReplicaDirectory,
 )
@@ -95,24 +95,28 @@ def with_directories(
     `before` is the broker's previous registration, and `stored` the directory of its replica.
     """
     reported = {directory.directory_id: directory for directory in directories}
-    former = [entry for entry in partition.held_in if entry.broker_id == broker_id]
+    former = [entry for entry in partition.former_directories if entry.broker_id == broker_id]
     was_missing = bool(former)
     if before is not None and not former:
-        former = [HeldIn(broker_id, directory_id) for directory_id in before.directory_ids]
+        former = [FormerDirectory(broker_id, directory_id) for directory_id in before.directory_ids]
     updated = [
         _with_missing_state(entry, before, reported.get(entry.directory_id)) for entry in former
     ]
     is_located = stored is not None and not (stored.is_planned or was_missing)
-    is_present = stored is not None and HeldIn(broker_id, stored.directory_id) in updated
+    is_present = stored is not None and FormerDirectory(broker_id, stored.directory_id) in updated
     if (is_located and is_present) or not any(entry.is_missing for entry in updated):
         updated = []
     elif not all(entry.is_missing for entry in updated):
         updated = [replace(entry, was_eligible=False) for entry in updated]
     elif not was_missing and broker_id in (*partition.isr, *partition.elr):
         updated = [replace(entry, was_eligible=True) for entry in updated]
-    others = (entry for entry in partition.held_in if entry.broker_id != broker_id)
-    held_in = tuple(sorted((*others, *updated), key=lambda entry: entry.broker_id))
-    return partition if held_in == partition.held_in else replace(partition, held_in=held_in)
+    others = (entry for entry in partition.former_directories if entry.broker_id != broker_id)
+    former_directories = tuple(sorted((*others, *updated), key=lambda entry: entry.broker_id))
+    return (
+        partition
+        if former_directories == partition.former_directories
+        else replace(partition, former_directories=former_directories)
+    )
 
 
 def has_returned_intact(
@@ -124,7 +128,7 @@ def has_returned_intact(
     high watermark has not moved since then, or the replica would not be a last-known member.
     """
     reported = {directory.directory_id: directory for directory in directories}
-    former = [entry for entry in partition.held_in if entry.broker_id == broker_id]
+    former = [entry for entry in partition.former_directories if entry.broker_id == broker_id]
     if not former or broker_id not in partition.last_known_elr:
         return False
     return all(
@@ -142,10 +146,10 @@ def with_log_found_in(
     """Return the partition after a broker has reported records in a directory, with the same
     epochs.
     """
-    if HeldIn(broker_id, directory_id) not in partition.held_in:
+    if FormerDirectory(broker_id, directory_id) not in partition.former_directories:
         return partition
-    others = tuple(entry for entry in partition.held_in if entry.broker_id != broker_id)
-    return replace(partition, held_in=others)
+    others = tuple(entry for entry in partition.former_directories if entry.broker_id != broker_id)
+    return replace(partition, former_directories=others)
 
 
 def _mounts_by_path(broker: BrokerRegistration | None) -> dict[str, DirectoryMount]:
@@ -154,11 +158,11 @@ def _mounts_by_path(broker: BrokerRegistration | None) -> dict[str, DirectoryMou
 
 
 def _with_missing_state(
-    former: HeldIn, before: BrokerRegistration | None, report: pb.DirectoryReport | None
-) -> HeldIn:
+    former: FormerDirectory, before: BrokerRegistration | None, report: pb.DirectoryReport | None
+) -> FormerDirectory:
     if former.is_missing:
         is_back = report is not None and _is_back(former, report)
-        return HeldIn(former.broker_id, former.directory_id) if is_back else former
+        return FormerDirectory(former.broker_id, former.directory_id) if is_back else former
     if before is None:
         return former
     missing = replace(former, marked_epochs=(before.marked_epoch, before.broker_epoch))
@@ -168,7 +172,7 @@ def _with_missing_state(
     return former if is_present else missing
 
 
-def _is_back(former: HeldIn, report: pb.DirectoryReport) -> bool:
+def _is_back(former: FormerDirectory, report: pb.DirectoryReport) -> bool:
     if former.marked_epochs is None or not report.HasField("broker_epoch"):
         return True
     lowest, highest = former.marked_epochs

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable
 
 from controller.metadata.state import ClusterState, PartitionMetadata
 from controller.partitions.demotion import drained_brokers
-from ottla.core.health.remedies import brokers_text, start_step, unclean_steps
+from ottla.core.health.remedies import brokers_text, start_step, unclean_election_steps
 from ottla.core.health.steps import Action, Step, command_step, manual_step
 
 
@@ -74,5 +74,5 @@ def leaderless_steps(
         start = manual_step(
             Action.REPLACE_NODE, text, node_ids=without_candidate, loses_records=True
         )
-        return [*steps, start.only_if(condition), *unclean_steps(names, "")]
-    return [*steps, *unclean_steps(names, condition)]
+        return [*steps, start.only_if(condition), *unclean_election_steps(names, "")]
+    return [*steps, *unclean_election_steps(names, condition)]

@@ -4,7 +4,7 @@ Formatting stores their credentials in the metadata folder of a controller. The 
 controller creates the cluster with those of its own folder; the others have no effect:
 
     format_voter        writes `first.users`, then `voter.mark`
-    TakeOffice          creates the cluster and its users in one command
+    ActivateController          creates the cluster and its users in one command
     the cluster exists  each controller removes its `first.users`
 
 If a crash comes before `voter.mark`, the folder is not formatted, and the next attempt replaces

@@ -18,7 +18,7 @@ from itertools import dropwhile
 
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
-from ottla.core.health.remedies import saving_steps
+from ottla.core.health.remedies import salvage_steps
 from ottla.core.health.steps import Step
 from ottla.core.identifiers import Uuid, random_uuid
 from storage import names
@@ -301,7 +301,7 @@ class DivergedFolders:
 
     def _operator_steps(self, path: str) -> list[Step]:
         topic, index = names.parse_set_aside(os.path.basename(path)) or ("records", 0)
-        steps = saving_steps(path, topic)
+        steps = salvage_steps(path, topic)
         replicas = (
             os.path.join(directory.path, f"{topic}-{index}") for directory in self.by_directory()
         )

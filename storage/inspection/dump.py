@@ -249,7 +249,7 @@ def _manifest_rows(vfs: Vfs, path: str, from_offset: int) -> Iterator[Row]:
         "partition": manifest.partition,
         "log_start_offset": manifest.start_offset,
         "deleted_below": manifest.deleted_below,
-        "standing": manifest.standing.name.lower(),
+        "standing": manifest.trust.name.lower(),
         "refilling": manifest.is_refilling,
         "damaged_offsets": list(manifest.damaged_offsets),
         "replay_offset": manifest.replay_offset,

@@ -22,7 +22,7 @@ from storage.inspection.stored import StoredCheckpoints
 from storage.inspection.verdicts import VerdictPredictor
 from storage.manifest import marker_files
 from storage.manifest.file import ManifestFile
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.recovery.survey import ManifestSource, RecoveryContext
 from storage.recovery.verdict import Verdict
 from storage.vfs import Vfs
@@ -153,8 +153,8 @@ class LogCheck:
         if self._verdicts.has_manifest:
             report.manifest_generation = survey.record.generation
         if self._verdicts.has_manifest or self._checkpoint or report.verdicts:
-            report.standing = self._verdicts.judgement.manifest.standing
-        if survey.record.standing is not LogTrust.SOUND:
+            report.trust = self._verdicts.judgement.manifest.trust
+        if survey.record.trust is not LogTrust.SOUND:
             message = "it may lack records, and has not been compared with a leader yet"
             self._report.note(Severity.INFO, self._folder, message)
         if survey.source is ManifestSource.COPY:

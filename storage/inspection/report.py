@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.recovery.verdict import Verdict
 
 FINDINGS_MAX = 100
@@ -158,7 +158,7 @@ class LogReport:
     gaps: int = 0  # places where offsets are missing between two batches
     thinned: int = 0  # batches with fewer records than offsets
     manifest_generation: int | None = None  # None without a manifest
-    standing: LogTrust = LogTrust.SOUND  # as the manifest and the whole files show
+    trust: LogTrust = LogTrust.SOUND  # as the manifest and the whole files show
     verdicts: list[LogVerdict] = field(default_factory=list)  # ascending
     findings: Findings = field(default_factory=Findings)
 
@@ -191,7 +191,7 @@ class LogReport:
             "gaps": self.gaps,
             "thinned_batches": self.thinned,
             "manifest_generation": self.manifest_generation,
-            "standing": self.standing.name.lower(),
+            "standing": self.trust.name.lower(),
             "verdicts": [verdict.as_json() for verdict in self.verdicts],
             **self.findings.as_json(),
         }

@@ -17,7 +17,7 @@ from crc32c import crc32c
 from storage import names
 from storage.directories.directory import StopState
 from storage.inspection.report import LogVerdict, Severity
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.recovery.log_tail import measure_bad_batches
 from storage.recovery.survey import FolderSurvey, ManifestSource, RecoveryContext, take_survey
 from storage.recovery.verdict import Finding, Verdict, judge, judge_bad_batches
@@ -116,7 +116,7 @@ class VerdictPredictor:
         )
         if verdict is Verdict.UNPROVEN:
             path, next_start = self._folder, f"{_RECOPY_TEXT}; {_ONLY_REPLICA_TEXT}"
-            if manifest.standing is LogTrust.START_UNPROVEN:
+            if manifest.trust is LogTrust.START_UNPROVEN:
                 next_start = (
                     f"{_RECOPY_TEXT}, unless the leader has deleted them; {_ONLY_REPLICA_TEXT}"
                 )

@@ -48,7 +48,7 @@ class Checkpointer:
             self.noted = checkpoint
             self._checkpoints.note_log(log.key, checkpoint)
             self._snapshots.stored.drop_old(log.recovery_point, log.segment_list.base_offsets)
-        cached = log.recorder.cached(log.log_start_offset, log.deleted_below, self._facts.standing)
+        cached = log.recorder.cached(log.log_start_offset, log.deleted_below, self._facts.trust)
         self._checkpoints.note_manifest(log.key, cached)
 
     def commit(self) -> None:

@@ -15,7 +15,7 @@ from storage.log.state import SharedLogState
 from storage.manifest.deletions import Deletions, DeletionState
 from storage.manifest.manifest import Manifest
 from storage.manifest.recorder import ManifestEdit
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.recovery.apply import RecoveredLog
 from storage.segments.segment import Segment
 
@@ -25,7 +25,7 @@ class ManifestFacts:
 
     def __init__(self, log: SharedLogState, manifest: Manifest) -> None:
         self._log: SharedLogState = weakref.proxy(log)
-        self.standing = manifest.standing
+        self.trust = manifest.trust
         self.is_refilling = manifest.is_refilling
         """Whether the log may lack records that the archive has, however its broker stops."""
 
@@ -83,10 +83,10 @@ class ManifestFacts:
         """Mark the log as sound: it agrees with a leader's log, or it leads because no other
         replica can.
         """
-        if self.standing is not LogTrust.SOUND:
-            self.standing = LogTrust.SOUND
+        if self.trust is not LogTrust.SOUND:
+            self.trust = LogTrust.SOUND
             with contextlib.suppress(ProtocolError):  # the next append finds the log offline
-                self.record(partial(Manifest.changed, standing=LogTrust.SOUND), is_hint=True)
+                self.record(partial(Manifest.changed, trust=LogTrust.SOUND), is_hint=True)
 
     def note_refilling(self, is_refilling: bool) -> None:
         if is_refilling != self.is_refilling:

@@ -4,7 +4,7 @@ The encoding is big endian. file.py adds the checksum.
 
     version uint16 | generation uint64 | topic id 16 bytes | partition uint32
     log start offset int64 | deleted below int64 | resets uint32
-    standing uint8 | is refilling bool
+    trust uint8 | is refilling bool
     gap offset int64 | replay offset int64, -1: none
     pending swap: base offset int64, -1: none | end offset int64
     deletions are known bool | Removed, 2 × int64 | Pending, 4 × int64
@@ -32,7 +32,7 @@ from ottla.core.errors import DecodeError
 from ottla.core.identifiers import Uuid
 from storage.errors import NewerFormat
 from storage.manifest.deletions import DeletionState, PendingDeletions, RemovedDeletions
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.segments.entries import (
     NO_BATCHES,
     SegmentContent,
@@ -76,7 +76,7 @@ class Manifest:
     """How often the log start was lowered or reset. That makes the start of older copies
     invalid.
     """
-    standing: LogTrust = LogTrust.SOUND
+    trust: LogTrust = LogTrust.SOUND
     is_refilling: bool = False
     """Whether the log may lack records that the archive has, however its broker stops."""
     gap_offset: int = 0
@@ -191,7 +191,7 @@ def encode(manifest: Manifest) -> bytes:
         manifest.start_offset,
         manifest.deleted_below,
         manifest.resets,
-        manifest.standing,
+        manifest.trust,
         manifest.is_refilling,
         manifest.gap_offset,
         _NONE if manifest.replay_offset is None else manifest.replay_offset,
@@ -228,7 +228,7 @@ def decode(data: bytes, name: str = "a manifest") -> Manifest:
 def _decode(data: bytes) -> Manifest:
     fields = _HEADER.unpack_from(data)
     version, generation, topic_id, partition, start, deleted_below, resets = fields[:7]
-    standing, is_refilling, gap_offset, replay_offset, swap_base, swap_end = fields[7:13]
+    trust, is_refilling, gap_offset, replay_offset, swap_base, swap_end = fields[7:13]
     knows_deletions = fields[13]
     deletions = DeletionState(RemovedDeletions(*fields[14:16]), PendingDeletions(*fields[16:20]))
     damaged_count, segment_count = fields[20:]
@@ -249,7 +249,7 @@ def _decode(data: bytes) -> Manifest:
         start_offset=start,
         deleted_below=deleted_below,
         resets=resets,
-        standing=LogTrust(standing),
+        trust=LogTrust(trust),
         is_refilling=is_refilling,
         gap_offset=gap_offset,
         replay_offset=None if replay_offset == _NONE else replay_offset,

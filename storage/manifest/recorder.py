@@ -29,8 +29,8 @@ from storage.errors import DISK_FULL
 from storage.manifest.file import ManifestFile
 from storage.manifest.manifest import Manifest, empty_entry, encode
 from storage.manifest.marker_files import MarkerFiles
-from storage.manifest.standing import LogTrust
 from storage.manifest.store import FileStore, ManifestEdit, ManifestStore
+from storage.manifest.trust import LogTrust
 from storage.segments.entries import SegmentEntry
 from storage.segments.segment import Segment
 from storage.vfs import Vfs
@@ -99,21 +99,21 @@ class ManifestRecorder:
     def _is_import_due(self) -> bool:
         return not self.has_manifest and not self._store.is_staging and self._may_import()
 
-    def cached(self, start_offset: int, deleted_below: int, standing: LogTrust) -> bytes | None:
+    def cached(self, start_offset: int, deleted_below: int, trust: LogTrust) -> bytes | None:
         """Return the manifest's copy for the checkpoints, with these newer values.
 
         Returns None if the checkpoints need no copy.
         """
         committed = self._committed if self.has_manifest else None
-        if committed is None and deleted_below == start_offset and standing is LogTrust.SOUND:
+        if committed is None and deleted_below == start_offset and trust is LogTrust.SOUND:
             return None
-        key = committed.generation if committed else 0, start_offset, deleted_below, standing
+        key = committed.generation if committed else 0, start_offset, deleted_below, trust
         if key != self._checkpoint_copy[0]:
             copy = replace(
                 committed or Manifest(self.manifest.topic_id, self.manifest.partition),
                 start_offset=start_offset,
                 deleted_below=deleted_below,
-                standing=standing,
+                trust=trust,
                 pending_swap=None,
             )
             self._checkpoint_copy = key, encode(copy)

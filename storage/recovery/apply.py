@@ -26,7 +26,7 @@ from storage.manifest.marker_files import (
     is_transient,
 )
 from storage.manifest.recorder import ManifestRecorder
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.producers.snapshots import ProducerSnapshots
 from storage.recovery.loading import LoadedLog, SegmentLoader
 from storage.recovery.survey import FolderSurvey, ManifestSource, RecoveryContext, take_survey
@@ -141,7 +141,7 @@ def recover_log(
     )
     checkpoints.note_unclean(key, False)
     is_changed = (
-        manifest.standing is not survey.record.standing
+        manifest.trust is not survey.record.trust
         or manifest.resets != survey.record.resets
         or survey.record.pending_swap is not None
         or survey.source is ManifestSource.COPY
@@ -249,7 +249,7 @@ def _build_manifest(loaded: LoadedLog, judgement: Judgement) -> Manifest:
     shortened = LogTrust.SHORTENED if loaded.is_shortened else LogTrust.SOUND
     return manifest.with_start_lowered(loaded.log_start_offset).changed(
         start_offset=loaded.log_start_offset,
-        standing=max(manifest.standing, shortened),
+        trust=max(manifest.trust, shortened),
         gap_offset=max(manifest.gap_offset, loaded.gap_offset),
         pending_swap=None,
         segments=tuple(entries),

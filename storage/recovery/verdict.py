@@ -23,7 +23,7 @@ from typing import Final
 from storage import names
 from storage.directories.directory import StopState
 from storage.manifest.manifest import Manifest, empty_entry
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.recovery.survey import BatchMatch, FolderSurvey, ManifestSource
 from storage.segments.checked_batches import Damage
 from storage.segments.entries import SegmentEntry
@@ -97,22 +97,22 @@ def _judge_files(survey: FolderSurvey) -> Judgement:
     circumstances = survey.circumstances
     manifest = _without_deleted_segments(survey, _with_recorded_start(survey))
     findings = [*_judge_listed_segments(survey, manifest), *_judge_unlisted_files(survey, manifest)]
-    standing = max(manifest.standing, _trust_from_findings(survey, manifest, findings))
+    trust = max(manifest.trust, _trust_from_findings(survey, manifest, findings))
     is_current = circumstances.stop is StopState.CLEAN and not findings
     may_be_outdated = survey.source is ManifestSource.COPY and not is_current
     if is_lost := _is_manifest_lost(survey, manifest):
         first = min(survey.files)
         findings.append(Finding(Verdict.UNPROVEN, first, None, "the manifest is lost"))
-        standing = LogTrust.UNPROVEN
+        trust = LogTrust.UNPROVEN
     elif not manifest.segments and (gap := [*_judge_missing_start(survey, manifest)]):
         findings += gap
-        standing = max(standing, _trust_with_missing_start(survey, gap))
+        trust = max(trust, _trust_with_missing_start(survey, gap))
     if circumstances.compacts and (may_be_outdated or is_lost):
         manifest = manifest.changed(deletions=None)
     recovery_point = circumstances.checkpoint.recovery_point if circumstances.checkpoint else 0
     synced_offset = max(recovery_point, _end_of_listed(survey, manifest, findings))
     stays_closed = _is_end_missing(survey, manifest, findings, synced_offset)
-    return Judgement(manifest.changed(standing=standing), findings, synced_offset, stays_closed)
+    return Judgement(manifest.changed(trust=trust), findings, synced_offset, stays_closed)
 
 
 # The end of a log after a clean stop
@@ -185,8 +185,8 @@ def _with_recorded_start(survey: FolderSurvey) -> Manifest:
     removed = min(record.start_offset, min(survey.files, default=0))
     if removed > start:
         return record.changed(start_offset=removed, deleted_below=removed)
-    standing = copy.standing if copy else LogTrust.SOUND
-    return record.changed(start_offset=start, deleted_below=deleted_below, standing=standing)
+    trust = copy.trust if copy else LogTrust.SOUND
+    return record.changed(start_offset=start, deleted_below=deleted_below, trust=trust)
 
 
 def _without_deleted_segments(survey: FolderSurvey, manifest: Manifest) -> Manifest:

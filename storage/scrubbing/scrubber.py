@@ -20,7 +20,7 @@ from typing import Final, Protocol, TypeVar
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind, named
-from ottla.core.health.remedies import saving_steps
+from ottla.core.health.remedies import salvage_steps
 from ottla.core.health.steps import Action, command_step, manual_step
 from storage import names
 from storage.directories import marks
@@ -157,7 +157,7 @@ class Scrubber:
                 + named("file", self._cut_files)
                 + "; its records are lost if they were written with acks=1, or if the partition "
                 "had no other in-sync replica",
-                *saving_steps(path, topic, [broker_id]),
+                *salvage_steps(path, topic, [broker_id]),
                 manual_step(
                     Action.DELETE_FILES,
                     "only delete the file",

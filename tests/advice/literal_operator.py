@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from ottla.client.inspection.stopping import voter_states
 from ottla.core.errors import OttlaError
 from ottla.core.health.definitions import is_voter_absent
-from ottla.core.health.steps import Action, Step, alternatives, remedy_text
+from ottla.core.health.steps import Action, Step, remedy_text, split_alternatives
 from tests.advice.site import Advice, Key, Site
 
 REPEATS_MAX = 2
@@ -104,7 +104,7 @@ class Operator:
     def _choose(self, advice: Advice, is_impatient: bool) -> Plan | None:
         """Return the first possible alternative, or None if the operator waits for its effect."""
         site = self._site
-        for plan in map(tuple, alternatives(advice.steps)):
+        for plan in map(tuple, split_alternatives(advice.steps)):
             if not all(map(site.is_possible, plan)):
                 continue
             if all(step.action == Action.WAIT for step in plan):

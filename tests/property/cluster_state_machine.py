@@ -91,7 +91,7 @@ class ClusterMachine(RuleBasedStateMachine):
         self.index += 1
         command = pb.Command(
             controller_epoch=1,
-            take_office=pb.TakeOffice(
+            activate_controller=pb.ActivateController(
                 controller_id=1,
                 cluster_id=CLUSTER,
                 default_min_insync_replicas=2,
@@ -108,13 +108,13 @@ class ClusterMachine(RuleBasedStateMachine):
         self.create(1, 1, 2, {})
 
     @rule(controller=st.integers(1, 3), default=st.integers(1, 3), rise=st.integers(-1, 3))
-    def take_office(self, controller: int, default: int, rise: int) -> None:
+    def activate_controller(self, controller: int, default: int, rise: int) -> None:
         self.index += 1
         self.remember()
         epoch = self.state.controller_epoch + rise
         command = pb.Command(
             controller_epoch=epoch,
-            take_office=pb.TakeOffice(
+            activate_controller=pb.ActivateController(
                 controller_id=controller, cluster_id=CLUSTER, default_min_insync_replicas=default
             ),
         )

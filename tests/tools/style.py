@@ -39,9 +39,9 @@ DOCSTRING_FORMS = {
 
 RETIRED_WORDS = {
     "take_office": "activate_controller",
-    "bump_epochs": "bump_epochs",
-    "add_replica": "add_replica",
-    "drop_replica": "drop_replica",
+    "one_step_on": "bump_epochs",
+    "take_up": "add_replica",
+    "let_go": "drop_replica",
     "ladder": "election_order",
     "rung": "step",
     "climb": "choose_leader",

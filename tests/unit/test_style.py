@@ -52,7 +52,7 @@ def test_a_plain_docstring_passes(docstring):
         "ids = [one.id for one in replicas]",
         "key = lambda one: one.id",
         "def _activate(): pass",
-        "async def drop_replica(): pass",
+        "async def let_go(): pass",
         "self.rungs = []",
         "class ElectionLadder: pass",
         "class Row: pass",

@@ -75,7 +75,7 @@ def cluster(level):
     log = Log()
     log.restore(b"")
     log.add(
-        take_office=pb.TakeOffice(
+        activate_controller=pb.ActivateController(
             controller_id=1,
             cluster_id="a" * 22,
             default_min_insync_replicas=2,

@@ -108,7 +108,7 @@ def handle(
         needs_names=context.session.client_software.startswith("apache-kafka-java/"),
     )
     verdict, confirmation = context.verdict, services.confirmation
-    if requested.topics and confirmation and (isolation_verdict := confirmation.standing):
+    if requested.topics and confirmation and (isolation_verdict := confirmation.current_verdict):
         state = services.metadata.state
         topics = filter(
             None, (_find_topic(state, name_or_id) for name_or_id in paced(requested.topics))

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from broker.api.configs.entries import report_entry
 from broker.api.security.access import Operation, ResourceType
-from ottla.core.health.silence import Reading, Silence
+from ottla.core.health.silence import ClientPartition, ConsumerIdleTimes
 from storage.process.slicing import paced
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ def silence_entries(
     allows, sessions = services.authorizer.allows, services.fetch_sessions
     by_fetcher = None
     for name in paced(names):
-        reading = Reading.named(name)
+        reading = ClientPartition.named(name)
         if reading is None or not (
             allows(session, Operation.DESCRIBE, ResourceType.GROUP, group_id)
             and allows(session, Operation.DESCRIBE, ResourceType.TOPIC, reading.topic)
@@ -46,13 +46,13 @@ def silence_entries(
 
 
 def _measure_silence(
-    services: BrokerServices, group_id: str, reading: Reading, fetch_ms: int
-) -> Silence:
+    services: BrokerServices, group_id: str, reading: ClientPartition, fetch_ms: int
+) -> ConsumerIdleTimes:
     """Combine the time since the last fetch with what only the group's coordinator knows."""
     owner = services.groups.partition_of(group_id)
     machine = None if owner is None else services.groups.runtime.machine_at(owner.index)
     if machine is None:
-        return Silence(fetch_ms, None)
+        return ConsumerIdleTimes(fetch_ms, None)
 
     def age_ms(timestamp_ms: int | None) -> int | None:
         return (
@@ -61,7 +61,7 @@ def _measure_silence(
 
     committed = machine.offsets.of_group(group_id).get(reading.topic, {}).get(reading.partition)
     group = machine.groups.get(group_id)
-    return Silence(
+    return ConsumerIdleTimes(
         fetch_ms,
         commit_ms=None if committed is None else age_ms(committed.commit_timestamp_ms),
         assignment_ms=None if group is None else age_ms(group.assigned_timestamp_ms),

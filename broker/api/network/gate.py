@@ -77,7 +77,7 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
     need = _request_need(services, context, request)
     is_read = need not in WRITE_NEEDS
     if need in SERVED_UNCONFIRMED:
-        verdict = confirmation.standing
+        verdict = confirmation.current_verdict
     else:
         verdict = wait(confirmation.wait(is_read=is_read))
     # A producer with acks=0 may close its connection at once. Any other request would be late.

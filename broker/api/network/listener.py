@@ -41,7 +41,7 @@ from broker.ports.listening import bind_fault, hosts_of_listener
 from ottla.core.clock import Clock, SystemClock
 from ottla.core.errors import ConfigError
 from ottla.core.health.problems import Problem, ProblemKind
-from ottla.core.health.remedies import LIMIT_CONNECTIONS, descriptors_step
+from ottla.core.health.remedies import LIMIT_CONNECTIONS_STEP, raise_file_limit_step
 from ottla.core.health.steps import Action, manual_step
 from storage.process.memory import SHORTAGE_REPORT_MS, BufferKind, budget
 from storage.process.slicing import for_each
@@ -228,7 +228,7 @@ class Server:
                 "the broker has no memory for more connections, so new ones replace old ones of "
                 "the client that has most",
                 manual_step(Action.REPAIR_HOST, "raise the memory limit, or add brokers"),
-                LIMIT_CONNECTIONS.only_if("if that is impossible"),
+                LIMIT_CONNECTIONS_STEP.only_if("if that is impossible"),
             )
         shortage = self._descriptor_shortage()
         if shortage is None and self._last_shortage is not None:
@@ -244,8 +244,8 @@ class Server:
         yield Problem.with_steps(
             ProblemKind.OUT_OF_DESCRIPTORS,
             f"the broker refuses new connections, because {shortage}{clients}",
-            LIMIT_CONNECTIONS,
-            descriptors_step(os.getpid(), soft_limit).only_if("if the connections are needed"),
+            LIMIT_CONNECTIONS_STEP,
+            raise_file_limit_step(os.getpid(), soft_limit).only_if("if the connections are needed"),
         )
 
     def set_connection_limits(self, limits: NetworkLimits) -> None:

@@ -17,7 +17,7 @@ from typing import Final
 
 from broker.api.network.limits import AUTOMATIC, NetworkLimits
 from ottla.core.clock import Clock
-from ottla.core.system.operating_system import let_buffers_grow
+from ottla.core.system.operating_system import enable_buffer_autotuning
 from storage.process.memory import BufferKind, MemoryBudget
 
 GROWN_BUFFER_BYTES: Final = 4 * 1024 * 1024
@@ -107,7 +107,7 @@ class SocketBuffers:
 
     def _enlarge(self, transport: asyncio.BaseTransport) -> None:
         sock = _socket_of(transport)
-        can_grow = sock is not None and let_buffers_grow(sock)
+        can_grow = sock is not None and enable_buffer_autotuning(sock)
         for option, size in self._sizes.items():
             if size != AUTOMATIC:
                 _set_option(transport, option, size)

@@ -11,7 +11,7 @@ from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.authorizer import Authorizer
 from broker.api.security.permissions import Permission
 from broker.api.security.session import Session
-from ottla.core.health.problems import fit_report
+from ottla.core.health.problems import encode_within_limit
 from ottla.core.health.steps import Action, manual_step, steps_as_json
 
 HIDDEN: Final = "<hidden>"
@@ -81,7 +81,7 @@ class VisibleTopics:
             paths = (step.get("path", "") for step in entry.get("steps", ()))
             if self._mentions_hidden_topic(" ".join([entry["remedy"], *paths]), masked):
                 entry.update(remedy=WITHHELD_STEP.text, steps=steps_as_json([WITHHELD_STEP]))
-        return fit_report(entries)
+        return encode_within_limit(entries)
 
     def _mentions_hidden_topic(self, remedy: str, masked: Set[str]) -> bool:
         """Return whether a remedy names a hidden topic, or a word that its cause has lost."""

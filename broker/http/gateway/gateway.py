@@ -133,7 +133,7 @@ class Gateway:
     def serving_reasons(self) -> Iterator[str]:
         """Yield a reason if this broker refuses all HTTP requests, and is not isolated."""
         confirmation = self.broker.confirmation
-        verdict = confirmation.standing
+        verdict = confirmation.current_verdict
         if verdict and not (confirmation.is_isolated or self._serves_registry(verdict)):
             yield "the broker refuses all HTTP requests, because its metadata may be old"
 

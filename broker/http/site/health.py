@@ -15,7 +15,7 @@ from controller.partitions.demotion import drained_brokers
 from ottla.core.configs.broker_configs import DRAINED
 from ottla.core.health.definitions import PartitionState, is_voter_absent, lagging_replicas
 from ottla.core.health.problems import ReportedProblem, decode_problems
-from ottla.core.health.unseen import Reason, Unseen
+from ottla.core.health.unseen import Reason, UncheckedPart
 from ottla.core.identifiers import uuid_text
 from ottla.core.levels import Level
 from ottla.tools.local.diagnosis.nodes import AUTO_JOIN
@@ -136,11 +136,11 @@ def with_reports(
             if is_voter_absent(voter.silent_ms if voter.HasField("silent_ms") else None)
         ]
     elif any(address.controller_id is not None for address in facts.addresses):
-        unseen.append(Unseen("the controllers", Reason.NO_RESPONSE))
+        unseen.append(UncheckedPart("the controllers", Reason.NO_RESPONSE))
     problems: list[ReportedProblem] = []
     for node_id, report in sorted(reports.items()):
         if report is None:
-            unseen.append(Unseen(f"the problems of node {node_id}", Reason.OLD_VERSION))
+            unseen.append(UncheckedPart(f"the problems of node {node_id}", Reason.OLD_VERSION))
         else:
             problems += _visible_problems(f"node {node_id}", report, visible)
     return replace(

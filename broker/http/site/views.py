@@ -31,7 +31,7 @@ from controller.metadata.state import BrokerRegistration, TopicMetadata
 from ottla.core.addresses import Address
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.definitions import lagging_replicas
-from ottla.core.health.unseen import Reason, Unseen
+from ottla.core.health.unseen import Reason, UncheckedPart
 from ottla.core.text.units import time_text
 from ottla.tools.local.doctor import SOME_TOPICS, diagnose
 from storage.process.slicing import Work, for_each, paced, pause, run_coroutine
@@ -238,13 +238,13 @@ class UserView:
             health.restore_point = self._restore_point()
             visible = None
             if len(topics) < len(all_topics):
-                facts = replace(facts, unseen=[Unseen(SOME_TOPICS, Reason.RIGHTS)])
+                facts = replace(facts, unseen=[UncheckedPart(SOME_TOPICS, Reason.RIGHTS)])
                 visible = VisibleTopics(self._services.authorizer, self._session, state.topic_ids)
             if snapshot is not None:
                 facts = with_reports(facts, snapshot, visible=visible)
         else:
             subject = "the controllers and the problems of the nodes"
-            facts = replace(facts, unseen=[Unseen(subject, Reason.RIGHTS)])
+            facts = replace(facts, unseen=[UncheckedPart(subject, Reason.RIGHTS)])
         health.findings = [
             (finding.problem, finding.remedy) for finding in diagnose(facts, pause).findings
         ]

@@ -299,7 +299,9 @@ def without_leader(partition: PartitionMetadata, awaited: Sequence[int] = ()) ->
         log_ends=(),
         offline_replicas=(),
         full_replicas=(),
-        held_in=tuple(replace(directory, was_eligible=False) for directory in partition.held_in),
+        former_directories=tuple(
+            replace(directory, was_eligible=False) for directory in partition.former_directories
+        ),
         leader_epoch=partition.leader_epoch + LEADER_EPOCH_STEP,
         partition_epoch=partition.partition_epoch + LEADER_EPOCH_STEP,
     )

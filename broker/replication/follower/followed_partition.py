@@ -20,7 +20,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 from storage.log.log import Log
 from storage.lookups import LOADS_MAX
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.vfs import run_from_page_cache
 
 logger = logging.getLogger(__name__)
@@ -138,7 +138,7 @@ class FollowedPartition:
         """
         partition = self.partition
         log = partition.usable_log
-        if log.facts.standing is LogTrust.UNPROVEN or leader_start_offset < log.log_start_offset:
+        if log.facts.trust is LogTrust.UNPROVEN or leader_start_offset < log.log_start_offset:
             partition.host.log_unproven(partition)
             return False
         log.facts.note_compared()

@@ -17,7 +17,7 @@ from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 from broker.replication.partition import Partition
 from broker.replication.state.partition_machine import Role
 from ottla.core.health.problems import Problem, ProblemKind
-from ottla.core.health.remedies import LIMIT_CONNECTIONS, descriptors_step, restart_step
+from ottla.core.health.remedies import LIMIT_CONNECTIONS_STEP, raise_file_limit_step, restart_step
 from ottla.core.health.steps import Action, Step, manual_step
 
 if TYPE_CHECKING:
@@ -166,9 +166,9 @@ def disk_problems(
             ProblemKind.OUT_OF_DESCRIPTORS,
             f"{len(without_descriptors)} of this broker's logs cannot be opened, such as "
             f"{next(iter(without_descriptors.values()))}",
-            descriptors_step(os.getpid(), resource.getrlimit(resource.RLIMIT_NOFILE)[0]),
+            raise_file_limit_step(os.getpid(), resource.getrlimit(resource.RLIMIT_NOFILE)[0]),
             manual_step(Action.WAIT, "the logs open without a restart"),
-            LIMIT_CONNECTIONS.only_if("if that is impossible"),
+            LIMIT_CONNECTIONS_STEP.only_if("if that is impossible"),
         )
 
 

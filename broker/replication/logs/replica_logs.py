@@ -21,7 +21,7 @@ from ottla.core.health.remedies import restart_step
 from ottla.core.identifiers import Uuid
 from storage.config import LogConfig
 from storage.errors import DiskFull, LogDamaged, NoFolder, OutOfDescriptors
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 
 if TYPE_CHECKING:
     from storage.log.log import Log
@@ -264,9 +264,9 @@ class ReplicaLogs:
         if before is LogState.RENAMED:
             # A new log has nothing to prove, and is not replaced again.
             outcome.facts.note_compared()
-        if outcome.facts.standing is LogTrust.SOUND or (before is not None and before.is_readable):
+        if outcome.facts.trust is LogTrust.SOUND or (before is not None and before.is_readable):
             return outcome
-        logger.error("%s-%d: %s", topic.name, index, _DISTRUST_REASONS[outcome.facts.standing])
+        logger.error("%s-%d: %s", topic.name, index, _DISTRUST_REASONS[outcome.facts.trust])
         if len(topic.partitions[index].replicas) == 1:
             return outcome
         self._note_damaged(key, LogState.SUSPECT)  # so that an intact replica leads

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from broker.replication.state.partition_machine import PartitionMachine, Role
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.directories.directory import StopState
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 
 if TYPE_CHECKING:
     from broker.replication.state.probation import Probation
@@ -115,7 +115,7 @@ class ServingState:
         """Whether the log may have a foreign tail, or records whose deletion it has forgotten."""
         log = self.log
         return self.has_unchecked_tail or (
-            log is not None and log.facts.standing is not LogTrust.SOUND
+            log is not None and log.facts.trust is not LogTrust.SOUND
         )
 
 

@@ -20,10 +20,10 @@ from typing import Final, NamedTuple, Protocol
 
 TOLERANCE_MS: Final = 5_000
 """Wall clocks agree if they differ by at most this."""
-_CONTRADICTED_MS: Final = 1_000
-_SLEEP_MS_MAX: Final = 100 * 86_400_000
-_RECENT_MS: Final = 60_000
-_ANY: Final = range(-(2**63), 2**63)
+_OVERRULE_AFTER_MS: Final = 1_000
+_SUSPEND_MS_MAX: Final = 100 * 86_400_000
+_CLUSTER_TIME_AGE_MS_MAX: Final = 60_000
+_ALL_OFFSETS: Final = range(-(2**63), 2**63)
 
 
 class Clock(Protocol):
@@ -89,7 +89,7 @@ class ClusterTime(NamedTuple):
     """The running time after which the unconfirmed clock is accepted."""
 
 
-class _Received(NamedTuple):
+class _ReceivedTime(NamedTuple):
     time: ClusterTime
     now_ms: int
     differs_since_ms: int | None
@@ -108,12 +108,12 @@ class ClusterClock:
     second. Any thread may read this clock.
     """
 
-    __slots__ = ("_agreeing_ms", "_received", "machine")
+    __slots__ = ("_agreeing_offsets_ms", "_received", "machine")
 
     def __init__(self, machine: Clock) -> None:
         self.machine = machine
-        self._received: _Received | None = None
-        self._agreeing_ms = _ANY
+        self._received: _ReceivedTime | None = None
+        self._agreeing_offsets_ms = _ALL_OFFSETS
         """The machine agrees with the cluster while its wall time minus its monotonic time is in
         this range."""
 
@@ -124,13 +124,13 @@ class ClusterClock:
         """Record the cluster's time that this node has just received from the controller."""
         now_ms, before, since_ms = self.now_ms(), self._received, None
         if abs(self.machine.timestamp_ms() - time.timestamp_ms) > TOLERANCE_MS:
-            since_ms = now_ms - _CONTRADICTED_MS if before is None else before.differs_since_ms
+            since_ms = now_ms - _OVERRULE_AFTER_MS if before is None else before.differs_since_ms
             since_ms = now_ms if since_ms is None else since_ms
-        is_lasting = since_ms is not None and now_ms - since_ms >= _CONTRADICTED_MS
-        self._received = _Received(time, now_ms, since_ms, time.has_majority and is_lasting)
+        is_lasting = since_ms is not None and now_ms - since_ms >= _OVERRULE_AFTER_MS
+        self._received = _ReceivedTime(time, now_ms, since_ms, time.has_majority and is_lasting)
         exact_ms = time.timestamp_ms - now_ms
         agreeing_ms = range(exact_ms - TOLERANCE_MS, exact_ms + TOLERANCE_MS + 1)
-        self._agreeing_ms = range(0) if self._received.is_overruled else agreeing_ms
+        self._agreeing_offsets_ms = range(0) if self._received.is_overruled else agreeing_ms
 
     def time(self) -> ClusterTime | None:
         """Return the cluster's current time, or None until this node has received one."""
@@ -145,23 +145,27 @@ class ClusterClock:
 
     def timestamp_ms(self) -> int:
         machine_ms = self.machine.timestamp_ms()
-        if machine_ms - self.machine.now_ms() in self._agreeing_ms:
+        if machine_ms - self.machine.now_ms() in self._agreeing_offsets_ms:
             return machine_ms
-        return self._timestamp_in_doubt(machine_ms)
+        return self._timestamp_on_disagreement(machine_ms)
 
-    def _timestamp_in_doubt(self, machine_ms: int) -> int:
+    def _timestamp_on_disagreement(self, machine_ms: int) -> int:
         received = self._received
         assert received is not None
         cluster_ms = self._cluster_ms(received)
         if machine_ms < cluster_ms - TOLERANCE_MS:
             return cluster_ms + max(received.time.jump_ms, 0)
-        is_implausible = machine_ms > cluster_ms + _SLEEP_MS_MAX and received.time.has_majority
+        is_implausible = machine_ms > cluster_ms + _SUSPEND_MS_MAX and received.time.has_majority
         return cluster_ms if received.is_overruled or is_implausible else machine_ms
 
     def estimate_ms(self) -> int:
         """Return the best estimate of the true wall time."""
         received = self._received
-        if received and received.time.has_majority and self.now_ms() - received.now_ms < _RECENT_MS:
+        if (
+            received
+            and received.time.has_majority
+            and self.now_ms() - received.now_ms < _CLUSTER_TIME_AGE_MS_MAX
+        ):
             return self.expiry_ms()
         return self.timestamp_ms()
 
@@ -175,7 +179,7 @@ class ClusterClock:
             return machine_ms
         return cluster_ms if received.time.has_majority else min(machine_ms, cluster_ms)
 
-    def _cluster_ms(self, received: _Received) -> int:
+    def _cluster_ms(self, received: _ReceivedTime) -> int:
         return received.time.timestamp_ms + self.machine.now_ms() - received.now_ms
 
 
@@ -214,7 +218,7 @@ class MovedClock(SystemClock):
         self._jumps = jumps
         self.ahead_ms = jumps[-1].ahead_ms if jumps else 0
 
-    def shown_at(self, timestamp_ms: int) -> int:
+    def moved_timestamp_at(self, timestamp_ms: int) -> int:
         """Return what this clock showed at a real time."""
         count = bisect_left(self._jumps, timestamp_ms, key=lambda jump: jump.timestamp_ms)
         return timestamp_ms + (self._jumps[count - 1].ahead_ms if count else 0)
@@ -256,5 +260,5 @@ def node_timestamp_ms(clock: Clock, timestamp_ms: int) -> int:
     A timestamp in the real future stays as it is: its client has moved its own clock too.
     """
     if isinstance(clock, MovedClock) and timestamp_ms <= client_timestamp_ms(clock):
-        return clock.shown_at(timestamp_ms)
+        return clock.moved_timestamp_at(timestamp_ms)
     return timestamp_ms

@@ -13,8 +13,13 @@ from dataclasses import dataclass
 from ottla.dead_letters import headers as names
 from ottla.dead_letters.headers import Header
 
-_SHARE = "__dlq.errors."
-_RETRYABLE = ("kafka_original-", "kafka_exception-", "kafka_key-exception-", "retry_topic-")
+_SHARE_PREFIX = "__dlq.errors."
+_RETRYABLE_PREFIXES = (
+    "kafka_original-",
+    "kafka_exception-",
+    "kafka_key-exception-",
+    "retry_topic-",
+)
 _LISTENER_WRAPPER = "org.springframework.kafka.listener.ListenerExecutionFailedException"
 _DIGITS_MAX = 18  # fits an int64
 
@@ -43,27 +48,29 @@ def read_failure(headers: Sequence[Header]) -> Failure:
     """Return the latest failure that the headers of a letter describe."""
     last = dict(headers)
     if names.ORIGINAL_TOPIC in last:
-        return _spring(names.PREFIX, last, last, _before_latest_failure(headers))
+        return _read_spring_failure(names.PREFIX, last, last, _headers_before_failure(headers))
     if "kafka_original-topic" in last:
         # The record has passed through retry topics. Only the first origin is the listener's topic.
         record_headers = tuple(
-            header for header in headers if not header[0].startswith((names.PREFIX, *_RETRYABLE))
+            header
+            for header in headers
+            if not header[0].startswith((names.PREFIX, *_RETRYABLE_PREFIXES))
         )
-        return _spring("kafka_", dict(reversed(headers)), last, record_headers)
-    if _SHARE + "topic" in last:
+        return _read_spring_failure("kafka_", dict(reversed(headers)), last, record_headers)
+    if _SHARE_PREFIX + "topic" in last:
         return Failure(
-            topic=_text(last[_SHARE + "topic"]),
-            partition=_decimal(last.get(_SHARE + "partition")),
-            offset=_decimal(last.get(_SHARE + "offset")),
-            group=_text(last.get(_SHARE + "group")),
-            message=_text(last.get(_SHARE + "message")),
+            topic=_decode_text(last[_SHARE_PREFIX + "topic"]),
+            partition=_decode_decimal(last.get(_SHARE_PREFIX + "partition")),
+            offset=_decode_decimal(last.get(_SHARE_PREFIX + "offset")),
+            group=_decode_text(last.get(_SHARE_PREFIX + "group")),
+            message=_decode_text(last.get(_SHARE_PREFIX + "message")),
             is_share_group=True,
             has_whole_record=False,
         )
-    return _spring(names.PREFIX, last, last, tuple(headers))
+    return _read_spring_failure(names.PREFIX, last, last, tuple(headers))
 
 
-def _spring(
+def _read_spring_failure(
     prefix: str,
     origin: dict[str, bytes | None],
     last: dict[str, bytes | None],
@@ -71,18 +78,18 @@ def _spring(
 ) -> Failure:
     def about_exception(name: str) -> str | None:
         of_key = last.get(f"{prefix}key-exception-{name}")
-        return _text(last.get(f"{prefix}exception-{name}", of_key))
+        return _decode_text(last.get(f"{prefix}exception-{name}", of_key))
 
     exception = about_exception("fqcn")
     if exception == _LISTENER_WRAPPER:
         exception = about_exception("cause-fqcn") or exception
     return Failure(
-        topic=_text(origin.get(prefix + "original-topic")),
-        partition=_big_endian(origin.get(prefix + "original-partition"), 4),
-        offset=_big_endian(origin.get(prefix + "original-offset"), 8),
-        timestamp_ms=_big_endian(origin.get(prefix + "original-timestamp"), 8),
+        topic=_decode_text(origin.get(prefix + "original-topic")),
+        partition=_decode_big_endian(origin.get(prefix + "original-partition"), 4),
+        offset=_decode_big_endian(origin.get(prefix + "original-offset"), 8),
+        timestamp_ms=_decode_big_endian(origin.get(prefix + "original-timestamp"), 8),
         headers=record_headers,
-        group=_text(origin.get(names.ORIGINAL_GROUP)),
+        group=_decode_text(origin.get(names.ORIGINAL_GROUP)),
         exception=exception,
         message=about_exception("message"),
         stacktrace=about_exception("stacktrace"),
@@ -90,7 +97,7 @@ def _spring(
     )
 
 
-def _before_latest_failure(headers: Sequence[Header]) -> tuple[Header, ...]:
+def _headers_before_failure(headers: Sequence[Header]) -> tuple[Header, ...]:
     """Return the headers that the record had before its latest failure.
 
     A record that is itself a dead letter keeps the headers of its own origin.
@@ -103,16 +110,16 @@ def _before_latest_failure(headers: Sequence[Header]) -> tuple[Header, ...]:
     )
 
 
-def _text(value: bytes | None) -> str | None:
+def _decode_text(value: bytes | None) -> str | None:
     return None if value is None else value.decode(errors="backslashreplace")
 
 
-def _big_endian(value: bytes | None, size_bytes: int) -> int | None:
+def _decode_big_endian(value: bytes | None, size_bytes: int) -> int | None:
     if value is None or len(value) != size_bytes:
         return None
     number = int.from_bytes(value, "big", signed=True)
     return number if number >= 0 else None
 
 
-def _decimal(value: bytes | None) -> int | None:
+def _decode_decimal(value: bytes | None) -> int | None:
     return int(value) if value and value.isdigit() and len(value) <= _DIGITS_MAX else None

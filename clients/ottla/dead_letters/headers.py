@@ -52,10 +52,10 @@ MESSAGE_BYTES_MAX = 2048
 STACKTRACE_BYTES_MAX = 8192
 EARLIER_ORIGINS_MAX = 7
 
-_GAP = b" [...] "
+_TRUNCATION_MARK = b" [...] "
 
 
-_SUFFIXES = (".dlt", ".DLT", "-dlt")  # ottla.app, older Spring, Spring
+_TOPIC_SUFFIXES = (".dlt", ".DLT", "-dlt")  # ottla.app, older Spring, Spring
 _SHARE_PREFIX = "dlq."
 
 
@@ -76,15 +76,21 @@ def dead_letter_headers(
     `text_bytes_max` lowers the bounds of the message and of the stack trace, for a letter that the
     broker rejects as too large.
     """
-    result = _inherited(headers)
+    result = _inherited_headers(headers)
     result.append((EXCEPTION, _class_name(error)))
     if error.__cause__ is not None:
         result.append((EXCEPTION_CAUSE, _class_name(error.__cause__)))
     stacktrace = "".join(traceback.format_exception(error))
     return [
         *result,
-        (EXCEPTION_MESSAGE, _cut(_message(error), min(text_bytes_max, MESSAGE_BYTES_MAX))),
-        (EXCEPTION_STACKTRACE, _cut(stacktrace, min(text_bytes_max, STACKTRACE_BYTES_MAX))),
+        (
+            EXCEPTION_MESSAGE,
+            _truncate_middle(_error_message(error), min(text_bytes_max, MESSAGE_BYTES_MAX)),
+        ),
+        (
+            EXCEPTION_STACKTRACE,
+            _truncate_middle(stacktrace, min(text_bytes_max, STACKTRACE_BYTES_MAX)),
+        ),
         (ORIGINAL_TOPIC, topic.encode()),
         (ORIGINAL_PARTITION, struct.pack(">i", partition)),
         (ORIGINAL_OFFSET, struct.pack(">q", offset)),
@@ -94,7 +100,7 @@ def dead_letter_headers(
     ]
 
 
-def _inherited(headers: Iterable[Header]) -> list[Header]:
+def _inherited_headers(headers: Iterable[Header]) -> list[Header]:
     """Drop the headers of earlier exceptions, and all but the latest earlier origins."""
     seen: Counter[str] = Counter()
     kept = []
@@ -110,17 +116,17 @@ def _inherited(headers: Iterable[Header]) -> list[Header]:
 def _class_name(error: BaseException) -> bytes:
     kind = type(error)
     name = f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins.")
-    return _cut(name, CLASS_NAME_BYTES_MAX)
+    return _truncate_middle(name, CLASS_NAME_BYTES_MAX)
 
 
-def _message(error: BaseException) -> str:
+def _error_message(error: BaseException) -> str:
     try:
         return str(error)
     except Exception:  # A broken __str__ must not prevent the dead letter.
         return "<exception str() failed>"
 
 
-def _cut(text: str, bytes_max: int) -> bytes:
+def _truncate_middle(text: str, bytes_max: int) -> bytes:
     """Encode a text as valid UTF-8 of at most `bytes_max` bytes.
 
     A long text loses its middle, because a traceback ends with the error.
@@ -128,10 +134,10 @@ def _cut(text: str, bytes_max: int) -> bytes:
     data = text.encode(errors="backslashreplace")
     if len(data) <= bytes_max:
         return data
-    half = (bytes_max - len(_GAP)) // 2
+    half = (bytes_max - len(_TRUNCATION_MARK)) // 2
     if half <= 0:
         return b""
-    return (data[:half] + _GAP + data[-half:]).decode(errors="ignore").encode()
+    return (data[:half] + _TRUNCATION_MARK + data[-half:]).decode(errors="ignore").encode()
 
 
 def source_topic(dead_letter_topic: str) -> str | None:
@@ -139,7 +145,7 @@ def source_topic(dead_letter_topic: str) -> str | None:
 
     Returns None if the name follows no usual convention.
     """
-    for suffix in _SUFFIXES:
+    for suffix in _TOPIC_SUFFIXES:
         if dead_letter_topic.endswith(suffix):
             return dead_letter_topic.removesuffix(suffix) or None
     if dead_letter_topic.startswith(_SHARE_PREFIX):

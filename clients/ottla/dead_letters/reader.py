@@ -15,7 +15,7 @@ from ottla.core.errors import DecodeError, OttlaError
 from ottla.dead_letters.headers import retry_group
 from ottla.dead_letters.progress import Progress
 
-_COMMITTED = IsolationLevel.READ_COMMITTED
+_READ_COMMITTED = IsolationLevel.READ_COMMITTED
 _RECORDS_MAX = 100
 _FETCH_BYTES = 128 * 1024  # small, because a lookup needs one record; a larger batch still arrives
 _WAIT_MS = 20  # a range that ends with a transaction marker costs this wait
@@ -27,16 +27,16 @@ class Reader(ClientContext):
     def __init__(self, bootstrap: str, options: ClientOptions) -> None:
         self._cluster = Cluster(bootstrap, options)
         # A fetch can stay in flight after its range has ended, so fetches use separate connections.
-        self._fetching = Cluster(bootstrap, options)
+        self._fetch_cluster = Cluster(bootstrap, options)
         self._fetcher = Fetcher(
-            self._fetching,
+            self._fetch_cluster,
             reset=OffsetSpec.EARLIEST,
-            isolation=_COMMITTED,
+            isolation=_READ_COMMITTED,
             partition_bytes=_FETCH_BYTES,
         )
 
     def _finish(self, *, has_failed: bool) -> None:
-        self._fetching.close()
+        self._fetch_cluster.close()
         self._cluster.close()
 
     def partitions(self, topic: str) -> list[TopicPartition]:
@@ -60,7 +60,7 @@ class Reader(ClientContext):
                 raise OttlaError(f"topic '{topic}' has partitions 0–{len(keys) - 1}")
             keys = [(topic, partition)]
         starts, ends = (
-            list_offsets(self._cluster, dict.fromkeys(keys, spec), _COMMITTED)
+            list_offsets(self._cluster, dict.fromkeys(keys, spec), _READ_COMMITTED)
             for spec in (OffsetSpec.EARLIEST, OffsetSpec.LATEST)
         )
         return {key: range(starts[key].offset or 0, ends[key].offset or 0) for key in keys}
@@ -85,7 +85,7 @@ class Reader(ClientContext):
         """
         if not offsets:
             return
-        self._fetching.topic(key[0], wait_ms=0)
+        self._fetch_cluster.topic(key[0], wait_ms=0)
         self._fetcher.assign({key: offsets.start})
         position, progress_ms = offsets.start, self._cluster.now_ms()
         while position < offsets.stop:

@@ -37,7 +37,7 @@ TRANSACTION_BYTES = 4 * 1024 * 1024  # the record that reaches this size is the 
 REMEMBERED_RECORDS_MAX = 100_000
 PROBLEMS_MAX = 100
 _DEFAULT_OFFSETS_RETENTION_MINUTES = 7 * 24 * 60
-_SCATTERED = (
+_TOO_MANY_GAPS_MESSAGE = (
     "the cluster cannot remember more retried letters between waiting ones; retry the oldest "
     "waiting letters of this partition first"
 )
@@ -80,7 +80,7 @@ class Originals:
         destination = self._destination(letter, failure)
         if failure.has_whole_record:
             return Original(destination, failure.offset, letter.key, letter.value, failure.headers)
-        return self._look_up(letter, failure, destination)
+        return self._read_original(letter, failure, destination)
 
     def _destination(self, letter: ConsumerRecord, failure: Failure) -> TopicPartition:
         topic = failure.topic
@@ -106,7 +106,9 @@ class Originals:
             raise UnsendableError(f"topic '{topic}' has no partition {failure.partition}")
         return topic, failure.partition
 
-    def _look_up(self, letter: ConsumerRecord, failure: Failure, key: TopicPartition) -> Original:
+    def _read_original(
+        self, letter: ConsumerRecord, failure: Failure, key: TopicPartition
+    ) -> Original:
         offset = failure.offset
         if offset is None:
             raise UnsendableError("the header of the original offset is missing or damaged")
@@ -213,15 +215,17 @@ def retry(
         retried = reader.progress(selection.topic, require_stable=execute)
         if not selection.include_old:
             firsts = (next(reader.read(k, v), None) for k, v in ranges.items() if k not in retried)
-            _refuse_forgotten(bootstrap, options, filter(None, firsts))
+            _check_offsets_retention(bootstrap, options, filter(None, firsts))
         originals = Originals(lookup, selection.allowed_topics)
-        for steps in _transactions(_steps(reader, originals, ranges, retried, selection)):
+        for steps in _group_into_transactions(
+            _plan_steps(reader, originals, ranges, retried, selection)
+        ):
             if producer is not None:
                 _commit(producer, group, steps)
-            _count(report, steps)
+            _add_to_report(report, steps)
 
 
-def _refuse_forgotten(
+def _check_offsets_retention(
     bootstrap: str, options: ClientOptions, letters: Iterable[ConsumerRecord]
 ) -> None:
     """Raise OttlaError if a letter is older than the retention of committed offsets.
@@ -251,7 +255,7 @@ def _offsets_retention_minutes(bootstrap: str, options: ClientOptions) -> int:
     return int(values.get("offsets.retention.minutes") or _DEFAULT_OFFSETS_RETENTION_MINUTES)
 
 
-def _steps(
+def _plan_steps(
     reader: Reader,
     originals: Originals,
     ranges: Mapping[TopicPartition, range],
@@ -273,7 +277,9 @@ def _steps(
                 return
             after = progress.with_done(range(clear_from, letter.offset + 1))
             if clear_from and len(after.metadata) > METADATA_CHARACTERS_MAX:
-                yield _Step(key, progress, problem=Problem(key[1], letter.offset, _SCATTERED))
+                yield _Step(
+                    key, progress, problem=Problem(key[1], letter.offset, _TOO_MANY_GAPS_MESSAGE)
+                )
                 break
             try:
                 record = originals.restore(letter)
@@ -285,7 +291,7 @@ def _steps(
                     break
                 yield _Step(key, after, problem=problem)
             else:
-                if _remember(seen, record):
+                if _add_if_new(seen, record):
                     yield _Step(key, after, record)
                 else:
                     yield _Step(key, after, is_duplicate=True)
@@ -297,7 +303,7 @@ def _steps(
             yield _Step(key, progress if clear_from else progress.with_done(range(end)))
 
 
-def _remember(seen: OrderedDict[bytes, None], record: Original) -> bool:
+def _add_if_new(seen: OrderedDict[bytes, None], record: Original) -> bool:
     """Add the record to `seen`, and return whether it is new.
 
     If two groups fail on a record, it has two letters. Sending both would double the letters with
@@ -314,7 +320,7 @@ def _remember(seen: OrderedDict[bytes, None], record: Original) -> bool:
     return True
 
 
-def _transactions(steps: Iterable[_Step]) -> Iterator[list[_Step]]:
+def _group_into_transactions(steps: Iterable[_Step]) -> Iterator[list[_Step]]:
     """Yield the steps of each transaction as a list.
 
     The steps are collected first, so that no transaction stays open while letters are read.
@@ -359,7 +365,7 @@ def _commit(producer: TransactionalProducer, group: str, steps: list[_Step]) -> 
         raise OttlaError(f"{error.problem}; the letters of this transaction still wait") from error
 
 
-def _count(report: Report, steps: list[_Step]) -> None:
+def _add_to_report(report: Report, steps: list[_Step]) -> None:
     for step in steps:
         report.duplicates += step.is_duplicate
         if step.record:

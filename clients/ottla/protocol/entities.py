@@ -119,7 +119,7 @@ def _split(
                 rejected.append(rejected_item)
     if not rejected:
         return holder, None
-    return _with(holder, name, kept) if kept else None, _with(holder, name, rejected)
+    return _copy_with(holder, name, kept) if kept else None, _copy_with(holder, name, rejected)
 
 
 def _split_item(
@@ -130,7 +130,7 @@ def _split_item(
     return (item, None) if item is None or item == NIL_UUID or keeps(item) else (None, item)
 
 
-def _with(holder: Any, name: str, value: Any) -> Any:
+def _copy_with(holder: Any, name: str, value: Any) -> Any:
     changed = copy.copy(holder)
     setattr(changed, name, value)
     return changed

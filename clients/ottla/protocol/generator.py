@@ -18,7 +18,7 @@ from ottla.protocol.generation.modules import entity_table_module, message_modul
 from ottla.protocol.generation.schema import load_schemas
 
 PACKAGE = Path(__file__).parent
-_FORMAT = ("--isolated", "--line-length", "100", "--target-version", "py311", "--quiet")
+_RUFF_OPTIONS = ("--isolated", "--line-length", "100", "--target-version", "py311", "--quiet")
 
 
 def generate(schemas: Path) -> dict[str, str]:
@@ -38,7 +38,7 @@ def format_sources(sources: dict[str, str]) -> dict[str, str]:
             (folder / path).parent.mkdir(exist_ok=True)
             (folder / path).write_text(source, "utf-8")
         subprocess.run(
-            [sys.executable, "-m", "ruff", "format", *_FORMAT, "--no-cache", name], check=True
+            [sys.executable, "-m", "ruff", "format", *_RUFF_OPTIONS, "--no-cache", name], check=True
         )
         return {path: (folder / path).read_text("utf-8") for path in sources}
 

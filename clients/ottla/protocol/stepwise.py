@@ -83,7 +83,7 @@ class Stepwise:
             self._pause(len(self._steps.pop()))
 
     def reading(self, items: list[Any], count: int) -> Iterator[object]:
-        self._count(count)
+        self._count_elements(count)
         while count > 0:
             step_count = min(count, STEP_ELEMENTS)
             yield from range(step_count)
@@ -91,7 +91,7 @@ class Stepwise:
             count -= step_count
 
     def reading_in_bulk(self, items: list[Any], count: int) -> Iterator[int]:
-        self._count(count)
+        self._count_elements(count)
         while count > 0:
             step_count = min(count, STEP_ELEMENTS)
             yield step_count
@@ -100,7 +100,7 @@ class Stepwise:
 
     def tags(self, count: int) -> Iterator[object]:
         for turn in range(count):
-            self._count(1)
+            self._count_elements(1)
             self._pause(1)
             yield turn
 
@@ -121,7 +121,7 @@ class Stepwise:
         self._steps.append(step)
         self._pause(len(step))
 
-    def _count(self, elements: int) -> None:
+    def _count_elements(self, elements: int) -> None:
         self.elements += elements
         if self.elements > self._elements_max:
             raise DecodeError(
@@ -129,7 +129,7 @@ class Stepwise:
             )
 
 
-class _ShortOnly:
+class _ShortMessagePacer:
     """The `Pacer` that never pauses, and rejects a message that would need pauses."""
 
     def reading(self, items: list[Any], count: int) -> Iterable[object]:
@@ -152,7 +152,7 @@ class _ShortOnly:
         return items
 
 
-_SHORT_ONLY: Final = _ShortOnly()
+_SHORT_MESSAGE_PACER: Final = _ShortMessagePacer()
 
 
 def decode_if_short(kind: Any, data: Buffer, offset: int, version: int) -> Any | None:
@@ -162,7 +162,7 @@ def decode_if_short(kind: Any, data: Buffer, offset: int, version: int) -> Any |
     tagged fields, and for a long text.
     """
     try:
-        return kind.decode_from(data, offset, version, _SHORT_ONLY)[0]
+        return kind.decode_from(data, offset, version, _SHORT_MESSAGE_PACER)[0]
     except DecodeError:
         return None
 

@@ -129,7 +129,7 @@ def skip_tags(data: Buffer, position: int, count: int, pacer: Pacer | None = Non
     return position
 
 
-def _structs(code: str) -> list[struct.Struct]:
+def _short_array_structs(code: str) -> list[struct.Struct]:
     """Return a Struct for each length of a short array. Lists of replicas have few elements."""
     return [struct.Struct(f">{count}{code}") for count in range(_SHORT_ARRAY_MAX + 1)]
 
@@ -153,7 +153,7 @@ def _read_paced(
 
 def _number_array_reader(code: str) -> _ArrayReader[int]:
     size = struct.calcsize(">" + code)
-    short = [array_struct.unpack_from for array_struct in _structs(code)]
+    short = [array_struct.unpack_from for array_struct in _short_array_structs(code)]
 
     def read(
         data: Buffer, position: int, count: int, pacer: Pacer | None = None
@@ -171,7 +171,7 @@ def _number_array_reader(code: str) -> _ArrayReader[int]:
 
 
 def _number_array_writer(code: str) -> Callable[[bytearray, Sequence[int]], None]:
-    short = [array_struct.pack for array_struct in _structs(code)]
+    short = [array_struct.pack for array_struct in _short_array_structs(code)]
 
     def write(out: bytearray, values: Sequence[int]) -> None:
         count = len(values)
@@ -296,7 +296,7 @@ def write_records(
         out += records
     else:
         out += _pack_int32(records.size)
-        _move_source(out, records, parts)
+        _append_source_part(out, records, parts)
 
 
 def write_compact_records(
@@ -308,10 +308,10 @@ def write_compact_records(
         out += records
     else:
         write_uvarint(out, records.size + 1)
-        _move_source(out, records, parts)
+        _append_source_part(out, records, parts)
 
 
-def _move_source(out: bytearray, source: RecordsSource, parts: list[Part] | None) -> None:
+def _append_source_part(out: bytearray, source: RecordsSource, parts: list[Part] | None) -> None:
     """Move the bytes in `out` to `parts`, and append `source` after them."""
     if parts is None:
         raise ValueError("a message with a RecordsSource has no single encoding: use encode_parts")

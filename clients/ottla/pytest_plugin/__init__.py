@@ -32,8 +32,8 @@ _LISTING_OPTIONS: Final = (
     "cacheshow",
 )
 """With one of these options, pytest runs no test and no fixture."""
-_LISTING: Final = "ottla-listing"
-_CLUSTERS: Final = "ottla-clusters"
+_LISTING_PLUGIN: Final = "ottla-listing"
+_CLUSTERS_PLUGIN: Final = "ottla-clusters"
 """The name of the plugin that has the other hooks."""
 
 
@@ -65,36 +65,38 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
     options = early_config.known_args_namespace
     if not (options.help or options.version):
-        _prepare(early_config)
+        _prepare_run(early_config)
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "ottla(settings): settings of Ottla's brokers for this test")
-    if config.option.ottla_keep and not _only_lists(config):
+    if config.option.ottla_keep and not _is_listing_run(config):
         config.option.maxfail = 1
-        _clusters(config)
+        _clusters_plugin(config)
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
-    _prepare(session.config)  # a plugin that conftest.py loads misses the earlier hook
+    _prepare_run(session.config)  # a plugin that conftest.py loads misses the earlier hook
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_protocol(item: pytest.Item) -> None:
-    if _FIXTURES.intersection(getattr(item, "fixturenames", ())) and not _only_lists(item.config):
-        _clusters(item.config)
+    if _FIXTURES.intersection(getattr(item, "fixturenames", ())) and not _is_listing_run(
+        item.config
+    ):
+        _clusters_plugin(item.config)
 
 
 @pytest.fixture(scope="session")
 def ottla_cluster(pytestconfig: pytest.Config) -> Cluster:
     """A ready cluster that all tests of the run share."""
-    return _clusters(pytestconfig).main()
+    return _clusters_plugin(pytestconfig).main()
 
 
 @pytest.fixture
 def ottla_clean_cluster(pytestconfig: pytest.Config) -> Iterator[Cluster]:
     """A cluster that is reset before each test: healthy, empty and on real time."""
-    with _clusters(pytestconfig).clean() as cluster:
+    with _clusters_plugin(pytestconfig).clean() as cluster:
         yield cluster
 
 
@@ -107,25 +109,25 @@ def ottla_topic(request: pytest.FixtureRequest) -> str:
     return cluster.fresh_topic()
 
 
-def _prepare(config: pytest.Config) -> None:
+def _prepare_run(config: pytest.Config) -> None:
     _check_spelling(config)
     early = ("ottla_env", "ottla_port", "ottla_http_port", "ottla_shared")
     try:
         is_needed = any(config.getini(name) for name in early)
-        only_lists = _only_lists(config)
+        only_lists = _is_listing_run(config)
     except (TypeError, ValueError) as error:
         raise pytest.UsageError(f"Ottla's settings: {error}") from None
     if not is_needed:
         return
     if not only_lists:
-        _clusters(config).prepare()
-    elif not config.pluginmanager.has_plugin(_LISTING):
+        _clusters_plugin(config).prepare()
+    elif not config.pluginmanager.has_plugin(_LISTING_PLUGIN):
         from ottla.pytest_plugin.listing import Listing
 
-        config.pluginmanager.register(Listing(config), _LISTING)
+        config.pluginmanager.register(Listing(config), _LISTING_PLUGIN)
 
 
-def _only_lists(config: pytest.Config) -> bool:
+def _is_listing_run(config: pytest.Config) -> bool:
     options = config.known_args_namespace
     is_listing = any(getattr(options, name, None) for name in _LISTING_OPTIONS)
     return is_listing and not config.getini("ottla_always_start")
@@ -140,11 +142,11 @@ def _check_spelling(config: pytest.Config) -> None:
             raise pytest.UsageError(f"there is no setting {name}; use ottla_env or ottla_port")
 
 
-def _clusters(config: pytest.Config) -> Clusters:
+def _clusters_plugin(config: pytest.Config) -> Clusters:
     from ottla.pytest_plugin.clusters import Clusters
 
-    clusters = config.pluginmanager.get_plugin(_CLUSTERS)
+    clusters = config.pluginmanager.get_plugin(_CLUSTERS_PLUGIN)
     if not isinstance(clusters, Clusters):
         clusters = Clusters(config)
-        config.pluginmanager.register(clusters, _CLUSTERS)
+        config.pluginmanager.register(clusters, _CLUSTERS_PLUGIN)
     return clusters

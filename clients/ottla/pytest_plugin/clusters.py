@@ -32,42 +32,42 @@ class Clusters:
 
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
-        self._run = contextlib.ExitStack()
-        config.add_cleanup(self._run.close)
-        self._redirection = self._run.enter_context(contextlib.ExitStack())
-        self._environment = self._run.enter_context(pytest.MonkeyPatch.context())
+        self._run_cleanup = contextlib.ExitStack()
+        config.add_cleanup(self._run_cleanup.close)
+        self._redirection = self._run_cleanup.enter_context(contextlib.ExitStack())
+        self._environment = self._run_cleanup.enter_context(pytest.MonkeyPatch.context())
         self._socket_path = os.environ.pop(sharing.SOCKET_VARIABLE, None)
         self._has_fixed_port = bool(config.getini("ottla_port") or config.getini("ottla_http_port"))
-        self._is_announced = self._has_fixed_port or bool(config.getini("ottla_env"))
+        self._is_address_published = self._has_fixed_port or bool(config.getini("ottla_env"))
         """Whether the project's code knows the main cluster's address without a fixture."""
         self._main: Cluster | None = None
-        self._second: Cluster | None = None
+        self._clean_cluster: Cluster | None = None
         """A separate cluster for `ottla_clean_cluster`, since tests may rely on what other tests
         left in the main cluster.
         """
         self._variables = Variables()
         self._item: pytest.Item | None = None
-        self._has_begun = False
+        self._has_test_begun = False
         self._may_have_written = True
         """Whether a fixture may have written records.
 
         This is False if no fixture has run since the end of the previous test.
         """
         self._needs_reset = False
-        self._kept: dict[str, str] = {}
+        self._kept_cluster_texts: dict[str, str] = {}
         """The text to print about each cluster that keeps running, by the cluster's folder."""
 
     def prepare(self) -> None:
         """Start the main cluster before the project is imported, if the project looks for it."""
-        if self._main is not None or not self._is_announced:
+        if self._main is not None or not self._is_address_published:
             return
         try:
             if settings.variable_templates(self._config):
                 settings.check_early_plugins(self._config)
-            self._run.enter_context(redirect_apps(self.main()))
+            self._run_cleanup.enter_context(redirect_apps(self.main()))
             self._set_variables(self.main(), self._environment)
         except OttlaError as error:
-            self._run.close()
+            self._run_cleanup.close()
             raise pytest.UsageError(str(error)) from None
 
     def main(self) -> Cluster:
@@ -76,11 +76,11 @@ class Clusters:
                 cluster = settings.new_cluster(self._config, has_fixed_ports=True)
             else:
                 cluster = sharing.SharedCluster(self._socket_path)
-            self._main = self._run.enter_context(cluster)
+            self._main = self._run_cleanup.enter_context(cluster)
             if self._cluster_of_test() is cluster:
                 self._redirect_apps(cluster)
             cluster.end_test()
-            if self._has_begun:
+            if self._has_test_begun:
                 cluster.begin_test()
         return self._main
 
@@ -99,7 +99,7 @@ class Clusters:
     @pytest.hookimpl(optionalhook=True)
     def pytest_xdist_setupnodes(self) -> None:
         if self._config.getini("ottla_shared"):
-            path = self._run.enter_context(sharing.serving(self.main))
+            path = self._run_cleanup.enter_context(sharing.serving(self.main))
             self._environment.setenv(sharing.SOCKET_VARIABLE, path)
         elif self._has_fixed_port:
             raise pytest.UsageError(
@@ -113,9 +113,9 @@ class Clusters:
 
         This hook runs before other plugins forbid sockets, which a node needs for its start.
         """
-        was_skipped = not self._has_begun
-        self._item, self._has_begun, self._may_have_written = item, False, True
-        with self._between_tests():
+        was_skipped = not self._has_test_begun
+        self._item, self._has_test_begun, self._may_have_written = item, False, True
+        with self._handling_cluster_errors():
             self._end_previous_test()
             self._may_have_written = self._wants_cluster or was_skipped
             if self._main in self._open_clusters() and not item.get_closest_marker("ottla"):
@@ -166,24 +166,24 @@ class Clusters:
         try:
             if self._config.option.ottla_keep:
                 # pytest-xdist passes the attribute on to the main process.
-                report.ottla_kept = {str(cluster.directory): _describe_kept(cluster, item)}
+                report.ottla_kept = {str(cluster.directory): _describe_kept_cluster(cluster, item)}
             text = cluster.report()
         except (Exception, pytest.fail.Exception, pytest.skip.Exception) as error:
             text = f"The cluster cannot report: {error!r}"
         report.sections.append(("Ottla", text))
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        self._kept |= getattr(report, "ottla_kept", {})
+        self._kept_cluster_texts |= getattr(report, "ottla_kept", {})
 
     @pytest.hookimpl(trylast=True)  # after the last fixtures have ended
     def pytest_sessionfinish(self) -> None:
         for cluster in self._open_clusters():
             is_own = not isinstance(cluster, sharing.SharedCluster)
-            if is_own and str(cluster.directory) in self._kept:
+            if is_own and str(cluster.directory) in self._kept_cluster_texts:
                 cluster.detach()
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
-        for text in self._kept.values():
+        for text in self._kept_cluster_texts.values():
             terminalreporter.section("Ottla")
             terminalreporter.write_line(text)
 
@@ -203,8 +203,8 @@ class Clusters:
     def _cluster_of_test(self) -> Cluster | None:
         cluster = None
         if self._wants_clean_cluster:
-            cluster = self._second or self._main
-        elif self._is_announced or self._wants_cluster:
+            cluster = self._clean_cluster or self._main
+        elif self._is_address_published or self._wants_cluster:
             cluster = self._main
         return cluster if cluster in self._open_clusters() else None
 
@@ -218,17 +218,17 @@ class Clusters:
                 self._redirection.enter_context(redirect_apps(cluster))
 
     def _cluster_to_reset(self) -> Cluster:
-        if self._is_announced and self._socket_path is None:
+        if self._is_address_published and self._socket_path is None:
             return self.main()  # modules keep the address that they have read at import
-        if self._second is None:
+        if self._clean_cluster is None:
             cluster = settings.new_cluster(self._config, has_fixed_ports=False)
-            self._second = self._run.enter_context(cluster)
-        return self._second
+            self._clean_cluster = self._run_cleanup.enter_context(cluster)
+        return self._clean_cluster
 
     def _open_clusters(self) -> list[Cluster]:
         return [
             cluster
-            for cluster in (self._main, self._second)
+            for cluster in (self._main, self._clean_cluster)
             if cluster and cluster._local is not None
         ]
 
@@ -239,7 +239,7 @@ class Clusters:
         self._config.hook.pytest_warning_recorded.call_historic(kwargs=arguments)
 
     @contextlib.contextmanager
-    def _between_tests(self) -> Iterator[None]:
+    def _handling_cluster_errors(self) -> Iterator[None]:
         """Handle errors of the cluster in this block.
 
         An error fails only a test that uses one of the fixtures, and is otherwise a warning.
@@ -262,7 +262,7 @@ class Clusters:
             self._needs_reset = False
         if self._needs_reset or not self._config.getini("ottla_clean_up"):
             self._main.end_test(clean_up=False)
-        elif self._is_announced:
+        elif self._is_address_published:
             self._main.end_test(clean_up=True)
         else:
             self._main.end_test()
@@ -286,16 +286,16 @@ class Clusters:
         self._needs_reset = cluster is self._main
 
     def _begin_test(self) -> None:
-        if self._has_begun:
+        if self._has_test_begun:
             return
-        self._has_begun = True
+        self._has_test_begun = True
         for cluster in self._open_clusters():
             if cluster is self._main or self._wants_clean_cluster:
-                with self._between_tests():
+                with self._handling_cluster_errors():
                     if self._may_have_written:
                         cluster.begin_test()
                     else:
-                        cluster._begin_test_at_once()
+                        cluster._begin_test_without_query()
 
     def _set_variables(self, cluster: Cluster, environment: pytest.MonkeyPatch) -> None:
         templates = settings.variable_templates(self._config)
@@ -303,7 +303,7 @@ class Clusters:
         self._variables.assign(values, environment)
 
 
-def _describe_kept(cluster: Cluster, item: pytest.Item) -> str:
+def _describe_kept_cluster(cluster: Cluster, item: pytest.Item) -> str:
     data = f"--data {shlex.quote(str(cluster.directory))}"
     console = f"http://{cluster.http_address(1)}/console/"
     if cluster.security is not None:

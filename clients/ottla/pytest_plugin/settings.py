@@ -35,20 +35,22 @@ _QUOTED: Final = re.compile(r"""(["'])([^"']*)\1""")
 def new_cluster(config: pytest.Config, *, has_fixed_ports: bool) -> Cluster:
     file = config.getini("ottla_apply")
     folder = config.inipath.parent if config.inipath else config.rootpath
-    settings = _assignments(config, "ottla_settings", example="num.partitions=3")
+    settings = _read_assignments(config, "ottla_settings", example="num.partitions=3")
     return Cluster(
-        _number(config, "ottla_brokers") or 3,
+        _read_number(config, "ottla_brokers") or 3,
         settings={name: setting_value(name, text) for name, text in settings.items()},
         secure=config.getini("ottla_secure"),
         apply=folder / file if file else None,
-        topics=_lines(config, "ottla_topics"),
-        port=_number(config, "ottla_port") if has_fixed_ports else None,
-        http_port=_number(config, "ottla_http_port") if has_fixed_ports else None,
+        topics=_read_lines(config, "ottla_topics"),
+        port=_read_number(config, "ottla_port") if has_fixed_ports else None,
+        http_port=_read_number(config, "ottla_http_port") if has_fixed_ports else None,
     )
 
 
 def variable_templates(config: pytest.Config) -> dict[str, str]:
-    templates = _assignments(config, "ottla_env", example="KAFKA_BOOTSTRAP_SERVERS={bootstrap}")
+    templates = _read_assignments(
+        config, "ottla_env", example="KAFKA_BOOTSTRAP_SERVERS={bootstrap}"
+    )
     for name, template in templates.items():
         if _SECOND_VARIABLE.search(template):
             raise ConfigError(f"ottla_env: put {name} and the next variable on separate lines")
@@ -105,7 +107,7 @@ def marked_settings(item: pytest.Item) -> dict[str, SettingValue]:
     return settings
 
 
-def _number(config: pytest.Config, name: str) -> int | None:
+def _read_number(config: pytest.Config, name: str) -> int | None:
     text = _COMMENT.sub("", str(config.getini(name)))
     if not text:
         return None
@@ -114,22 +116,22 @@ def _number(config: pytest.Config, name: str) -> int | None:
     return int(text)
 
 
-def _lines(config: pytest.Config, name: str) -> list[str]:
+def _read_lines(config: pytest.Config, name: str) -> list[str]:
     """Return the non-empty lines of a setting without their comments, which pytest leaves in."""
     lines = [_COMMENT.sub("", str(line)).strip() for line in config.getini(name)]
     return [line for line in lines if line]
 
 
-def _assignments(config: pytest.Config, setting: str, *, example: str) -> dict[str, str]:
+def _read_assignments(config: pytest.Config, setting: str, *, example: str) -> dict[str, str]:
     values = {}
-    for line in _lines(config, setting):
-        found = _ASSIGNMENT.fullmatch(_unquoted(line))
+    for line in _read_lines(config, setting):
+        found = _ASSIGNMENT.fullmatch(_unquote(line))
         if found is None:
             raise ConfigError(f"{setting}: expected lines such as {example}, not {line!r}")
-        values[found[1]] = _unquoted(found[2])
+        values[found[1]] = _unquote(found[2])
     return values
 
 
-def _unquoted(text: str) -> str:
+def _unquote(text: str) -> str:
     quoted = _QUOTED.fullmatch(text)
     return quoted[2] if quoted else text

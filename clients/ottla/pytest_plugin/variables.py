@@ -52,12 +52,12 @@ class Variables:
             request.addfinalizer(lambda: self._patched.pop(fixture, None))
 
     def restore_removed(self) -> None:
-        for name in self._differing():
+        for name in self._changed_variables():
             os.environ.setdefault(name, self._watched[name])
 
     def check(self) -> None:
         """Fail the present test if a variable is overwritten."""
-        if overwritten := [name for name in self._differing() if name in os.environ]:
+        if overwritten := [name for name in self._changed_variables() if name in os.environ]:
             pytest.fail(
                 f"{', '.join(overwritten)} of ottla_env has been overwritten, so this test could "
                 "reach a real cluster; look for load_dotenv(override=True), an assignment, or the "
@@ -65,7 +65,7 @@ class Variables:
                 pytrace=False,
             )
 
-    def _differing(self) -> list[str]:
+    def _changed_variables(self) -> list[str]:
         patched = set().union(*self._patched.values())
         return [
             name

@@ -164,26 +164,26 @@ def read_header(buffer: Buffer, position: int = 0) -> BatchHeader:
     try:
         header = BatchHeader(*HEADER.unpack_from(buffer, position))
     except struct_error:
-        raise _short_header(buffer, position) from None
+        raise _short_header_error(buffer, position) from None
     if header.magic != MAGIC:
-        raise _wrong_magic(header.magic)
+        raise _wrong_magic_error(header.magic)
     header.size += LENGTH_OVERHEAD
     if header.size < HEADER_SIZE:
         raise DecodeError(f"a record batch claims {header.size} bytes, less than its own header")
     return header
 
 
-def _short_header(buffer: Buffer, position: int) -> DecodeError:
+def _short_header_error(buffer: Buffer, position: int) -> DecodeError:
     # Batches of the old formats may be shorter than a header of version 2.
     available = max(0, len(buffer) - position)
     if position >= 0 and available > MAGIC_POSITION:
         magic = buffer[position + MAGIC_POSITION]
         if magic != MAGIC:
-            return _wrong_magic(magic)
+            return _wrong_magic_error(magic)
     return DecodeError(f"a record batch header has {HEADER_SIZE} bytes; {available} are left")
 
 
-def _wrong_magic(magic: int) -> DecodeError:
+def _wrong_magic_error(magic: int) -> DecodeError:
     if magic in (0, 1):
         return DecodeError(
             f"message format version {magic} is not supported; use a client that writes version 2, "

@@ -44,10 +44,10 @@ _LZ4_HAS_SIZE = 8  # a flag of the header, which then has 8 bytes more
 _LZ4_HAS_BLOCK_CHECKSUMS = 16  # another flag: 4 bytes follow each block
 _LZ4_UNCOMPRESSED = 1 << 31  # a flag in the length of a block
 _LZ4_END = bytes(4)
-_COMPARED_BYTES = 64 * 1024  # at a time, since a comparison holds the GIL
-_ZEROED_BYTES_MAX = 2 * 1024 * 1024
-_FIRST_GUESS_BYTES = 64 * 1024
-_GROWTH = 4
+_COMPARISON_CHUNK_BYTES = 64 * 1024  # at a time, since a comparison holds the GIL
+_BYTEARRAY_BYTES_MAX = 2 * 1024 * 1024
+_INITIAL_BUFFER_BYTES = 64 * 1024
+_GROWTH_FACTOR = 4
 _XERIAL_MAGIC = b"\x82SNAPPY\x00"
 _XERIAL_HEADER = _XERIAL_MAGIC + b"\x00\x00\x00\x01\x00\x00\x00\x01"
 _XERIAL_BLOCK_BYTES = 32 * 1024
@@ -110,8 +110,8 @@ def _reads_back(packed: bytes, codec: Compression, data: Buffer) -> bool:
         found = decompress_to_view(packed, codec, size, expected_bytes=size)
     except DecodeError:
         return False
-    for start in range(0, size, _COMPARED_BYTES):
-        end = start + _COMPARED_BYTES
+    for start in range(0, size, _COMPARISON_CHUNK_BYTES):
+        end = start + _COMPARISON_CHUNK_BYTES
         if bytes(found[start:end]) != bytes(data[start:end]):  # views compare far more slowly
             return False
     return True
@@ -141,14 +141,14 @@ def decompress(data: Buffer, codec: Compression, limit: int = DECOMPRESSED_BYTES
 
 
 def decompress_to_view(
-    data: Buffer, codec: Compression, limit: int, *, expected_bytes: int = _FIRST_GUESS_BYTES
+    data: Buffer, codec: Compression, limit: int, *, expected_bytes: int = _INITIAL_BUFFER_BYTES
 ) -> Buffer:
     """Decompress as `decompress` does, but without copying the output, which would hold the GIL."""
     try:
         match codec:
             case Compression.NONE:
                 if len(data) > limit:
-                    raise _too_large(limit)
+                    raise _too_large_error(limit)
                 return data
             case Compression.SNAPPY:
                 if bytes(data[: len(_XERIAL_MAGIC)]) == _XERIAL_MAGIC:
@@ -165,12 +165,12 @@ def new_buffer(size: int) -> memoryview:
 
     A bytearray would fill all its pages at once, and hold the GIL for up to 1 ms per MB.
     """
-    if size <= _ZEROED_BYTES_MAX:
+    if size <= _BYTEARRAY_BYTES_MAX:
         return memoryview(bytearray(size))
     return memoryview(mmap.mmap(-1, size, access=mmap.ACCESS_COPY))
 
 
-def _too_large(limit: int) -> TooLarge:
+def _too_large_error(limit: int) -> TooLarge:
     return TooLarge(f"the records decompress to more than {limit} bytes")
 
 
@@ -182,7 +182,7 @@ def _decompress_growing(
     Each attempt starts from the beginning. Since the size grows by a factor of 4, all attempts
     together cost at most 4/3 of the last.
     """
-    size = min(limit, max(1, expected_bytes, len(data) * _GROWTH))
+    size = min(limit, max(1, expected_bytes, len(data) * _GROWTH_FACTOR))
     while True:
         output = new_buffer(size)
         try:
@@ -191,8 +191,8 @@ def _decompress_growing(
             if str(error) != _output_full_message(codec):  # more memory cannot mend damage
                 raise
             if size >= limit:
-                raise _too_large(limit) from None
-            size = min(limit, size * _GROWTH)
+                raise _too_large_error(limit) from None
+            size = min(limit, size * _GROWTH_FACTOR)
             continue
         return output[:written]
 
@@ -225,7 +225,7 @@ def _snappy_size(block: Buffer, limit: int) -> int:
     """
     size = cramjam.snappy.decompress_raw_len(block)
     if size > limit:
-        raise _too_large(limit)
+        raise _too_large_error(limit)
     if size > len(block) * _SNAPPY_RATIO_MAX:
         raise DecodeError(f"a snappy block of {len(block)} bytes cannot hold {size}")
     return size
@@ -297,7 +297,7 @@ def _decompress_xerial(data: memoryview, limit: int) -> memoryview:
         blocks.append((block, size))
         total += size
         if total > limit:
-            raise _too_large(limit)
+            raise _too_large_error(limit)
         position += length
     output = new_buffer(total)
     written = 0

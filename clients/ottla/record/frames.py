@@ -40,7 +40,7 @@ _LZ4_FIXED_FLAGS = 0xC3  # the version, a reserved bit, and the bit for a dictio
 _LZ4_VERSION_1 = 0x40
 _LZ4_BLOCK_BYTES = {0x40: 64 << 10, 0x50: 256 << 10, 0x60: 1 << 20, 0x70: 4 << 20}
 _LZ4_LENGTH_MASK = (1 << 31) - 1
-_LZ4_CUT = "the lz4 frame is cut off"
+_LZ4_TRUNCATED_MESSAGE = "the lz4 frame is cut off"
 _UINT32_MASK = (1 << 32) - 1
 _PRIMES = (2654435761, 2246822519, 3266489917, 668265263, 374761393)  # of xxHash32
 
@@ -55,9 +55,9 @@ def check_frame(data: Buffer, codec: int) -> None:
     elif codec == Compression.ZSTD:
         magic = _UINT32.unpack_from(data)[0] if len(data) >= _ZSTD_BYTES_MIN else 0
         if magic != _ZSTD_MAGIC and magic not in _SKIPPABLE_MAGICS:
-            raise _no_header("zstd")
+            raise _missing_header_error("zstd")
     elif codec == Compression.GZIP and (len(data) < _GZIP_BYTES_MIN or data[:3] != _GZIP_START):
-        raise _no_header("gzip")
+        raise _missing_header_error("gzip")
 
 
 def check_whole_frame(data: Buffer, codec: int, step: Callable[[int], None] | None = None) -> None:
@@ -71,23 +71,23 @@ def check_whole_frame(data: Buffer, codec: int, step: Callable[[int], None] | No
         check_frame(data, codec)
 
 
-def _no_header(codec: str) -> DecodeError:
+def _missing_header_error(codec: str) -> DecodeError:
     return DecodeError(f"the compressed data does not begin with a whole {codec} header")
 
 
 def _check_lz4(data: Buffer, blocks_max: int, step: Callable[[int], None] | None) -> None:
     size = len(data)
     if size < _LZ4_BYTES_MIN or _UINT32.unpack_from(data)[0] != _LZ4_MAGIC:
-        raise _no_header("lz4")
+        raise _missing_header_error("lz4")
     flags = data[4]
     position = 15 if flags & _LZ4_HAS_SIZE else 7
     if position > size:
-        raise _no_header("lz4")
+        raise _missing_header_error("lz4")
     block_bytes_max = _read_lz4_descriptor(bytes(data[4:position]))
     overhead = 8 if flags & _LZ4_HAS_BLOCK_CHECKSUMS else 4
     for _ in range(blocks_max + 1):  # and the end mark
         if position + 4 > size:
-            raise DecodeError(_LZ4_CUT)
+            raise DecodeError(_LZ4_TRUNCATED_MESSAGE)
         length = _UINT32.unpack_from(data, position)[0] & _LZ4_LENGTH_MASK
         if not length:
             position += 8 if flags & _LZ4_HAS_CONTENT_CHECKSUM else 4
@@ -109,7 +109,7 @@ def _check_lz4_end(data: Buffer, end: int) -> None:
     Java ignores all bytes after the first frame. Padding is harmless, but records would be lost.
     """
     if end > len(data):
-        raise DecodeError(_LZ4_CUT)
+        raise DecodeError(_LZ4_TRUNCATED_MESSAGE)
     magic = int.from_bytes(data[end : end + 4], "little")
     if magic == _LZ4_MAGIC or magic in _SKIPPABLE_MAGICS:
         raise DecodeError("the lz4 data has a second frame; a producer must write only one")

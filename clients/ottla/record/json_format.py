@@ -131,19 +131,19 @@ def parse_record(line: bytes) -> NewRecord:
         )
     topic = fields.get("topic")
     return NewRecord(
-        _raw_field(text, "value_json") if "value_json" in fields else _bytes(fields, "value"),
-        _bytes(fields, "key"),
-        _headers(fields.get("headers")),
-        _integer(fields, "partition", range(2**31), "a whole number from 0, without quotes"),
-        _integer(fields, "timestamp", range(-(2**63), 2**63), "milliseconds since 1970"),
+        _raw_field(text, "value_json") if "value_json" in fields else _parse_bytes(fields, "value"),
+        _parse_bytes(fields, "key"),
+        _parse_headers(fields.get("headers")),
+        _parse_integer(fields, "partition", range(2**31), "a whole number from 0, without quotes"),
+        _parse_integer(fields, "timestamp", range(-(2**63), 2**63), "milliseconds since 1970"),
         topic if isinstance(topic, str) else None,
     )
 
 
-def _bytes(fields: dict[str, Any], name: str) -> bytes | None:
+def _parse_bytes(fields: dict[str, Any], name: str) -> bytes | None:
     text, encoded = fields.get(name), fields.get(f"{name}_base64")
     if encoded is None:
-        return None if text is None else _utf8(text, name)
+        return None if text is None else _encode_utf8(text, name)
     if text is not None:
         raise ConfigError(f"has both {name} and {name}_base64")
     try:
@@ -152,7 +152,7 @@ def _bytes(fields: dict[str, Any], name: str) -> bytes | None:
         raise ConfigError(f"has a {name}_base64 that is not base64") from None
 
 
-def _utf8(text: object, name: str) -> bytes:
+def _encode_utf8(text: object, name: str) -> bytes:
     if not isinstance(text, str):
         remedy = " (a record's value that is JSON goes in value_json)" if name == "value" else ""
         raise ConfigError(f"has a {name} that is not a string{remedy}")
@@ -162,7 +162,7 @@ def _utf8(text: object, name: str) -> bytes:
         raise ConfigError(f"has a {name} with half of a surrogate pair") from None
 
 
-def _headers(headers: object) -> tuple[tuple[str, bytes | None], ...]:
+def _parse_headers(headers: object) -> tuple[tuple[str, bytes | None], ...]:
     if headers is None:
         return ()
     if not isinstance(headers, list) or not all(
@@ -170,12 +170,12 @@ def _headers(headers: object) -> tuple[tuple[str, bytes | None], ...]:
     ):
         raise ConfigError('has headers that are not a list such as [{"name": "a", "value": "b"}]')
     return tuple(
-        (_utf8(header.get("name"), "header name").decode(), _bytes(header, "value"))
+        (_encode_utf8(header.get("name"), "header name").decode(), _parse_bytes(header, "value"))
         for header in headers
     )
 
 
-def _integer(fields: dict[str, Any], name: str, allowed: range, expected: str) -> int | None:
+def _parse_integer(fields: dict[str, Any], name: str, allowed: range, expected: str) -> int | None:
     number = fields.get(name)
     if number is None or (type(number) is int and number in allowed):
         return number

@@ -13,7 +13,7 @@ from ottla.record.batch import BatchHeader, read_varint
 from ottla.record.compression import Buffer
 
 NO_TIMESTAMP = -1
-_STEP = 128
+_RECORDS_PER_STEP = 128
 _COPIED_BYTES_MAX = 1 << 20
 """The largest data that is copied to `bytes`, which is faster to index than a view. A larger copy
 would delay the event loop.
@@ -22,8 +22,8 @@ _INT64_MIN = -(2**63)
 _INT64_MAX = 2**63 - 1
 # A zig-zag varint of up to two bytes is _LOW[first] + second * _UNIT[first]. These look-ups are
 # faster than shifts.
-_LOW = tuple(((byte & 0x7F) >> 1) ^ -(byte & 1) for byte in range(256))
-_UNIT = tuple(-64 if byte & 1 else 64 for byte in range(256))
+_VARINT_FIRST_BYTE_VALUE = tuple(((byte & 0x7F) >> 1) ^ -(byte & 1) for byte in range(256))
+_VARINT_SECOND_BYTE_FACTOR = tuple(-64 if byte & 1 else 64 for byte in range(256))
 
 
 @dataclass(slots=True)
@@ -50,9 +50,9 @@ def walk_records(
     """
     if len(data) <= _COPIED_BYTES_MAX:
         data = bytes(data)
-    low, unit = _LOW, _UNIT
+    low, unit = _VARINT_FIRST_BYTE_VALUE, _VARINT_SECOND_BYTE_FACTOR
     cursor = 0
-    step_end = _STEP
+    step_end = _RECORDS_PER_STEP
     without_key = 0
     without_timestamp = NO_TIMESTAMP - header.base_timestamp
     previous = without_timestamp
@@ -62,8 +62,8 @@ def walk_records(
     try:
         for number in range(header.record_count):
             if number == step_end:
-                step_end += _STEP
-                on_step(_STEP)
+                step_end += _RECORDS_PER_STEP
+                on_step(_RECORDS_PER_STEP)
             # Almost all of these varints have one or two bytes. Those cases are written out for
             # speed.
             if (byte := data[cursor]) < 0x80:
@@ -153,8 +153,8 @@ def _skip_headers(data: Buffer, cursor: int, on_step: Callable[[int], None]) -> 
     if count < 0:
         raise DecodeError(f"a record claims {count} headers")
     for number in range(count):  # a header has at least two bytes: a false count ends in IndexError
-        if not number % _STEP:
-            on_step(min(count, _STEP))
+        if not number % _RECORDS_PER_STEP:
+            on_step(min(count, _RECORDS_PER_STEP))
         length, cursor = read_varint(data, cursor)
         if length < 0:
             raise DecodeError("a record header has no key")

@@ -34,16 +34,16 @@ class AvroSchema(Schema):
     kind = "AVRO"
 
     def __init__(self, root: Type, defined: list[Type], misplaced: list[str], source: str) -> None:
-        self._misplaced = misplaced[:1]
+        self._misplaced_attribute_errors = misplaced[:1]
         self._source = source
         self._root = root
-        self._defined = defined
+        self._defined_types = defined
         self.reader = avro_decoding.compile_reader(root)
 
     def text(self, normalize: bool = False) -> str:
-        if self._misplaced:  # the canonical text would lack these attributes
+        if self._misplaced_attribute_errors:  # the canonical text would lack these attributes
             return dump(load(self._source, comments=True), sort=normalize)
-        return text_of(self._root, self._defined, normalize=normalize)
+        return text_of(self._root, self._defined_types, normalize=normalize)
 
     def identity(self) -> str:
         return text_of(self._root, (), normalize=True, resolved=True)
@@ -52,32 +52,32 @@ class AvroSchema(Schema):
         return text_of(self._root, (), normalize=False, resolved=True)
 
     def check(self, *, defaults: bool = True) -> None:
-        _refuse_repeats((named.full_name for named in self._defined), "the schema defines")
+        _reject_duplicates((named.full_name for named in self._defined_types), "the schema defines")
         _check_unions(self._root, "the schema")
         encoder = Encoder() if defaults else None
-        for named in self._defined:
-            _refuse_repeats((field.name for field in named.fields), f"{named} has the field")
+        for named in self._defined_types:
+            _reject_duplicates((field.name for field in named.fields), f"{named} has the field")
             _check_definition(named)
             for field in named.fields:
                 _check_field(field, f"{named.name}.{field.name[:200]}", encoder)
         if defaults:
-            self._check_for_all_clients()
+            self._check_portability()
 
-    def _check_for_all_clients(self) -> None:
+    def _check_portability(self) -> None:
         """Reject what some Avro libraries accept and others do not."""
-        if self._misplaced:
-            raise InvalidSchema(self._misplaced[0])
+        if self._misplaced_attribute_errors:
+            raise InvalidSchema(self._misplaced_attribute_errors[0])
         _check_decimals(self._root, "the schema")
-        for named in self._defined:
+        for named in self._defined_types:
             for part in named.full_name.split(".")[:-1]:
                 if not _NAME.fullmatch(part):
-                    raise _bad_name(part, f"the namespace of {named}")
+                    raise _invalid_name_error(part, f"the namespace of {named}")
             for field in named.fields:
                 _check_decimals(field.type, f"{named.name}.{field.name[:200]}")
 
     def incompatibilities(self, writer: Schema) -> list[Incompatibility]:
         if not isinstance(writer, AvroSchema):
-            return self._other_format(writer)
+            return self._format_mismatch(writer)
         return avro_compatibility.incompatibilities(self._root, writer._root)
 
     def encode(self, value: Any) -> bytes:
@@ -87,12 +87,12 @@ class AvroSchema(Schema):
         return data
 
     def decode(self, payload: bytes) -> str:
-        return avro_decoding.decode(self._standard(payload), self.reader)
+        return avro_decoding.decode(self._with_length_prefix(payload), self.reader)
 
     def validate(self, payload: bytes) -> None:
-        avro_decoding.validate(self._standard(payload), self.reader)
+        avro_decoding.validate(self._with_length_prefix(payload), self.reader)
 
-    def _standard(self, payload: bytes) -> bytes:
+    def _with_length_prefix(self, payload: bytes) -> bytes:
         if self._root.kind == "bytes":
             return Encoder().encode(Type("long", {}), len(payload), "") + payload
         return bytes(payload)
@@ -101,18 +101,18 @@ class AvroSchema(Schema):
 def _check_definition(named: Type) -> None:
     """Check a named type, without the types of its fields."""
     if not _NAME.fullmatch(named.name):
-        raise _bad_name(named.name, "the schema")
+        raise _invalid_name_error(named.name, "the schema")
     for symbol in named.symbols:
         if not _NAME.fullmatch(symbol):
-            raise _bad_name(symbol, str(named))
+            raise _invalid_name_error(symbol, str(named))
     default = named.source.get("default")
     if named.kind == "enum" and default is not None and str(default) not in named.symbols:
         raise InvalidSchema(f"{named}: the default {excerpt(default)} is not one of its symbols")
-    if problem := _problem_of(named):
+    if problem := _apache_parser_error(named):
         raise InvalidSchema(f"{named}: {problem[:200]}")
 
 
-def _problem_of(named: Type) -> str | None:
+def _apache_parser_error(named: Type) -> str | None:
     """Return why Apache Avro's parser rejects the type, in the words of that parser, or None."""
     if named.kind == "fixed" and named.source["size"] < 0:
         return "Fixed Schema requires a valid positive integer for size property."
@@ -130,7 +130,7 @@ def _problem_of(named: Type) -> str | None:
 
 def _check_field(field: Field, where: str, encoder: Encoder | None) -> None:
     if not _NAME.fullmatch(field.name):
-        raise _bad_name(field.name, where)
+        raise _invalid_name_error(field.name, where)
     _check_unions(field.type, where)
     if encoder is not None and "default" in field.source:
         default = field.source["default"]
@@ -148,7 +148,7 @@ def _check_unions(node: Type, where: str) -> None:
         if any(branch.kind == "union" for branch in node.parts):
             raise InvalidSchema(f"{where}: a union contains a union; list all branches in one")
         names = (branch.full_name or branch.kind for branch in node.parts)
-        _refuse_repeats(names, f"{where}: the union has")
+        _reject_duplicates(names, f"{where}: the union has")
     for part in node.parts:
         _check_unions(part, where)
 
@@ -173,13 +173,13 @@ def _check_decimals(node: Type, where: str) -> None:
             raise InvalidSchema(f'{where}: {node} fits only {digits} digits; raise its "size"')
 
 
-def _refuse_repeats(names: Iterable[str], start: str) -> None:
+def _reject_duplicates(names: Iterable[str], start: str) -> None:
     for name, count in Counter(names).most_common(1):
         if count > 1:
             raise InvalidSchema(f"{start} {excerpt(name)} more than once")
 
 
-def _bad_name(name: str, where: str) -> InvalidSchema:
+def _invalid_name_error(name: str, where: str) -> InvalidSchema:
     return InvalidSchema(
         f"{where}: {excerpt(name)} is not a valid name; "
         "use letters, digits and underscores, and do not start with a digit"

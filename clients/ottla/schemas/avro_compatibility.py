@@ -45,19 +45,21 @@ class _Comparison:
         pair = reader, writer
         if pair not in self._results:
             self._results[pair] = []  # a recursive type is compatible unless a part of it is not
-            self._results[pair] = list(islice(self._find(reader, writer), INCOMPATIBILITIES_MAX))
+            self._results[pair] = list(
+                islice(self._find_incompatibilities(reader, writer), INCOMPATIBILITIES_MAX)
+            )
         sizes = len(reader.fields) + len(writer.fields) + len(writer.symbols) + len(writer.parts)
         self._steps += 1 + len(self._results[pair]) + sizes // 100
         if self._steps > STEPS_MAX:
             raise OverflowError
         return self._results[pair]
 
-    def _find(self, reader: Type, writer: Type) -> Iterator[Incompatibility]:
+    def _find_incompatibilities(self, reader: Type, writer: Type) -> Iterator[Incompatibility]:
         if writer.kind == "union":
             for branch in writer.parts:
                 yield from self.compare(reader, branch)
         elif reader.kind == "union":
-            yield from self._union(reader, writer)
+            yield from self._compare_union(reader, writer)
         elif reader.kind != writer.kind:
             if reader.kind not in _PROMOTIONS.get(writer.kind, ()):
                 yield Incompatibility(
@@ -69,14 +71,14 @@ class _Comparison:
                     f"keep {reader}, and put {writer} into a new field with a default",
                 )
         elif reader.parts:
-            yield from self._inside("[]", reader.parts[0], writer.parts[0])
+            yield from self._compare_nested("[]", reader.parts[0], writer.parts[0])
         elif reader.full_name:
-            yield from self._named(reader, writer)
+            yield from self._compare_named_types(reader, writer)
 
-    def _inside(self, step: str, reader: Type, writer: Type) -> Iterator[Incompatibility]:
+    def _compare_nested(self, step: str, reader: Type, writer: Type) -> Iterator[Incompatibility]:
         return (problem.inside(step) for problem in self.compare(reader, writer))
 
-    def _union(self, reader: Type, writer: Type) -> list[Incompatibility]:
+    def _compare_union(self, reader: Type, writer: Type) -> list[Incompatibility]:
         if reader not in self._branches:
             self._branches[reader] = {}
             for part in reader.parts:
@@ -99,7 +101,7 @@ class _Comparison:
             )
         ]
 
-    def _named(self, reader: Type, writer: Type) -> Iterator[Incompatibility]:
+    def _compare_named_types(self, reader: Type, writer: Type) -> Iterator[Incompatibility]:
         if reader.name != writer.name and writer.full_name not in reader.aliases:
             yield Incompatibility(
                 "",
@@ -133,11 +135,11 @@ class _Comparison:
         for field in reader.fields:
             names = [name for name in (field.name, *field.aliases) if name in writer_fields]
             if names:
-                yield from self._inside(
+                yield from self._compare_nested(
                     f".{field.name[:200]}", field.type, writer_fields[names[0]].type
                 )
             elif "default" not in field.source:
-                yield _without_default(field)
+                yield _missing_default_problem(field)
 
 
 def _as_alias(writer: Type, reader: Type) -> str:
@@ -149,7 +151,7 @@ def _as_alias(writer: Type, reader: Type) -> str:
     return "." * needs_dot + writer.full_name
 
 
-def _without_default(field: Field) -> Incompatibility:
+def _missing_default_problem(field: Field) -> Incompatibility:
     return Incompatibility(
         f".{field.name[:200]}",
         "the field has no default in the reader's schema, and the writer's schema lacks it",

@@ -43,20 +43,20 @@ _MICROSECONDS: Final = {"millis": 1_000, "micros": 1}
 
 
 class _Input:
-    __slots__ = ("at", "data", "encoder", "has_branch", "names", "values")
+    __slots__ = ("data", "encoder", "has_branch", "names", "position", "values")
 
     def __init__(self, data: bytes, encoder: Encoder | None = None) -> None:
         """Prepare to read `data`. Without an encoder, the result names no branch of a union."""
         self.data = data
         self.encoder = encoder
         self.has_branch = False
-        self.at = self.values = self.names = 0
+        self.position = self.values = self.names = 0
 
     def read_long(self) -> int:
         value = shift = 0
         while True:
-            byte = self.data[self.at]
-            self.at += 1
+            byte = self.data[self.position]
+            self.position += 1
             value |= (byte & 0x7F) << shift
             if byte < 0x80:
                 return (value >> 1) ^ -(value & 1)
@@ -70,22 +70,22 @@ class _Input:
         return value
 
     def read_bytes(self, size: int) -> bytes:
-        if not 0 <= size <= len(self.data) - self.at:
+        if not 0 <= size <= len(self.data) - self.position:
             raise IndexError("it ends too early")
-        self.at += size
-        return self.data[self.at - size : self.at]
+        self.position += size
+        return self.data[self.position - size : self.position]
 
     def read_string(self) -> str:
         return self.read_bytes(self.read_long()).decode()
 
-    def choice(self, options: list[Any]) -> Any:
+    def read_choice(self, options: list[Any]) -> Any:
         index = self.read_long()
         if not 0 <= index < len(options):
             raise IndexError(f"a union or enum has no entry {index}")
         return options[index]
 
-    def symbol(self, symbols: list[str]) -> str:
-        symbol: str = self.choice(symbols)
+    def read_symbol(self, symbols: list[str]) -> str:
+        symbol: str = self.read_choice(symbols)
         self.add_to_counts(0, len(symbol))
         return symbol
 
@@ -113,11 +113,11 @@ def decode(data: bytes, read: Reader) -> str:
     """Return the value as JSON. Raises InvalidValue."""
     source = _Input(data, Encoder())
     try:
-        text = json.dumps(_read(source, read), ensure_ascii=False)
+        text = json.dumps(_read_whole_value(source, read), ensure_ascii=False)
         if not source.has_branch:
             return text
         named = WithBranches(text)
-        named.plain = json.dumps(_read(_Input(data), read), ensure_ascii=False)
+        named.plain = json.dumps(_read_whole_value(_Input(data), read), ensure_ascii=False)
         return named
     except RecursionError:
         raise InvalidValue("the Avro value is nested too deeply") from None
@@ -131,10 +131,10 @@ def validate(data: bytes, read: Reader) -> None:
     source = _Input(data)
     source.values = -4 * len(data)
     source.names = -(2**62)
-    _read(source, read)
+    _read_whole_value(source, read)
 
 
-def _read(source: _Input, read: Reader) -> Any:
+def _read_whole_value(source: _Input, read: Reader) -> Any:
     try:
         value = read(source)
     except InvalidValue:
@@ -142,7 +142,7 @@ def _read(source: _Input, read: Reader) -> Any:
     except (IndexError, ValueError, RecursionError) as error:
         reason = "it ends too early" if str(error) == "index out of range" else str(error)[:200]
         raise InvalidValue(f"the value does not fit its Avro schema: {reason}") from None
-    if source.at != len(source.data):
+    if source.position != len(source.data):
         raise InvalidValue("the value is longer than its Avro schema allows")
     return value
 
@@ -152,9 +152,9 @@ def compile_reader(node: Type, records: dict[Type, Reader] | None = None) -> Rea
     parts = [compile_reader(part, records) for part in node.parts]
     match node.kind:
         case "union" if has_similar_branches(node):
-            return _union(node, parts)
+            return _compile_union(node, parts)
         case "union":
-            return lambda source: source.choice(parts)(source)
+            return lambda source: source.read_choice(parts)(source)
         case "array":
             return lambda source: source.items(parts[0])
         case "map":
@@ -162,23 +162,23 @@ def compile_reader(node: Type, records: dict[Type, Reader] | None = None) -> Rea
                 source.items(lambda entry: (entry.read_string(), parts[0](entry)))
             )
         case "bytes" if node.source.get("logicalType") == "big-decimal":
-            return lambda source: _big_decimal(source.read_bytes(source.read_long()))
+            return lambda source: _format_big_decimal(source.read_bytes(source.read_long()))
         case "bytes":
-            return lambda source: _binary(source.read_bytes(source.read_long()), node.source)
+            return lambda source: _format_bytes(source.read_bytes(source.read_long()), node.source)
         case "fixed":
-            return lambda source: _binary(source.read_bytes(node.source["size"]), node.source)
+            return lambda source: _format_bytes(source.read_bytes(node.source["size"]), node.source)
         case "enum":
-            return lambda source: source.symbol(node.source["symbols"])
+            return lambda source: source.read_symbol(node.source["symbols"])
         case "record":
-            return records.get(node) or _record(node, records)
+            return records.get(node) or _compile_record(node, records)
         case "int" | "long" if isinstance(logical := node.source.get("logicalType"), str):
-            return lambda source: _time(_PRIMITIVES[node.kind](source), logical)
-    return _PRIMITIVES[node.kind]
+            return lambda source: _format_time(_PRIMITIVE_READERS[node.kind](source), logical)
+    return _PRIMITIVE_READERS[node.kind]
 
 
-def _union(node: Type, parts: list[Reader]) -> Reader:
+def _compile_union(node: Type, parts: list[Reader]) -> Reader:
     def read_union(source: _Input) -> Any:
-        index, read, label = source.choice(branches)
+        index, read, label = source.read_choice(branches)
         value = read(source)
         if source.encoder is None or source.encoder.chooses(node, index, value):
             return value
@@ -198,7 +198,7 @@ def _union(node: Type, parts: list[Reader]) -> Reader:
     return read_union
 
 
-def _record(node: Type, records: dict[Type, Reader]) -> Reader:
+def _compile_record(node: Type, records: dict[Type, Reader]) -> Reader:
     def read_record(source: _Input) -> Any:
         source.add_to_counts(len(fields), characters)
         return {name: read(source) for name, read in fields}
@@ -209,7 +209,7 @@ def _record(node: Type, records: dict[Type, Reader]) -> Reader:
     return read_record
 
 
-def _binary(data: bytes, node: dict[str, Any]) -> str:
+def _format_bytes(data: bytes, node: dict[str, Any]) -> str:
     logical, scale = node.get("logicalType"), node.get("scale", 0)
     if logical == "decimal" and type(scale) is int and 0 <= scale <= SCALE_MAX:
         if len(data) > DECIMAL_BYTES_MAX:
@@ -218,7 +218,7 @@ def _binary(data: bytes, node: dict[str, Any]) -> str:
     return str(uuid.UUID(bytes=data)) if logical == "uuid" and len(data) == 16 else data.hex()
 
 
-def _big_decimal(data: bytes) -> str:
+def _format_big_decimal(data: bytes) -> str:
     """Return a big-decimal as text.
 
     Invalid content is shown as hex after "0x", so that it cannot be mistaken for a number.
@@ -226,12 +226,12 @@ def _big_decimal(data: bytes) -> str:
     content = _Input(data)
     with suppress(IndexError, ValueError):
         unscaled, scale = content.read_bytes(content.read_long()), content.read_int()
-        if content.at == len(data) and 0 < len(unscaled) <= 1_000 and abs(scale) < 10**8:
+        if content.position == len(data) and 0 < len(unscaled) <= 1_000 and abs(scale) < 10**8:
             return str(Decimal(f"{int.from_bytes(unscaled, signed=True)}E{-scale}"))
     return f"0x{data.hex()}"
 
 
-def _time(number: int, logical: str) -> int | str:
+def _format_time(number: int, logical: str) -> int | str:
     kind, _, unit = logical.rpartition("-")
     try:
         if logical == "date":
@@ -247,19 +247,19 @@ def _time(number: int, logical: str) -> int | str:
     return number
 
 
-def _real(data: bytes) -> float | str:
+def _decode_float(data: bytes) -> float | str:
     number: float = struct.unpack("<f" if len(data) == 4 else "<d", data)[0]
     if not math.isfinite(number):
         return json.dumps(number)
     return shortest_float(number) if len(data) == 4 else number
 
 
-_PRIMITIVES: Final[dict[str, Reader]] = {
+_PRIMITIVE_READERS: Final[dict[str, Reader]] = {
     "null": lambda source: None,
     "boolean": lambda source: (False, True)[source.read_bytes(1)[0]],
     "int": _Input.read_int,
     "long": _Input.read_long,
-    "float": lambda source: _real(source.read_bytes(4)),
-    "double": lambda source: _real(source.read_bytes(8)),
+    "float": lambda source: _decode_float(source.read_bytes(4)),
+    "double": lambda source: _decode_float(source.read_bytes(8)),
     "string": _Input.read_string,
 }

@@ -33,16 +33,18 @@ BYTES_MAX: Final = 64 * 1024 * 1024
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _FRACTION_DIGITS: Final = {"millis": 3, "micros": 6, "nanos": 9}
-_CLOCK: Final = r"\d\d(:?\d\d(:?\d\d([.,](?P<fraction>\d+))?)?)? ?(Z|[-+]\d\d(:?[0-5]\d){0,2})?"
-_TIME: Final = re.compile(rf"T?{_CLOCK}", re.ASCII)
-_TIMESTAMP: Final = re.compile(rf"\d{{4}}-?(\d\d-?\d\d|W\d\d-?\d)([Tt _]{_CLOCK})?", re.ASCII)
+_TIME_OF_DAY: Final = (
+    r"\d\d(:?\d\d(:?\d\d([.,](?P<fraction>\d+))?)?)? ?(Z|[-+]\d\d(:?[0-5]\d){0,2})?"
+)
+_TIME: Final = re.compile(rf"T?{_TIME_OF_DAY}", re.ASCII)
+_TIMESTAMP: Final = re.compile(rf"\d{{4}}-?(\d\d-?\d\d|W\d\d-?\d)([Tt _]{_TIME_OF_DAY})?", re.ASCII)
 """The accepted timestamps.
 
 Python's parser alone accepts any character for the T, and reads half a minute as half a second.
 """
 _NUMBER: Final = re.compile(r"-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d{1,9})?", re.ASCII)
 _UUID: Final = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
-_PREFERRED: Final[dict[type, dict[str, int]]] = {
+_BRANCH_RANKS: Final[dict[type, dict[str, int]]] = {
     int: {"int": -3, "long": -3, "double": -2, "float": -1},
     float: {"double": -3, "float": -2, "int": -1, "long": -1},
     str: {"string": -1, "enum": -1, "int": -1, "long": -1, "double": -1},
@@ -94,7 +96,7 @@ class Encoder:
         if self._steps > STEPS_MAX:
             return False
         self._steps += len(union.parts) // 16
-        for other, branch, candidate in _attempts(union, value, False):
+        for other, branch, candidate in _branch_candidates(union, value, False):
             if other == index and candidate is value:
                 break
             try:
@@ -113,7 +115,9 @@ class Encoder:
             raise InvalidValue("the value has too many fields and items")
         logical = None if is_default else node.source.get("logicalType")
         try:
-            self._dispatch(node, value, logical if isinstance(logical, str) else "", is_default)
+            self._write_by_type(
+                node, value, logical if isinstance(logical, str) else "", is_default
+            )
         except InvalidValue:
             raise
         except LosesDigits as error:
@@ -135,11 +139,11 @@ class Encoder:
                 expected += " with at most {} digits after the point and {} in all".format(*limits)
             raise _Mismatch(f"expected {expected}, not {excerpt(value)}") from None
 
-    def _dispatch(self, node: Type, value: Any, logical: str, is_default: bool) -> None:
+    def _write_by_type(self, node: Type, value: Any, logical: str, is_default: bool) -> None:
         is_number = isinstance(value, int | float | Decimal) and not isinstance(value, bool)
         match node.kind, value:
             case "union", _:
-                self._union(node, value, is_default)
+                self._write_union(node, value, is_default)
             case "null", None:
                 pass
             case "boolean", bool():
@@ -147,46 +151,46 @@ class Encoder:
             case "string", str():
                 if logical == "uuid" and not _UUID.fullmatch(value):
                     raise ValueError
-                self._sized(value.encode())
+                self._write_bytes(value.encode())
             case "int" | "long", _ if is_number or isinstance(value, str):
-                number = _ticks(value, logical) if isinstance(value, str) else value
+                number = _parse_iso_time(value, logical) if isinstance(value, str) else value
                 limit = 2**31 if node.kind == "int" else 2**63
                 if not -limit <= number < limit or number != int(number):
                     raise ValueError
-                self._long(int(number))
+                self._write_long(int(number))
             case "float" | "double", _ if is_number or value in NOT_FINITE:
                 real = float(value) if is_default else to_binary(value, node.kind)
                 self._out += struct.pack("<f" if node.kind == "float" else "<d", real)
             case "bytes", _ if logical == "big-decimal" and (is_number or isinstance(value, str)):
-                self._big_decimal(str(value))
+                self._write_big_decimal(str(value))
             case "bytes" | "fixed", _ if isinstance(value, str) or is_number:
-                data = _binary(node, value, logical, is_default)
+                data = _to_bytes(node, value, logical, is_default)
                 if node.kind == "fixed" and len(data) != node.source["size"]:
                     raise ValueError
-                self._sized(data, prefix=node.kind == "bytes")
+                self._write_bytes(data, prefix=node.kind == "bytes")
             case "enum", str() if value in node.symbols:
-                self._long(node.symbols[value])
+                self._write_long(node.symbols[value])
             case ("array", list()) | ("map", dict()):
                 if value:
-                    self._long(len(value))
+                    self._write_long(len(value))
                 for key, item in value.items() if node.kind == "map" else enumerate(value):
                     if node.kind == "map":
-                        self._sized(str(key).encode())
-                    self._inner(f"[{key}]", node.parts[0], item, is_default)
-                self._long(0)
+                        self._write_bytes(str(key).encode())
+                    self._write_nested(f"[{key}]", node.parts[0], item, is_default)
+                self._write_long(0)
             case "record", dict():
-                self._record(node, value, is_default)
+                self._write_record(node, value, is_default)
             case _:
                 raise ValueError
 
-    def _inner(self, step: str, node: Type, value: Any, is_default: bool) -> None:
+    def _write_nested(self, step: str, node: Type, value: Any, is_default: bool) -> None:
         try:
             self._write(node, value, is_default)
         except _Mismatch as error:
             error.path.append(step)
             raise
 
-    def _record(self, node: Type, value: dict[str, Any], is_default: bool) -> None:
+    def _write_record(self, node: Type, value: dict[str, Any], is_default: bool) -> None:
         self._steps += len(node.fields) // 16
         names = {field.name for field in node.fields}
         for name in () if is_default else value:
@@ -194,19 +198,19 @@ class Encoder:
                 raise _Mismatch(f"{node} has no field {excerpt(name)}")
         for field in node.fields:
             if field.name in value:
-                self._inner(f".{field.name}", field.type, value[field.name], is_default)
+                self._write_nested(f".{field.name}", field.type, value[field.name], is_default)
             elif "default" in field.source:
-                self._inner(f".{field.name}", field.type, field.source["default"], True)
+                self._write_nested(f".{field.name}", field.type, field.source["default"], True)
             else:
                 raise _Mismatch(f"the field {excerpt(field.name)} is missing, and has no default")
 
-    def _union(self, node: Type, value: Any, is_default: bool) -> None:
+    def _write_union(self, node: Type, value: Any, is_default: bool) -> None:
         self._steps += len(node.parts) // 16
         start = len(self._out)
         closest = None
-        for index, branch, candidate in _attempts(node, value, is_default):
+        for index, branch, candidate in _branch_candidates(node, value, is_default):
             try:
-                self._long(index)
+                self._write_long(index)
                 return self._write(branch, candidate, is_default)
             except _Mismatch as error:
                 del self._out[start:]
@@ -217,30 +221,30 @@ class Encoder:
                     closest = error
         raise closest or ValueError
 
-    def _big_decimal(self, text: str) -> None:
+    def _write_big_decimal(self, text: str) -> None:
         """Write a big-decimal.
 
         Its content is the unscaled value as Avro bytes, followed by the scale as an int.
         """
         if text.startswith("0x"):  # the decoder shows invalid content as hex
-            return self._sized(bytes.fromhex(text[2:]))
+            return self._write_bytes(bytes.fromhex(text[2:]))
         if not _NUMBER.fullmatch(text):
             raise ValueError
         sign, digits, exponent = Decimal(text).as_tuple()
         unscaled = int("-" * sign + "".join(map(str, digits)))
         content = Encoder()
         size = max(unscaled, ~unscaled).bit_length() // 8 + 1
-        content._sized(unscaled.to_bytes(size, signed=True))
-        content._long(-int(exponent))
-        return self._sized(bytes(content._out))
+        content._write_bytes(unscaled.to_bytes(size, signed=True))
+        content._write_long(-int(exponent))
+        return self._write_bytes(bytes(content._out))
 
-    def _sized(self, data: bytes, *, prefix: bool = True) -> None:
+    def _write_bytes(self, data: bytes, *, prefix: bool = True) -> None:
         if prefix:
-            self._long(len(data))
+            self._write_long(len(data))
         self._size_bytes += len(data)
         self._out += data
 
-    def _long(self, number: int) -> None:
+    def _write_long(self, number: int) -> None:
         number = (number << 1) ^ (number >> 63)
         while number > 0x7F:
             self._out.append(number & 0x7F | 0x80)
@@ -257,12 +261,12 @@ def has_similar_branches(union: Type) -> bool:
     return objects > 1 or len(kinds) - objects > 1
 
 
-def _attempts(union: Type, value: Any, is_default: bool) -> list[tuple[int, Type, Any]]:
+def _branch_candidates(union: Type, value: Any, is_default: bool) -> list[tuple[int, Type, Any]]:
     """Return each branch with its index and its value, in the order in which they are tried."""
     plain = [(index, branch, value) for index, branch in enumerate(union.parts)]
     if is_default:
         return plain
-    if ranks := _PREFERRED.get(float if isinstance(value, Decimal) else type(value)):
+    if ranks := _BRANCH_RANKS.get(float if isinstance(value, Decimal) else type(value)):
         plain.sort(key=lambda attempt: ranks.get(attempt[1].kind, 0))
     if not isinstance(value, dict) or len(value) != 1:
         return plain
@@ -279,7 +283,7 @@ def _attempts(union: Type, value: Any, is_default: bool) -> list[tuple[int, Type
     return named + plain if named and has_similar_branches(union) else plain + named
 
 
-def _ticks(text: str, logical: str) -> int:
+def _parse_iso_time(text: str, logical: str) -> int:
     """Convert a date or time in ISO 8601 to Avro's number. A timestamp without a zone is in UTC."""
     if text.replace(".", "").isdigit():  # "102030" may be 10:20:30, or a count in quotes
         raise ValueError
@@ -317,7 +321,7 @@ def _decimal_limits(node: Type) -> tuple[int, int] | None:
     return scale, precision if type(precision) is int and 0 < precision < SCALE_MAX else SCALE_MAX
 
 
-def _binary(node: Type, value: Any, logical: str, is_default: bool) -> bytes:
+def _to_bytes(node: Type, value: Any, logical: str, is_default: bool) -> bytes:
     if logical == "decimal" and (limits := _decimal_limits(node)):
         scale, digits = limits
         exact = Context(prec=digits, traps=[Inexact, InvalidOperation])

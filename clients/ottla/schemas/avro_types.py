@@ -22,9 +22,9 @@ A namespace is written once, but each type and alias repeats it in memory.
 """
 DECIMAL_BYTES_MAX: Final = 64
 SCALE_MAX: Final = 160
-_CONTENT: Final = {"record": "fields", "enum": "symbols", "fixed": "size"}
-_ITEM: Final = {"array": "items", "map": "values"}
-_JSON_NAMES: Final = {str: "a string", list: "an array", int: "an integer"}
+_CONTENT_ATTRIBUTE: Final = {"record": "fields", "enum": "symbols", "fixed": "size"}
+_ITEM_ATTRIBUTE: Final = {"array": "items", "map": "values"}
+_JSON_TYPE_NAMES: Final = {str: "a string", list: "an array", int: "an integer"}
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -96,13 +96,13 @@ class _Resolver:
             if isinstance(node, dict) and isinstance(node.get("type"), dict | list):
                 self._note_misplaced(node, where)
                 return self.type(node["type"], namespace, where)
-            kind = _attribute(node, "type", str, where)
+            kind = _required_attribute(node, "type", str, where)
             if kind in PRIMITIVES:
                 return Type(kind, node)
-            if kind in _ITEM:
-                item = _attribute(node, _ITEM[kind], object, where)
+            if kind in _ITEM_ATTRIBUTE:
+                item = _required_attribute(node, _ITEM_ATTRIBUTE[kind], object, where)
                 found = Type(kind, node, parts=[self.type(item, namespace, where)])
-            elif kind in _CONTENT or kind == "error":
+            elif kind in _CONTENT_ATTRIBUTE or kind == "error":
                 found = self._define(node, namespace, where)
             elif known := self.named.get(f"{namespace}.{kind}") or self.named.get(kind):
                 self._note_misplaced(node, where)
@@ -127,50 +127,54 @@ class _Resolver:
 
     def _define(self, node: dict[str, Any], namespace: str, where: str) -> Type:
         kind = "record" if node["type"] == "error" else node["type"]
-        name = _attribute(node, "name", str, where)
+        name = _required_attribute(node, "name", str, where)
         if node.get("namespace") is not None:
-            namespace = _attribute(node, "namespace", str, where)
-        found = Type(kind, node, _qualified(name, namespace))
+            namespace = _required_attribute(node, "namespace", str, where)
+        found = Type(kind, node, _qualified_name(name, namespace))
         namespace, _, where = found.full_name.rpartition(".")
         found.aliases = tuple(
-            _qualified(alias, namespace) for alias in _names(node, "aliases", where)
+            _qualified_name(alias, namespace) for alias in _string_list(node, "aliases", where)
         )
         self.named[found.full_name] = found  # first, because its fields may refer to it
         self.defined.append(found)
-        content = _attribute(node, _CONTENT[kind], int if kind == "fixed" else list, where)
+        content = _required_attribute(
+            node, _CONTENT_ATTRIBUTE[kind], int if kind == "fixed" else list, where
+        )
         if kind == "enum":
-            symbols = _names(node, "symbols", where)
+            symbols = _string_list(node, "symbols", where)
             found.symbols = {symbol: index for index, symbol in enumerate(symbols)}
         elif kind == "record":
             for field_source in content:
-                name = _attribute(field_source, "name", str, f"a field of {where}")
+                name = _required_attribute(field_source, "name", str, f"a field of {where}")
                 path = f"{where}.{name}"
-                inner = self.type(_attribute(field_source, "type", object, path), namespace, path)
+                inner = self.type(
+                    _required_attribute(field_source, "type", object, path), namespace, path
+                )
                 found.fields.append(
-                    Field(name, inner, _names(field_source, "aliases", path), field_source)
+                    Field(name, inner, _string_list(field_source, "aliases", path), field_source)
                 )
         return found
 
 
-def _attribute(node: Any, name: str, expected: type, where: str) -> Any:
+def _required_attribute(node: Any, name: str, expected: type, where: str) -> Any:
     if not isinstance(node, dict):
         raise InvalidSchema(f'{where}: expected an object with "{name}", not {excerpt(node)}')
     if name not in node:
         raise InvalidSchema(f'{where}: "{name}" is missing')
     if expected not in (object, type(node[name])):
-        wanted = _JSON_NAMES[expected]
+        wanted = _JSON_TYPE_NAMES[expected]
         raise InvalidSchema(f'{where}: "{name}" must be {wanted}, not {excerpt(node[name])}')
     return node[name]
 
 
-def _names(node: dict[str, Any], name: str, where: str) -> tuple[str, ...]:
+def _string_list(node: dict[str, Any], name: str, where: str) -> tuple[str, ...]:
     names = node.get(name) or []
     if not isinstance(names, list) or not all(isinstance(entry, str) for entry in names):
         raise InvalidSchema(f'{where}: "{name}" must be an array of strings')
     return tuple(names)
 
 
-def _qualified(name: str, namespace: str) -> str:
+def _qualified_name(name: str, namespace: str) -> str:
     full_name = (name if "." in name else f"{namespace}.{name}").removeprefix(".")
     if not 0 < len(full_name) <= NAME_CHARACTERS_MAX:
         raise InvalidSchema(
@@ -213,7 +217,7 @@ def text_of(root: Type, defined: Iterable[Type], *, normalize: bool, resolved: b
         node: dict[str, Any] = {"type": avro_type.source["type"]}
         if not avro_type.full_name:
             if avro_type.parts:
-                node[_ITEM[avro_type.kind]] = type_json(avro_type.parts[0], outer)
+                node[_ITEM_ATTRIBUTE[avro_type.kind]] = type_json(avro_type.parts[0], outer)
             node |= other_attributes(avro_type.source, *node)
             return node if len(node) > 1 else avro_type.kind
         namespace = avro_type.full_name.rpartition(".")[0]
@@ -227,13 +231,15 @@ def text_of(root: Type, defined: Iterable[Type], *, normalize: bool, resolved: b
         if avro_type.kind == "record":
             node["fields"] = [field_json(member, namespace) for member in avro_type.fields]
         else:
-            node[_CONTENT[avro_type.kind]] = avro_type.source[_CONTENT[avro_type.kind]]
+            node[_CONTENT_ATTRIBUTE[avro_type.kind]] = avro_type.source[
+                _CONTENT_ATTRIBUTE[avro_type.kind]
+            ]
         node |= other_attributes(avro_type.source, *node, "namespace", "doc", "aliases")
-        return node | aliases(_relative(alias, namespace) for alias in avro_type.aliases)
+        return node | aliases(_relative_name(alias, namespace) for alias in avro_type.aliases)
 
     return dump(type_json(root, ""))
 
 
-def _relative(full_name: str, namespace: str) -> str:
+def _relative_name(full_name: str, namespace: str) -> str:
     prefix, _, name = full_name.rpartition(".")
     return name if prefix == namespace else f"{prefix}.{name}"

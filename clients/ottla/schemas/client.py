@@ -82,8 +82,8 @@ class RegistryClient:
             raise ConfigError(
                 "write the address of the schema registry as http://HOST:PORT or https://HOST:PORT"
             ) from None
-        self._host, self._base = parts.hostname, parts.path.rstrip("/")
-        self.url = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{self._base}"
+        self._host, self._base_path = parts.hostname, parts.path.rstrip("/")
+        self.url = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{self._base_path}"
         """The registry's URL, without the user and the password."""
         self._tls = (tls or ssl.create_default_context()) if parts.scheme == "https" else None
         self._timeout_seconds = timeout_seconds
@@ -94,7 +94,7 @@ class RegistryClient:
 
     def version(self, subject: str, version: int | None = None) -> Registered:
         """Return one version of a subject, by default the latest."""
-        return self._registered(
+        return self._parse_registered(
             self.call("GET", "subjects", subject, "versions", version or "latest")
         )
 
@@ -131,11 +131,11 @@ class RegistryClient:
         for _ in range(PAGES_MAX):
             page = self.call("GET", "schemas", offset=len(seen), limit=PAGE_SCHEMAS, **query)
             if not isinstance(page, list):
-                raise self._no_registry()
+                raise self._not_a_registry_error()
             # Karapace ignores the offset, and returns everything each time.
             new = [
                 schema
-                for schema in map(self._registered, page)
+                for schema in map(self._parse_registered, page)
                 if (schema.subject, schema.version) not in seen
             ]
             seen.update((schema.subject, schema.version) for schema in new)
@@ -164,7 +164,7 @@ class RegistryClient:
         """Send a request as `call` does, and return the response, which must be a JSON object."""
         found = self.call(method, *path, body=body, **query)
         if not isinstance(found, dict):
-            raise self._no_registry()
+            raise self._not_a_registry_error()
         return found
 
     def call(self, method: str, *path: str | int, body: Any = None, **query: Any) -> Any:
@@ -178,7 +178,7 @@ class RegistryClient:
             if value is not None and value is not False
         }
         segments = (quote(str(segment), safe="", errors="surrogateescape") for segment in path)
-        target = "/".join((quote(self._base, safe="/%"), *segments))
+        target = "/".join((quote(self._base_path, safe="/%"), *segments))
         target += "?" + urlencode(options) if options else ""
         data = None if body is None else json.dumps(body).encode()
         status, content = self._send(method, target, data)
@@ -191,7 +191,7 @@ class RegistryClient:
         try:
             found = json.loads(content)
         except (ValueError, RecursionError):
-            raise self._no_registry(status) from None
+            raise self._not_a_registry_error(status) from None
         if status == 200:
             return found
         match found:
@@ -200,7 +200,7 @@ class RegistryClient:
                 raise RegistryError(message.replace("\n", "\\n"), status, code)
             case {"detail": str(detail)} if status != 404:
                 raise RegistryError(detail, status)
-        raise self._no_registry(status)
+        raise self._not_a_registry_error(status)
 
     def _send(self, method: str, target: str, data: bytes | None) -> tuple[int, bytes]:
         headers = {"Accept": _MEDIA_TYPE, "Content-Type": _MEDIA_TYPE}
@@ -225,7 +225,7 @@ class RegistryClient:
                 f"cannot reach the schema registry at {self.url}: {reason}"
             ) from None
 
-    def _registered(self, found: Any) -> Registered:
+    def _parse_registered(self, found: Any) -> Registered:
         try:
             references = tuple(
                 (str(reference["name"]), str(reference["subject"]), int(reference["version"]))
@@ -235,9 +235,9 @@ class RegistryClient:
             kind = str(found.get("schemaType") or "AVRO")
             return Registered(*place, kind, str(found["schema"]), references, found)
         except (AttributeError, KeyError, TypeError, ValueError):
-            raise self._no_registry() from None
+            raise self._not_a_registry_error() from None
 
-    def _no_registry(self, status: int = 200) -> RegistryError:
+    def _not_a_registry_error(self, status: int = 200) -> RegistryError:
         return RegistryError(
             f"{self.url} does not respond like a schema registry (HTTP status {status}); "
             "check the address",

@@ -30,8 +30,8 @@ from ottla.core.system.separate_server import python_with_libraries
 from ottla.schemas import formats
 from ottla.schemas.formats import Codec
 
-_PARSED_MAX: Final = 100
-_DECIMAL: Final = "\0decimal"
+_CACHED_SCHEMAS_MAX: Final = 100
+_DECIMAL_KEY: Final = "\0decimal"
 """The only key of an object that stands for a Decimal, which `json` cannot write as a number."""
 _ERRORS: Final[Mapping[str, type[ValueError]]] = {
     error.__name__: error
@@ -64,7 +64,7 @@ class _DelegatedCodec:
         self._call("parse", "")
 
     def encode(self, value: Any) -> bytes:
-        argument = json.dumps(value, default=lambda number: {_DECIMAL: str(number)})
+        argument = json.dumps(value, default=lambda number: {_DECIMAL_KEY: str(number)})
         return self._call("encode", argument).encode("latin-1")
 
     def decode(self, payload: bytes) -> str:
@@ -123,16 +123,16 @@ class _Child:
         self._process = None
 
 
-@lru_cache(_PARSED_MAX)
-def _parsed(kind: str, text: str, references: tuple[tuple[str, str], ...]) -> Codec:
+@lru_cache(_CACHED_SCHEMAS_MAX)
+def _parse_cached(kind: str, text: str, references: tuple[tuple[str, str], ...]) -> Codec:
     return formats.parse(kind, text, dict(references))
 
 
 def _respond(kind: str, text: str, references: list[list[str]], method: str, argument: str) -> str:
-    codec = _parsed(kind, text, tuple((name, source) for name, source in references))
+    codec = _parse_cached(kind, text, tuple((name, source) for name, source in references))
     match method:
         case "encode":
-            return codec.encode(json.loads(argument, object_hook=_decimal)).decode("latin-1")
+            return codec.encode(json.loads(argument, object_hook=_decode_decimal)).decode("latin-1")
         case "decode":
             return codec.decode(argument.encode("latin-1"))
         case "validate":
@@ -140,8 +140,8 @@ def _respond(kind: str, text: str, references: list[list[str]], method: str, arg
     return ""
 
 
-def _decimal(fields: dict[str, Any]) -> object:
-    return Decimal(fields[_DECIMAL]) if fields.keys() == {_DECIMAL} else fields
+def _decode_decimal(fields: dict[str, Any]) -> object:
+    return Decimal(fields[_DECIMAL_KEY]) if fields.keys() == {_DECIMAL_KEY} else fields
 
 
 def _serve() -> None:

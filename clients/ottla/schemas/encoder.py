@@ -30,7 +30,7 @@ class Encoder:
         text = text.removeprefix(b"\xef\xbb\xbf").strip()
         is_stored_as_text = self.schema.kind == "JSON"
         try:
-            pairs = None if is_stored_as_text else _object
+            pairs = None if is_stored_as_text else _reject_duplicate_keys
             value = json.loads(text.decode(), parse_float=parse_decimal, object_pairs_hook=pairs)
         except InvalidValue:
             raise
@@ -52,7 +52,7 @@ class Encoder:
             ) from None
 
 
-def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     if len(found := dict(pairs)) < len(pairs):
         [(name, _)] = Counter(name for name, _ in pairs).most_common(1)
         raise InvalidValue(f"contains the field {excerpt(name)} more than once; remove one")

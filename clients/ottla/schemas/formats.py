@@ -174,7 +174,7 @@ class Schema(ABC):
         """Raise InvalidValue if the payload does not fit the schema."""
         self.decode(payload)
 
-    def _other_format(self, writer: Schema) -> list[Incompatibility]:
+    def _format_mismatch(self, writer: Schema) -> list[Incompatibility]:
         """Return the result of `incompatibilities` for a writer in another format."""
         reason = f"the reader's schema is {self.kind}, but the writer's schema is {writer.kind}"
         remedy = "keep the format, or use another subject"

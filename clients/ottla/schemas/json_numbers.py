@@ -13,7 +13,7 @@ NOT_FINITE: Final = ("NaN", "Infinity", "-Infinity")
 """The numbers that are not finite. JSON cannot express them, so they are strings."""
 _CHARACTERS_MAX: Final = 4_300
 """The most characters of one number. Python has the same limit for integers."""
-_EXACT: Final = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
+_EXACT_CONTEXT: Final = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
 
 
 class LosesDigits(ValueError):
@@ -35,7 +35,7 @@ def normalized(number: float | Decimal | str) -> Decimal:
 
     A float is converted via its shortest text.
     """
-    return _EXACT.normalize(parse_decimal(str(number)))
+    return _EXACT_CONTEXT.normalize(parse_decimal(str(number)))
 
 
 def to_binary(number: float | Decimal | str, kind: str) -> float:
@@ -49,13 +49,13 @@ def to_binary(number: float | Decimal | str, kind: str) -> float:
     if not written.is_finite():
         return stored
     if kind == "float":
-        stored = _narrowed(stored)
+        stored = _to_float32(stored)
     if math.isinf(stored):
         raise LosesDigits(f"{excerpt(number)} is too large for a {kind}")
     if Decimal(repr(stored)) != written:
         # Half a unit of the last digit, inclusive: languages round a tie differently.
         half = Decimal((0, (5,), int(written.as_tuple().exponent) - 1))
-        if not stored or _EXACT.subtract(Decimal(stored), written).copy_abs() > half:
+        if not stored or _EXACT_CONTEXT.subtract(Decimal(stored), written).copy_abs() > half:
             nearest = shortest_float(stored) if kind == "float" else stored
             raise LosesDigits(
                 f"a {kind} would change {excerpt(number)} to {nearest}; write that number instead"
@@ -66,12 +66,12 @@ def to_binary(number: float | Decimal | str, kind: str) -> float:
 def shortest_float(number: float) -> float:
     """Return a 32-bit float as its producer wrote it: 0.1, not 0.10000000149011612."""
     for digits in range(6, 10):
-        if _narrowed(short := float(f"{number:.{digits}g}")) == number:
+        if _to_float32(short := float(f"{number:.{digits}g}")) == number:
             return short
     return number
 
 
-def _narrowed(number: float) -> float:
+def _to_float32(number: float) -> float:
     try:
         return float(struct.unpack("<f", struct.pack("<f", number))[0])
     except OverflowError:

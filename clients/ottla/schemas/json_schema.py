@@ -39,7 +39,8 @@ JSON allows such a half, but the validator cannot read it.
 
 def parse(text: str, references: Mapping[str, str]) -> JsonSchema:
     return JsonSchema(
-        _document(text), {name: _document(source) for name, source in references.items()}
+        _parse_document(text),
+        {name: _parse_document(source) for name, source in references.items()},
     )
 
 
@@ -49,7 +50,7 @@ class JsonSchema(Schema):
     def __init__(self, document: Any, references: dict[str, Any]) -> None:
         self._document = document
         self._references = references
-        self._linked: tuple[Subschema, Patterns] | str | None = None
+        self._graph_or_error: tuple[Subschema, Patterns] | str | None = None
         self._validator: Validator | None = None
 
     def text(self, normalize: bool = False) -> str:
@@ -60,7 +61,7 @@ class JsonSchema(Schema):
 
     def incompatibilities(self, writer: Schema) -> list[Incompatibility]:
         if not isinstance(writer, JsonSchema):
-            return self._other_format(writer)
+            return self._format_mismatch(writer)
         try:
             graphs = self._graph(), writer._graph()
         except (MissingLibrary, Undecided):
@@ -74,7 +75,9 @@ class JsonSchema(Schema):
 
     def encode(self, value: Any) -> bytes:
         try:
-            text = json.dumps(value, ensure_ascii=False, separators=(",", ":"), default=_float)
+            text = json.dumps(
+                value, ensure_ascii=False, separators=(",", ":"), default=_exact_float
+            )
             payload = text.encode()
         except (ValueError, TypeError, RecursionError) as error:
             raise InvalidValue(f"the value is not JSON: {str(error)[:200]}") from None
@@ -100,21 +103,21 @@ class JsonSchema(Schema):
         self._validator.validate(value, len(payload))
 
     def _graph(self) -> tuple[Subschema, Patterns]:
-        if self._linked is None:
+        if self._graph_or_error is None:
             with needing_libraries(self.kind):
                 from ottla.schemas.json_schema_graph import link
             try:
-                self._linked = link(self._document, self._references)
+                self._graph_or_error = link(self._document, self._references)
             except Undecided:
                 raise
             except InvalidSchema as error:
-                self._linked = str(error)
-        if isinstance(self._linked, str):
-            raise InvalidSchema(self._linked)
-        return self._linked
+                self._graph_or_error = str(error)
+        if isinstance(self._graph_or_error, str):
+            raise InvalidSchema(self._graph_or_error)
+        return self._graph_or_error
 
 
-def _document(text: str) -> Any:
+def _parse_document(text: str) -> Any:
     document = load(text)
     if not isinstance(document, dict | bool):
         raise InvalidSchema(f"a JSON Schema is an object, true or false, not {excerpt(document)}")
@@ -132,14 +135,14 @@ def value_of(payload: bytes) -> Any:
         raise InvalidValue(f"the value is not JSON: {str(error)[:200]}") from None
 
 
-def _refuse(constant: str) -> NoReturn:
+def _reject_constant(constant: str) -> NoReturn:
     raise ValueError(f"it contains {constant}")
 
 
-def _float(number: Any) -> float:
+def _exact_float(number: Any) -> float:
     if Decimal(repr(float(number))) != number:
         raise ValueError(f"{excerpt(number)} would lose digits")
     return float(number)
 
 
-_DECODER: Final = json.JSONDecoder(parse_float=parse_decimal, parse_constant=_refuse)
+_DECODER: Final = json.JSONDecoder(parse_float=parse_decimal, parse_constant=_reject_constant)

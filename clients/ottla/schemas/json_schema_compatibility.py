@@ -37,15 +37,15 @@ Python's stack.
 """
 
 _Parts = tuple[Node, ...]
-_Found = Iterator[Incompatibility]
+_Incompatibilities = Iterator[Incompatibility]
 
-_NOTHING: Final = Node(type=[])
+_FALSE_SCHEMA: Final = Node(type=[])
 _TYPES: Final = ("null", "boolean", "object", "array", "string", "integer", "number")
 """The JSON types. In a set of types, `number` stands for the numbers that are not integers."""
-_OF_TYPE: Final = {kind: Node(type=[kind]) for kind in _TYPES}
+_SCHEMA_BY_TYPE: Final = {kind: Node(type=[kind]) for kind in _TYPES}
 _PYTHON_TYPES: Final = dict(zip((type(None), bool, dict, list, str, int), _TYPES, strict=False))
-_SIZES: Final = {"string": "Length", "array": "Items", "object": "Properties"}
-_KEPT: Final[dict[str, list[tuple[str, ...]]]] = {
+_SIZE_KEYWORD_SUFFIXES: Final = {"string": "Length", "array": "Items", "object": "Properties"}
+_REMOVE_ONLY_KEYWORDS: Final[dict[str, list[tuple[str, ...]]]] = {
     "": [("if", "then", "else")],
     "string": [("pattern",)],
     "array": [("contains", "minContains", "maxContains")],
@@ -85,7 +85,7 @@ class _Comparison:
         self._results: dict[tuple[Node, _Parts], list[Incompatibility]] = {}
         self._equal: set[tuple[Node, Node]] = set()
         self._unequal: set[tuple[Node, Node]] = set()
-        self._tags: dict[Node, dict[str, set[str]]] = {}
+        self._discriminator_cache: dict[Node, dict[str, set[str]]] = {}
         self._postponed: list[tuple[Node, _Parts]] = []
         self._depth = 0
 
@@ -98,7 +98,7 @@ class _Comparison:
         while not (found := self.compare([reader], [writer])) and self._postponed:
             while self._postponed:
                 node, parts = self._postponed.pop()
-                if self._of_parts((node,), parts):
+                if self._compare_parts((node,), parts):
                     self._postponed.clear()
                     self._forget_successes_after(0)
         return found
@@ -106,9 +106,9 @@ class _Comparison:
     def compare(
         self, readers: Iterable[Subschema], writers: Iterable[Subschema]
     ) -> list[Incompatibility]:
-        return self._of_parts(_parts(readers), _parts(writers))
+        return self._compare_parts(_flatten_all_of(readers), _flatten_all_of(writers))
 
-    def _of_parts(self, readers: _Parts, writer: _Parts) -> list[Incompatibility]:
+    def _compare_parts(self, readers: _Parts, writer: _Parts) -> list[Incompatibility]:
         found: list[Incompatibility] = []
         for reader in readers:
             self._deadline.check()
@@ -121,7 +121,7 @@ class _Comparison:
                 self._results[pair] = []
                 known = len(self._results)
                 self._depth += 1
-                if result := self._alternatives(reader, writer):
+                if result := self._compare_pair(reader, writer):
                     self._forget_successes_after(known)
                 self._depth -= 1
                 self._results[pair] = result
@@ -136,35 +136,37 @@ class _Comparison:
         later = [self._results.popitem() for _ in range(len(self._results) - count)]
         self._results.update(entry for entry in later if entry[1])
 
-    def _alternatives(self, reader: Node, writer: _Parts) -> list[Incompatibility]:
+    def _compare_pair(self, reader: Node, writer: _Parts) -> list[Incompatibility]:
         """Compare a pair. If needed, compare each of the writer's alternatives separately."""
-        if not _types(writer) or any(self._same(reader, part) for part in writer):
+        if not _allowed_types(writer) or any(self._are_equal(reader, part) for part in writer):
             return []
         choice = next((part for part in writer if _branches(part)), None)
         # A lenient comparison would skip the properties that only a branch declares.
         if choice is None or not (self._lenient or _branches(reader)):
-            found = list(islice(self._keywords(reader, writer), INCOMPATIBILITIES_MAX))
+            found = list(islice(self._compare_keywords(reader, writer), INCOMPATIBILITIES_MAX))
             if choice is None or not found:
                 return found
         rest = [part for part in writer if part is not choice]
-        return self._cases(reader, rest, _branches(choice))
+        return self._compare_cases(reader, rest, _branches(choice))
 
-    def _cases(
+    def _compare_cases(
         self, reader: Node, writer: Sequence[Node], cases: Iterable[Subschema]
     ) -> list[Incompatibility]:
         found = []
         for case in cases:
-            found += self._of_parts((reader,), tuple(dict.fromkeys([*writer, *_parts([case])])))
+            found += self._compare_parts(
+                (reader,), tuple(dict.fromkeys([*writer, *_flatten_all_of([case])]))
+            )
         return found[:INCOMPATIBILITIES_MAX]
 
-    def _same(self, first: Node, second: Node) -> bool:
+    def _are_equal(self, first: Node, second: Node) -> bool:
         """Return whether two nodes are structurally equal, including all that they refer to."""
         parents: dict[tuple[Node, Node], Any] = {(first, second): None}
         waiting = deque(parents)
         while waiting:
             self._deadline.check()
             pair = waiting.popleft()
-            children = None if pair in self._unequal else _children(*pair)
+            children = None if pair in self._unequal else _subschema_pairs(*pair)
             if children is None:
                 while pair:
                     self._unequal.add(pair)
@@ -177,63 +179,69 @@ class _Comparison:
         self._equal.update(parents)
         return True
 
-    def _keywords(self, reader: Node, writer: _Parts) -> _Found:
+    def _compare_keywords(self, reader: Node, writer: _Parts) -> _Incompatibilities:
         if _branches(reader):
-            yield from self._choose(reader, writer)
+            yield from self._compare_branches(reader, writer)
             return
-        types = _types(writer)
-        if lost := types - _types([reader]):
-            yield _lost_types(types, lost, _types([reader]))
+        types = _allowed_types(writer)
+        if lost := types - _allowed_types([reader]):
+            yield _narrowed_type_problem(types, lost, _allowed_types([reader]))
             types -= lost
         if "enum" in reader and types:
-            yield from _enum(reader, writer, types)
+            yield from _compare_enums(reader, writer, types)
         if types & {"integer", "number"}:
-            yield from _numbers(reader, writer, types)
-        for kind, size in _SIZES.items():
+            yield from _compare_numbers(reader, writer, types)
+        for kind, size in _SIZE_KEYWORD_SUFFIXES.items():
             if kind in types:
-                yield from _bound(reader, writer, f"min{size}")
-                yield from _bound(reader, writer, f"max{size}")
+                yield from _compare_size_bound(reader, writer, f"min{size}")
+                yield from _compare_size_bound(reader, writer, f"max{size}")
         for group in (
-            keywords for kind in ("", *sorted(types)) for keywords in _KEPT.get(kind, ())
+            keywords
+            for kind in ("", *sorted(types))
+            for keywords in _REMOVE_ONLY_KEYWORDS.get(kind, ())
         ):
             if group[0] in reader and not any(
-                self._same(_only(reader, group), _only(part, group)) for part in writer
+                self._are_equal(_select_keywords(reader, group), _select_keywords(part, group))
+                for part in writer
             ):
-                yield _stricter(reader, writer, group[0])
+                yield _stricter_keyword_problem(reader, writer, group[0])
         if "not" in reader and all(
             self.compare([part.get("not", False)], [reader["not"]]) for part in writer or [Node()]
         ):
-            yield _stricter(reader, writer, "not")
+            yield _stricter_keyword_problem(reader, writer, "not")
         if "array" in types:
-            yield from self._array(reader, writer)
+            yield from self._compare_arrays(reader, writer)
         if "object" in types:
-            yield from self._object(reader, writer)
+            yield from self._compare_objects(reader, writer)
 
-    def _choose(self, reader: Node, writer: _Parts) -> list[Incompatibility]:
+    def _compare_branches(self, reader: Node, writer: _Parts) -> list[Incompatibility]:
         """Compare a reader that has branches.
 
         One branch must accept the whole writer, or else each of the writer's types and values must
         be accepted by some branch.
         """
-        types = _types(writer)
+        types = _allowed_types(writer)
         attempts = []
         branches = _branches(reader)
         if types == {"object"}:
-            tags = self._tags_of(writer)
+            tags = self._discriminators(writer)
             branches = [
                 branch
                 for branch in branches
-                if all(tags.get(k, v) & v for k, v in self._tags_of(_parts([branch])).items())
+                if all(
+                    tags.get(k, v) & v
+                    for k, v in self._discriminators(_flatten_all_of([branch])).items()
+                )
             ]
         for branch in branches:
-            if types & _types(_parts([branch])):
-                attempts.append(self._of_parts(_parts([branch]), writer))
+            if types & _allowed_types(_flatten_all_of([branch])):
+                attempts.append(self._compare_parts(_flatten_all_of([branch]), writer))
                 if not attempts[-1]:
                     return []
         kinds = sorted(types - {"integer"} if "number" in types else types)
-        values = _values(writer) or {}
+        values = _enum_values(writer) or {}
         if len(kinds) > 1:
-            cases = [_OF_TYPE[kind] for kind in kinds]
+            cases = [_SCHEMA_BY_TYPE[kind] for kind in kinds]
         elif len(values) > 1:
             cases = [Node(enum={key: value}) for key, value in values.items()]
         elif attempts:
@@ -242,45 +250,60 @@ class _Comparison:
             return [
                 Incompatibility(
                     "",
-                    f"the writer's schema allows {_words(types)}{_tagged(self._tags_of(writer))}, "
+                    f"the writer's schema allows {_describe_types(types)}{_describe_discriminators(self._discriminators(writer))}, "
                     "but no alternative of the reader's schema does",
                     "keep that alternative",
                     "SUM_TYPE_NARROWED",
                     "put the new alternative into a new property",
                 )
             ]
-        return self._cases(reader, writer, cases)
+        return self._compare_cases(reader, writer, cases)
 
-    def _tags_of(self, parts: _Parts) -> dict[str, set[str]]:
+    def _discriminators(self, parts: _Parts) -> dict[str, set[str]]:
         """Return the properties that have an `enum`, with their values.
 
         Such properties usually distinguish kinds of events.
         """
         for node in parts:
-            if node not in self._tags:
-                listed = {k: _values(_parts([v])) for k, v in node.get("properties", {}).items()}
-                self._tags[node] = {name: set(values) for name, values in listed.items() if values}
-        return {name: values for node in parts for name, values in self._tags[node].items()}
+            if node not in self._discriminator_cache:
+                listed = {
+                    k: _enum_values(_flatten_all_of([v]))
+                    for k, v in node.get("properties", {}).items()
+                }
+                self._discriminator_cache[node] = {
+                    name: set(values) for name, values in listed.items() if values
+                }
+        return {
+            name: values
+            for node in parts
+            for name, values in self._discriminator_cache[node].items()
+        }
 
-    def _inside(self, step: str, readers: list[Subschema], writers: list[Subschema]) -> _Found:
+    def _compare_nested(
+        self, step: str, readers: list[Subschema], writers: list[Subschema]
+    ) -> _Incompatibilities:
         return (problem.inside(step) for problem in self.compare(readers, writers))
 
-    def _array(self, reader: Node, writer: _Parts) -> _Found:
+    def _compare_arrays(self, reader: Node, writer: _Parts) -> _Incompatibilities:
         if reader.get("uniqueItems") and not any(part.get("uniqueItems") for part in writer):
-            yield _stricter(reader, writer, "uniqueItems")
-        nodes = _everyone(reader, writer, "unevaluatedItems")
+            yield _stricter_keyword_problem(reader, writer, "uniqueItems")
+        nodes = _relevant_nodes(reader, writer, "unevaluatedItems")
         count = max(len(node.get("prefixItems", ())) for node in nodes)
         longest = min((part.get("maxItems", count + 1) for part in writer), default=count + 1)
         for index in range(int(min(count + 1, longest))):
             step = f"[{index}]" if index < count else "[]"
-            items = [_item(part, index) for part in writer]
-            yield from self._inside(step, [_item(reader, index, is_reader=True)], items)
+            items = [_item_schema(part, index) for part in writer]
+            yield from self._compare_nested(
+                step, [_item_schema(reader, index, is_reader=True)], items
+            )
 
-    def _object(self, reader: Node, writer: _Parts) -> _Found:
-        nodes = _everyone(reader, writer, "unevaluatedProperties")
+    def _compare_objects(self, reader: Node, writer: _Parts) -> _Incompatibilities:
+        nodes = _relevant_nodes(reader, writer, "unevaluatedProperties")
         required = {name for part in writer for name in part.get("required", ())}
         for name in reader.get("required", ()):
-            declared = _parts([reader.get("properties", {}).get(name, True)], with_empty=True)
+            declared = _flatten_all_of(
+                [reader.get("properties", {}).get(name, True)], with_empty=True
+            )
             if name not in required and not any(node.has_default for node in declared):
                 yield Incompatibility(
                     f".{name[:200]}",
@@ -293,65 +316,75 @@ class _Comparison:
         for name in names:
             self._deadline.check()
             if self._lenient and not (
-                self._declared(reader, name) and any(self._declared(part, name) for part in writer)
+                self._declared_schemas(reader, name)
+                and any(self._declared_schemas(part, name) for part in writer)
             ):
                 continue
-            readers = self._property(reader, name, is_reader=True)
-            writers = [subschema for part in writer for subschema in self._property(part, name)]
-            found = list(self._inside(f".{name[:200]}", readers, writers))
+            readers = self._property_schemas(reader, name, is_reader=True)
+            writers = [
+                subschema for part in writer for subschema in self._property_schemas(part, name)
+            ]
+            found = list(self._compare_nested(f".{name[:200]}", readers, writers))
             if found and False in readers:
-                yield _removed_from_closed(name)
+                yield _property_removed_problem(name)
             elif found and not any(name in part.get("properties", ()) for part in writer):
-                yield _added_to_open(name)
+                yield _property_added_problem(name)
             else:
                 yield from found
-        yield from self._undeclared(reader, writer)
+        yield from self._compare_undeclared(reader, writer)
         if "propertyNames" in reader:
-            writers = [_OF_TYPE["string"], *(part.get("propertyNames", True) for part in writer)]
-            yield from self._inside(".(names)", [reader["propertyNames"]], writers)
+            writers = [
+                _SCHEMA_BY_TYPE["string"],
+                *(part.get("propertyNames", True) for part in writer),
+            ]
+            yield from self._compare_nested(".(names)", [reader["propertyNames"]], writers)
         for name, needed in reader.get("dependentRequired", {}).items():
             given = (part.get("dependentRequired", {}).get(name, ()) for part in writer)
             if set(needed).difference(required, *given):
-                yield _stricter(reader, writer, "dependentRequired").inside(f".{name}")
+                yield _stricter_keyword_problem(reader, writer, "dependentRequired").inside(
+                    f".{name}"
+                )
         for name, schema in reader.get("dependentSchemas", {}).items():
             writers = [part.get("dependentSchemas", {}).get(name, True) for part in writer]
-            yield from self.compare([schema], [*writer, *writers, _OF_TYPE["object"]])
+            yield from self.compare([schema], [*writer, *writers, _SCHEMA_BY_TYPE["object"]])
 
-    def _property(self, node: Node, name: str, *, is_reader: bool = False) -> list[Subschema]:
+    def _property_schemas(
+        self, node: Node, name: str, *, is_reader: bool = False
+    ) -> list[Subschema]:
         """Return the subschemas that a node applies to a property."""
-        if declared := self._declared(node, name):
+        if declared := self._declared_schemas(node, name):
             return declared
         if "additionalProperties" not in node and any(
-            self._declared(evaluator, name)
+            self._declared_schemas(evaluator, name)
             for evaluator in _evaluators(node, "unevaluatedProperties")
         ):
             return []
-        return [_other_properties(node, is_reader=is_reader)]
+        return [_additional_properties(node, is_reader=is_reader)]
 
-    def _declared(self, node: Node, name: str) -> list[Subschema]:
+    def _declared_schemas(self, node: Node, name: str) -> list[Subschema]:
         patterns = node.get("patternProperties", {}).items()
         found = [
             schema for key, schema in patterns if self._patterns.matches(key, name, self._deadline)
         ]
         return [*found, node["properties"][name]] if name in node.get("properties", ()) else found
 
-    def _undeclared(self, reader: Node, writer: _Parts) -> _Found:
+    def _compare_undeclared(self, reader: Node, writer: _Parts) -> _Incompatibilities:
         """Compare the properties that neither side names.
 
         Two different patterns count as disjoint.
         """
-        rest = _other_properties(reader, is_reader=True)
+        rest = _additional_properties(reader, is_reader=True)
         patterns = (key for node in (reader, *writer) for key in node.get("patternProperties", ()))
         for pattern in (*dict.fromkeys(patterns), None):
             wanted = reader.get("patternProperties", {}).get(pattern, rest)
             given = [
-                part.get("patternProperties", {}).get(pattern, _other_properties(part))
+                part.get("patternProperties", {}).get(pattern, _additional_properties(part))
                 for part in writer
             ]
-            if self._lenient and (wanted is False or not _parts(given)):
+            if self._lenient and (wanted is False or not _flatten_all_of(given)):
                 continue
             step = ".*" if pattern is None else f".({pattern[:200]})"
-            found = list(self._inside(step, [wanted], given))
+            found = list(self._compare_nested(step, [wanted], given))
             if found and wanted is False:
                 yield Incompatibility(
                     step,
@@ -364,19 +397,19 @@ class _Comparison:
                 yield from found
 
 
-def _parts(schemas: Iterable[Subschema], *, with_empty: bool = False) -> _Parts:
+def _flatten_all_of(schemas: Iterable[Subschema], *, with_empty: bool = False) -> _Parts:
     seen: dict[Node, None] = {}
     waiting = list(schemas)[::-1]
     while waiting:
         schema = waiting.pop()
-        node = _NOTHING if schema is False else schema
+        node = _FALSE_SCHEMA if schema is False else schema
         if isinstance(node, Node) and node not in seen:
             seen[node] = None
             waiting += node.get("allOf", [])[::-1]
     return tuple(part for part in seen if with_empty or part.keys() - {"allOf"})
 
 
-def _children(first: Node, second: Node) -> list[tuple[Node, Node]] | None:
+def _subschema_pairs(first: Node, second: Node) -> list[tuple[Node, Node]] | None:
     """Return the pairs of the nodes' subschemas, or None if the nodes differ in anything else."""
     if first.keys() != second.keys():
         return None
@@ -394,7 +427,7 @@ def _children(first: Node, second: Node) -> list[tuple[Node, Node]] | None:
     return pairs if all(isinstance(schema, Node) for pair in pairs for schema in pair) else None
 
 
-def _tagged(tags: dict[str, set[str]]) -> str:
+def _describe_discriminators(tags: dict[str, set[str]]) -> str:
     named = [f"{excerpt(name)}: {min(values)}" for name, values in tags.items() if len(values) == 1]
     return f" with {', '.join(named)[:200]}" if named else ""
 
@@ -403,7 +436,7 @@ def _branches(node: Node) -> list[Subschema]:
     return node.get("anyOf") or node.get("oneOf") or []
 
 
-def _only(node: Node, keywords: Iterable[str]) -> Node:
+def _select_keywords(node: Node, keywords: Iterable[str]) -> Node:
     return Node({key: node[key] for key in keywords if key in node})
 
 
@@ -415,7 +448,7 @@ def _evaluators(node: Node, keyword: str, *, certain: bool = False) -> _Parts:
     if keyword not in node:
         return ()
     if certain:
-        return _parts(node.get("allOf", ()))
+        return _flatten_all_of(node.get("allOf", ()))
     found = [node]
     seen = {node}
     for current in found:
@@ -429,7 +462,7 @@ def _evaluators(node: Node, keyword: str, *, certain: bool = False) -> _Parts:
     return tuple(found[1:])
 
 
-def _everyone(reader: Node, writer: _Parts, keyword: str) -> _Parts:
+def _relevant_nodes(reader: Node, writer: _Parts, keyword: str) -> _Parts:
     return (
         reader,
         *writer,
@@ -437,7 +470,7 @@ def _everyone(reader: Node, writer: _Parts, keyword: str) -> _Parts:
     )
 
 
-def _other_properties(node: Node, *, is_reader: bool = False) -> Subschema:
+def _additional_properties(node: Node, *, is_reader: bool = False) -> Subschema:
     found: Subschema = node.get("unevaluatedProperties", True)
     for evaluator in _evaluators(node, "unevaluatedProperties", certain=is_reader):
         if "additionalProperties" in evaluator or "unevaluatedProperties" in evaluator:
@@ -445,7 +478,7 @@ def _other_properties(node: Node, *, is_reader: bool = False) -> Subschema:
     return cast(Subschema, node.get("additionalProperties", found))
 
 
-def _item(node: Node, index: int, *, is_reader: bool = False) -> Subschema:
+def _item_schema(node: Node, index: int, *, is_reader: bool = False) -> Subschema:
     found: Subschema = node.get("unevaluatedItems", True)
     for evaluator in (node, *_evaluators(node, "unevaluatedItems", certain=is_reader)):
         takes_all = "items" in evaluator or (
@@ -459,7 +492,7 @@ def _item(node: Node, index: int, *, is_reader: bool = False) -> Subschema:
     return cast(Subschema, prefix[index] if index < len(prefix) else node.get("items", found))
 
 
-def _values(parts: Iterable[Node]) -> dict[str, Any] | None:
+def _enum_values(parts: Iterable[Node]) -> dict[str, Any] | None:
     """Return the values that every `enum` allows, or None if there is no `enum`."""
     enums = sorted((part["enum"] for part in parts if "enum" in part), key=len)
     if not enums:
@@ -471,7 +504,7 @@ def _type_of(value: Any) -> str:
     return _PYTHON_TYPES.get(type(value)) or ("integer" if value.is_integer() else "number")
 
 
-def _types(parts: Iterable[Node]) -> set[str]:
+def _allowed_types(parts: Iterable[Node]) -> set[str]:
     types = set(_TYPES)
     for part in parts:
         if "type" in part:
@@ -479,35 +512,35 @@ def _types(parts: Iterable[Node]) -> set[str]:
             if "number" in part["type"]:
                 allowed.add("integer")
             types &= allowed
-    values = _values(parts)
+    values = _enum_values(parts)
     if values is None:
         return types
     return types & {_type_of(value) for value in values.values()}
 
 
-def _words(types: set[str]) -> str:
+def _describe_types(types: set[str]) -> str:
     if len(types) == len(_TYPES):
         return "any type"
     shown = types - {"integer"} if "number" in types else types
     return " or ".join(kind for kind in _TYPES if kind in shown) or "nothing"
 
 
-def _lost_types(written: set[str], lost: set[str], allowed: set[str]) -> Incompatibility:
+def _narrowed_type_problem(written: set[str], lost: set[str], allowed: set[str]) -> Incompatibility:
     return Incompatibility(
         "",
-        f"the writer's schema allows {_words(written)}, but the reader's schema {_words(allowed)}",
-        f"allow {_words(written | allowed)}, or use a new property",
+        f"the writer's schema allows {_describe_types(written)}, but the reader's schema {_describe_types(allowed)}",
+        f"allow {_describe_types(written | allowed)}, or use a new property",
         "TYPE_CHANGED" if lost == written else "TYPE_NARROWED",
-        f"allow only {_words(allowed)}, or use a new property",
+        f"allow only {_describe_types(allowed)}, or use a new property",
     )
 
 
-def _enum(reader: Node, writer: _Parts, types: set[str]) -> _Found:
-    values = _values(writer)
+def _compare_enums(reader: Node, writer: _Parts, types: set[str]) -> _Incompatibilities:
+    values = _enum_values(writer)
     if values is None and types <= {"null", "boolean"}:
         values = {identity(value): value for value in (None, True, False)}
     if values is None:
-        yield _stricter(reader, writer, "enum")
+        yield _stricter_keyword_problem(reader, writer, "enum")
         return
     lost = [v for key, v in values.items() if key not in reader["enum"] and _type_of(v) in types]
     if lost:
@@ -521,7 +554,7 @@ def _enum(reader: Node, writer: _Parts, types: set[str]) -> _Found:
         )
 
 
-def _numbers(reader: Node, writer: _Parts, types: set[str]) -> _Found:
+def _compare_numbers(reader: Node, writer: _Parts, types: set[str]) -> _Incompatibilities:
     for sign, inclusive, exclusive in (
         (1, "maximum", "exclusiveMaximum"),
         (-1, "minimum", "exclusiveMinimum"),
@@ -537,24 +570,24 @@ def _numbers(reader: Node, writer: _Parts, types: set[str]) -> _Found:
             if key in reader and not any(
                 g <= (sign * reader[key], key == inclusive) for g in given
             ):
-                yield _stricter(reader, writer, key)
+                yield _stricter_keyword_problem(reader, writer, key)
     if "multipleOf" in reader:
         factors = [part["multipleOf"] for part in writer if "multipleOf" in part]
         factors += [] if "number" in types else [1]
         if not any(is_multiple(factor, reader["multipleOf"]) for factor in factors):
-            yield _stricter(reader, writer, "multipleOf")
+            yield _stricter_keyword_problem(reader, writer, "multipleOf")
 
 
-def _bound(reader: Node, writer: _Parts, key: str) -> _Found:
+def _compare_size_bound(reader: Node, writer: _Parts, key: str) -> _Incompatibilities:
     sign = 1 if key.startswith("max") else -1
     given = [part[key] for part in writer if key in part]
     if sign < 0:
         given.append(0)  # every size has the implicit minimum 0
     if key in reader and not any(sign * bound <= sign * reader[key] for bound in given):
-        yield _stricter(reader, writer, key)
+        yield _stricter_keyword_problem(reader, writer, key)
 
 
-def _stricter(reader: Node, writer: _Parts, key: str) -> Incompatibility:
+def _stricter_keyword_problem(reader: Node, writer: _Parts, key: str) -> Incompatibility:
     def shown(value: Any) -> str:
         return f'"{key}"' + ("" if isinstance(value, dict) else f": {excerpt(value)}")
 
@@ -581,7 +614,7 @@ def _stricter(reader: Node, writer: _Parts, key: str) -> Incompatibility:
     )
 
 
-def _added_to_open(name: str) -> Incompatibility:
+def _property_added_problem(name: str) -> Incompatibility:
     return Incompatibility(
         f".{name[:200]}",
         "the reader's schema constrains the property, "
@@ -594,7 +627,7 @@ def _added_to_open(name: str) -> Incompatibility:
     )
 
 
-def _removed_from_closed(name: str) -> Incompatibility:
+def _property_removed_problem(name: str) -> Incompatibility:
     return Incompatibility(
         f".{name[:200]}",
         "the writer's schema has the property, but the reader's schema forbids it",

@@ -41,7 +41,7 @@ _DRAFTS: Final = {
     2020: "https://json-schema.org/draft/2020-12/schema",
 }
 _DRAFT: Final = re.compile(r"json-schema\.org/draft(?:-0([467])|/(2019|2020))")
-_COPIED: Final = (
+_COPIED_KEYWORDS: Final = (
     *("minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf", "required"),
     *("minLength", "maxLength", "minItems", "maxItems", "minProperties", "maxProperties"),
     *("pattern", "uniqueItems", "minContains", "maxContains", "dependentRequired"),
@@ -90,10 +90,10 @@ def identity(value: Any) -> str:
     text = dump(value, sort=True)
     if isinstance(value, str) or ("." not in text and "e+" not in text):
         return text
-    return dump(json.loads(text, parse_float=_whole))
+    return dump(json.loads(text, parse_float=_int_if_whole))
 
 
-def _whole(text: str) -> float:
+def _int_if_whole(text: str) -> float:
     return int(number) if (number := float(text)).is_integer() else number
 
 
@@ -129,7 +129,7 @@ class _Linker:
         self._references = references
         default = _draft_of(document, _DEFAULT_DRAFT)
         self._drafts = {
-            id(source): _draft_of(source, 0) or _later_draft(source) or default
+            id(source): _draft_of(source, 0) or _detect_later_draft(source) or default
             for source in (document, *references.values())
         }
         self._draft = self._drafts[id(document)]
@@ -138,11 +138,11 @@ class _Linker:
         self._waiting: list[tuple[dict[str, Any], Any, int]] = []
 
     def run(self) -> Subschema:
-        _check(self._document, self._draft, "the schema")
-        root = self._node(self._document, self._resolver(), self._draft)
+        _check_against_metaschema(self._document, self._draft, "the schema")
+        root = self._node_for(self._document, self._build_resolver(), self._draft)
         while self._waiting:
             self._deadline.check()
-            self._fill(*self._waiting.pop())
+            self._fill_node(*self._waiting.pop())
         order: graphlib.TopologicalSorter[Node] = graphlib.TopologicalSorter()
         for node in self._nodes.values():
             for part in (node, *node.get("allOf", ())):
@@ -157,7 +157,7 @@ class _Linker:
             ) from None
         return root
 
-    def _resolver(self) -> Any:
+    def _build_resolver(self) -> Any:
         base = _id_of(self._document, self._draft)
         resources = {}
         for name, document in self._references.items():
@@ -181,7 +181,7 @@ class _Linker:
             registry = registry.crawl()
         return registry.resolver(base)
 
-    def _node(self, source: Any, resolver: Any, draft: int) -> Subschema:
+    def _node_for(self, source: Any, resolver: Any, draft: int) -> Subschema:
         if isinstance(source, bool):
             return source
         if id(source) not in self._nodes:
@@ -189,7 +189,7 @@ class _Linker:
             self._waiting.append((source, resolver, draft))
         return self._nodes[id(source)]
 
-    def _target(self, reference: str, resolver: Any, draft: int) -> Subschema:
+    def _resolve_reference(self, reference: str, resolver: Any, draft: int) -> Subschema:
         try:
             found = resolver.lookup(reference)
         except referencing.exceptions.Unresolvable:
@@ -202,22 +202,24 @@ class _Linker:
             draft = self._drafts.get(id(document)) or _draft_of(document, draft)
         if id(found.contents) not in self._nodes:
             self._deadline.check()
-            _check(found.contents, draft, f"the target of $ref {excerpt(reference)}")
-        return self._node(found.contents, found.resolver, draft)
+            _check_against_metaschema(
+                found.contents, draft, f"the target of $ref {excerpt(reference)}"
+            )
+        return self._node_for(found.contents, found.resolver, draft)
 
-    def _fill(self, source: dict[str, Any], resolver: Any, draft: int) -> None:
+    def _fill_node(self, source: dict[str, Any], resolver: Any, draft: int) -> None:
         def child(subschema: Any) -> Subschema:
             inner = (
                 resolver.in_subresource(_resource(subschema, draft))
                 if _id_of(subschema, draft)
                 else None
             )
-            return self._node(subschema, inner or resolver, draft)
+            return self._node_for(subschema, inner or resolver, draft)
 
         node = self._nodes[id(source)]
         node.has_default = "default" in source
-        source = _modern(source, draft)
-        node |= {key: source[key] for key in _COPIED if key in source}
+        source = _upgrade_keywords(source, draft)
+        node |= {key: source[key] for key in _COPIED_KEYWORDS if key in source}
         node |= {key: child(source[key]) for key in SINGLE_SCHEMA_KEYWORDS if key in source}
         for key in SCHEMA_MAP_KEYWORDS:
             if source.get(key):
@@ -230,7 +232,7 @@ class _Linker:
         ]
         for key in ("$ref", "$recursiveRef", "$dynamicRef"):
             if key in source:
-                parts.append(self._target(source[key], resolver, draft))
+                parts.append(self._resolve_reference(source[key], resolver, draft))
         if parts:
             node["allOf"] = [*node.get("allOf", ()), *parts]
         if "type" in source:
@@ -246,7 +248,7 @@ class _Linker:
                 self.patterns.add(pattern)
 
 
-def _modern(source: dict[str, Any], draft: int) -> dict[str, Any]:
+def _upgrade_keywords(source: dict[str, Any], draft: int) -> dict[str, Any]:
     if draft <= 7 and "$ref" in source:
         return {"$ref": source["$ref"]}
     source = {key: value for key, value in source.items() if _FIRST_DRAFT.get(key, 0) <= draft}
@@ -268,7 +270,7 @@ def _draft_of(document: Any, default: int) -> int:
     return int(found[1] or found[2]) if found else default
 
 
-def _later_draft(document: Any) -> int | None:
+def _detect_later_draft(document: Any) -> int | None:
     """Return the draft after 7 whose keywords the document uses, or None.
 
     Some tools, such as pydantic, do not name their draft.
@@ -310,7 +312,7 @@ def _metaschema(draft: int) -> Any:
     return jsonschema_rs.validator_for(schema, validate_formats=False, offline=True)
 
 
-def _check(document: Any, draft: int, what: str) -> None:
+def _check_against_metaschema(document: Any, draft: int, what: str) -> None:
     if _metaschema(draft).is_valid(document):
         return
     try:

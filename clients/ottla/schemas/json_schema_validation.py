@@ -4,7 +4,7 @@ The library cannot be interrupted, and a deep recursion in it ends the process. 
 graph as small trees without any `$ref`, which also leaves it nothing to fetch. Where a tree ends,
 a custom keyword checks the deadline and calls the next tree, within Python's recursion limit.
 
-A second custom keyword applies `_OWN_KEYWORDS`. `format` is an annotation, as the specification
+A second custom keyword applies `_PYTHON_KEYWORDS`. `format` is an annotation, as the specification
 says.
 """
 
@@ -37,7 +37,7 @@ BYTES_PER_SECOND: Final = 100_000
 _TREE_SIZE_MAX: Final = 4_000
 """The most keywords and keyword entries in one tree. Only the root of a tree may exceed this."""
 _TREE_DEPTH_MAX: Final = 8
-_OWN_KEYWORDS: Final = frozenset(
+_PYTHON_KEYWORDS: Final = frozenset(
     {
         # The library rejects patterns that ECMA-262 allows, and a long search fails a value.
         *("pattern", "patternProperties", "propertyNames"),
@@ -50,7 +50,7 @@ _OWN_KEYWORDS: Final = frozenset(
 _APPLICATORS: Final = frozenset(
     (*SINGLE_SCHEMA_KEYWORDS, *SCHEMA_MAP_KEYWORDS, *SCHEMA_LIST_KEYWORDS)
 )
-_LOOPS: Final = ("items", "contains", "additionalProperties")
+_ITERATING_KEYWORDS: Final = ("items", "contains", "additionalProperties")
 
 _Path = tuple[str | int, ...]
 
@@ -76,7 +76,7 @@ class Validator:
     def validate(self, value: Any, size_bytes: int, seconds: float | None = None) -> None:
         """Raise InvalidValue if the value violates the schema, or Undecided after `seconds`."""
         check = _Check(self, Deadline(seconds or SECONDS + size_bytes / BYTES_PER_SECOND))
-        token = _current.set(check)
+        token = _current_check.set(check)
         fault = None
         try:
             if not check.fits(self._root, value):
@@ -90,7 +90,7 @@ class Validator:
         except RecursionError:
             raise InvalidValue("the value is nested too deeply") from None
         finally:
-            _current.reset(token)
+            _current_check.reset(token)
         if fault is not None:
             path = "".join(
                 f"[{step}]" if isinstance(step, int) else f".{step}" for step in fault.path
@@ -104,13 +104,13 @@ class Validator:
         """Return the library's validator for `root` and at most `depth` levels below it."""
         if (found := self._trees.get((root, depth))) is None:
             found = self._trees[root, depth] = jsonschema_rs.Draft202012Validator(
-                root if isinstance(root, bool) else self._export(root, depth, [_TREE_SIZE_MAX]),
-                keywords={"nextTree": _NextTree, "ownKeywords": _OwnKeywords},
+                root if isinstance(root, bool) else self._build_tree(root, depth, [_TREE_SIZE_MAX]),
+                keywords={"nextTree": _NextTree, "ownKeywords": _PythonKeywords},
                 offline=True,
             )
         return found
 
-    def _export(self, node: Node, depth: int, size_left: list[int]) -> dict[str, Any]:
+    def _build_tree(self, node: Node, depth: int, size_left: list[int]) -> dict[str, Any]:
         def child(schema: Subschema, *, is_in_loop: bool = False) -> Any:
             if isinstance(schema, Node) and len(schema) == len(schema.get("allOf", ())) == 1:
                 schema = schema["allOf"][0]  # a bare $ref needs no call of its own
@@ -121,19 +121,19 @@ class Validator:
             is_repeated = is_in_loop or id(schema) in self.nodes
             if depth and size <= size_left[0] and (is_leaf or not is_repeated):
                 size_left[0] -= size
-                return self._export(schema, depth - 1, size_left)
+                return self._build_tree(schema, depth - 1, size_left)
             self.nodes[id(schema)] = schema
             return {"nextTree": id(schema)}
 
         self.nodes[id(node)] = node
         tree: dict[str, Any] = {}
         for key, part in node.items():
-            if key in _OWN_KEYWORDS or (
+            if key in _PYTHON_KEYWORDS or (
                 key == "additionalProperties" and "patternProperties" in node
             ):
                 tree["ownKeywords"] = id(node)
             elif key in SINGLE_SCHEMA_KEYWORDS:
-                tree[key] = child(part, is_in_loop=key in _LOOPS)
+                tree[key] = child(part, is_in_loop=key in _ITERATING_KEYWORDS)
             elif key in SCHEMA_MAP_KEYWORDS:
                 tree[key] = {name: child(schema) for name, schema in part.items()}
             elif key in SCHEMA_LIST_KEYWORDS:
@@ -168,8 +168,8 @@ class _Check:
         if isinstance(schema, bool):
             return _Fault(path, "the schema allows no value here")
         if branches := schema.get("anyOf") or schema.get("oneOf"):
-            return self._closest(branches, value, path)
-        if custom_fault := next(self.own_faults(schema, value), None):
+            return self._closest_branch_fault(branches, value, path)
+        if custom_fault := next(self.python_keyword_faults(schema, value), None):
             if isinstance(custom_fault, str):
                 return _Fault(path, custom_fault)
             return self.explain(custom_fault[1], value[custom_fault[0]], (*path, custom_fault[0]))
@@ -194,33 +194,37 @@ class _Check:
             pass
         return _Fault(path, f"{excerpt(value)} breaks the schema")
 
-    def _closest(self, branches: list[Subschema], value: Any, path: _Path) -> _Fault:
+    def _closest_branch_fault(self, branches: list[Subschema], value: Any, path: _Path) -> _Fault:
         """Return the fault in the alternative that the value was probably meant for."""
         if any(self.fits(branch, value) for branch in branches):
             return _Fault(path, f'{excerpt(value)} fits several alternatives of "oneOf"')
         faults = {
             self.explain(branch, value, path)
             for branch in branches
-            if self._has_tags(branch, value)
+            if self._matches_discriminators(branch, value)
         }
         ranked = sorted(faults, key=lambda fault: -len(fault.path))
         if len(ranked) == 1 or (ranked and len(ranked[0].path) > len(ranked[1].path)):
             return ranked[0]
         return _Fault(path, f"{excerpt(value)} fits none of the {len(branches)} alternatives")
 
-    def _has_tags(self, schema: Subschema, value: Any) -> bool:
+    def _matches_discriminators(self, schema: Subschema, value: Any) -> bool:
         """Whether the value agrees with the schema's constant properties, which name its kind."""
         self.deadline.check()
         if isinstance(schema, bool) or not isinstance(value, dict):
             return True
-        return all(self._has_tags(part, value) for part in schema.get("allOf", ())) and all(
+        return all(
+            self._matches_discriminators(part, value) for part in schema.get("allOf", ())
+        ) and all(
             self.fits(subschema, value[name])
             for name, subschema in schema.get("properties", {}).items()
             if name in value and isinstance(subschema, Node) and len(subschema.get("enum", ())) == 1
         )
 
-    def own_faults(self, node: Node, value: Any) -> Iterator[str | tuple[str | int, Subschema]]:
-        """Yield the faults of a value under `_OWN_KEYWORDS`.
+    def python_keyword_faults(
+        self, node: Node, value: Any
+    ) -> Iterator[str | tuple[str | int, Subschema]]:
+        """Yield the faults of a value under `_PYTHON_KEYWORDS`.
 
         Each fault is a reason, or the key of a member with the schema that this member violates.
         """
@@ -229,37 +233,41 @@ class _Check:
                 yield f"{excerpt(value)} does not match {excerpt(node['pattern'])}"
         elif isinstance(value, list):
             self.deadline.check()
-            if node.get("uniqueItems") and len(set(map(_comparable, value))) < len(value):
+            if node.get("uniqueItems") and len(set(map(_hashable_form, value))) < len(value):
                 yield "the array has an item more than once"
-            yield from self._unevaluated(node, value, "unevaluatedItems")
+            yield from self._unevaluated_faults(node, value, "unevaluatedItems")
         elif isinstance(value, dict):
             for name in value if "propertyNames" in node else ():
                 if not self.fits(node["propertyNames"], name):
                     yield f"the property {excerpt(name)} is not allowed"
             for name in value if "patternProperties" in node else ():
-                schemas = self._by_pattern(node, name)
+                schemas = self._pattern_schemas(node, name)
                 if not schemas and name not in node.get("properties", ()):
                     schemas = [node.get("additionalProperties", True)]
                 yield from (
                     (name, schema) for schema in schemas if not self.fits(schema, value[name])
                 )
-            yield from self._unevaluated(node, value, "unevaluatedProperties")
+            yield from self._unevaluated_faults(node, value, "unevaluatedProperties")
 
-    def _unevaluated(self, node: Node, value: Any, keyword: str) -> Iterator[tuple[Any, Subschema]]:
+    def _unevaluated_faults(
+        self, node: Node, value: Any, keyword: str
+    ) -> Iterator[tuple[Any, Subschema]]:
         if keyword in node:
             keys = list(value if isinstance(value, dict) else range(len(value)))
-            for key in self._remaining(node, value, keys, keyword):
+            for key in self._unevaluated_keys(node, value, keys, keyword):
                 if not self.fits(node[keyword], value[key]):
                     yield key, node[keyword]
 
-    def _remaining(self, node: Node, value: Any, keys: list[Any], keyword: str) -> list[Any]:
+    def _unevaluated_keys(self, node: Node, value: Any, keys: list[Any], keyword: str) -> list[Any]:
         """Return the names or indexes among `keys` that `node` does not evaluate."""
         if ("additionalProperties" if isinstance(value, dict) else "items") in node:
             return []
         applied = [schema for key in ("allOf", "anyOf", "oneOf") for schema in node.get(key, ())]
         if isinstance(value, dict):
             named = node.get("properties", ())
-            keys = [key for key in keys if key not in named and not self._by_pattern(node, key)]
+            keys = [
+                key for key in keys if key not in named and not self._pattern_schemas(node, key)
+            ]
             applied += [
                 schema for key, schema in node.get("dependentSchemas", {}).items() if key in value
             ]
@@ -270,10 +278,14 @@ class _Check:
             applied += [node["if"], node.get("then" if self.fits(node["if"], value) else "else")]
         for schema in applied:
             if keys and isinstance(schema, Node) and self.fits(schema, value):
-                keys = [] if keyword in schema else self._remaining(schema, value, keys, keyword)
+                keys = (
+                    []
+                    if keyword in schema
+                    else self._unevaluated_keys(schema, value, keys, keyword)
+                )
         return keys
 
-    def _by_pattern(self, node: Node, name: str) -> list[Subschema]:
+    def _pattern_schemas(self, node: Node, name: str) -> list[Subschema]:
         schemas = node.get("patternProperties", {})
         return [schema for pattern, schema in schemas.items() if self._matches(pattern, name)]
 
@@ -281,7 +293,7 @@ class _Check:
         return self.validator.patterns.matches(pattern, text, self.deadline)
 
 
-_current: ContextVar[_Check] = ContextVar("check")
+_current_check: ContextVar[_Check] = ContextVar("check")
 
 
 class _Mismatch(Exception):
@@ -292,35 +304,35 @@ class _NextTree:
     """A custom keyword, as the library defines them."""
 
     def __init__(self, parent_schema: Any, value: Any, schema_path: Any) -> None:
-        self._node = _current.get().validator.nodes[value]
+        self._node = _current_check.get().validator.nodes[value]
 
     def validate(self, instance: Any) -> None:
-        check = _current.get()
+        check = _current_check.get()
         try:
-            if not check.interruption and self._holds(check, instance):
+            if not check.interruption and self._is_valid(check, instance):
                 return
         except BaseException as error:  # `fits` raises it again
             check.interruption = error
         raise _Mismatch(self._node, instance)
 
-    def _holds(self, check: _Check, value: Any) -> bool:
+    def _is_valid(self, check: _Check, value: Any) -> bool:
         return check.fits(self._node, value)
 
 
-class _OwnKeywords(_NextTree):
-    def _holds(self, check: _Check, value: Any) -> bool:
-        return not any(check.own_faults(self._node, value))
+class _PythonKeywords(_NextTree):
+    def _is_valid(self, check: _Check, value: Any) -> bool:
+        return not any(check.python_keyword_faults(self._node, value))
 
 
-def _comparable(value: Any) -> Any:
+def _hashable_form(value: Any) -> Any:
     """Return a hashable form of a value.
 
     Numbers become bytes, since a producer can choose numbers that all have one hash.
     """
     if isinstance(value, dict):
-        return frozenset((name, _comparable(member)) for name, member in value.items())
+        return frozenset((name, _hashable_form(member)) for name, member in value.items())
     if isinstance(value, list):
-        return tuple(map(_comparable, value))
+        return tuple(map(_hashable_form, value))
     return str(normalized(value or 0)).encode() if type(value) in (int, float, Decimal) else value
 
 

@@ -22,9 +22,11 @@ def load(text: str, *, comments: bool = False) -> Any:
     """
     too_deep = InvalidSchema(f"the schema is nested more than {NESTING_MAX} levels deep")
     if comments and ("//" in text or "/*" in text):
-        text = _STRING_OR_COMMENT.sub(_blanked, text)
+        text = _STRING_OR_COMMENT.sub(_blank_comment, text)
     try:
-        document = json.loads(text, parse_float=_finite, parse_constant=_finite)
+        document = json.loads(
+            text, parse_float=_parse_finite_float, parse_constant=_parse_finite_float
+        )
         dump(document).encode()
     except RecursionError:
         raise too_deep from None
@@ -59,7 +61,7 @@ def refuse_repeated_keys(text: str) -> None:
             found[key] = value
         return found
 
-    text = _STRING_OR_COMMENT.sub(_blanked, text.removeprefix("\ufeff"))
+    text = _STRING_OR_COMMENT.sub(_blank_comment, text.removeprefix("\ufeff"))
     json.loads(text, object_pairs_hook=to_object)
 
 
@@ -80,11 +82,11 @@ def excerpt(value: Any) -> str:
     return text.encode(errors="replace").decode()
 
 
-def _blanked(found: re.Match[str]) -> str:
+def _blank_comment(found: re.Match[str]) -> str:
     return found[0] if found[0][0] == '"' else _NOT_LINE_END.sub(" ", found[0])
 
 
-def _finite(text: str) -> float:
+def _parse_finite_float(text: str) -> float:
     if not math.isfinite(number := float(text)):
         raise ValueError(f"{text[:40]} is not a finite number")
     return number

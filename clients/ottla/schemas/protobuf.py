@@ -37,7 +37,7 @@ class ProtobufSchema(Schema):
         self._pool = files.pool
         self._proto = files.root
         self._fault = files.faults.get(files.root.name)
-        described = files.with_messages()
+        described = files.file_with_messages()
         self._file: FileDescriptor = files.pool.FindFileByName(described.name)
         self._values = ProtobufValues(files.pool, described)
         self._text = source if self._fault else to_text(self._proto, self._pool)
@@ -68,7 +68,7 @@ class ProtobufSchema(Schema):
 
     def incompatibilities(self, writer: Schema) -> list[Incompatibility]:
         if not isinstance(writer, ProtobufSchema):
-            return self._other_format(writer)
+            return self._format_mismatch(writer)
         return list(islice(incompatibilities(self._file, writer._file), INCOMPATIBILITIES_MAX))
 
     def encode(self, value: Any) -> bytes:

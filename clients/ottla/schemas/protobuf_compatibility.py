@@ -16,7 +16,7 @@ from google.protobuf.descriptor_pb2 import DescriptorProto
 from ottla.schemas.formats import Incompatibility
 from ottla.schemas.protobuf_text import type_word
 
-_INTERCHANGEABLE: Final = (
+_INTERCHANGEABLE_TYPES: Final = (
     ("int32", "int64", "uint32", "uint64", "bool", "enum"),
     ("sint32", "sint64"),
     ("fixed32", "sfixed32"),
@@ -25,7 +25,7 @@ _INTERCHANGEABLE: Final = (
     ("float",),
     ("double",),
 )
-_NEW_FIELD: Final = "or reserve the number and add a field with a new one"
+_NEW_FIELD_ADVICE: Final = "or reserve the number and add a field with a new one"
 _Pairs = list[tuple[Descriptor, Descriptor]]
 
 
@@ -48,7 +48,7 @@ def incompatibilities(reader: FileDescriptor, writer: FileDescriptor) -> Iterato
             pairs.append((read, written))
         elif not written.containing_type or written.containing_type.full_name in readable:
             yield Incompatibility(
-                _path(written),
+                _element_path(written),
                 "the writer's schema has this message, but the reader's schema does not",
                 "keep the message, since records may be of this type",
                 "MESSAGE_REMOVED",
@@ -58,8 +58,8 @@ def incompatibilities(reader: FileDescriptor, writer: FileDescriptor) -> Iterato
     for read, written in pairs:  # The list grows.
         if (names := (read.full_name, written.full_name)) not in seen:
             seen.add(names)
-            yield from _fields(read, written, pairs)
-            yield from _oneofs(read, written)
+            yield from _compare_fields(read, written, pairs)
+            yield from _compare_oneofs(read, written)
 
 
 def messages(outermost: Iterable[Descriptor]) -> Iterator[Descriptor]:
@@ -74,15 +74,17 @@ def is_map_entry(message: Descriptor | None) -> bool:
     return message is not None and message.GetOptions().map_entry
 
 
-def _fields(reader: Descriptor, writer: Descriptor, pairs: _Pairs) -> Iterator[Incompatibility]:
+def _compare_fields(
+    reader: Descriptor, writer: Descriptor, pairs: _Pairs
+) -> Iterator[Incompatibility]:
     moved = []
     for read in reader.fields:
         written = writer.fields_by_number.get(read.number)
-        if written and (problem := _types(read, written, pairs)):
+        if written and (problem := _compare_field_types(read, written, pairs)):
             yield problem
         if read.is_required and not (written and written.is_required):
             yield Incompatibility(
-                _path(read),
+                _element_path(read),
                 "the reader's schema requires this field, but the writer's schema does not",
                 "make the field optional",
                 "REQUIRED_FIELD_ADDED",
@@ -91,11 +93,13 @@ def _fields(reader: Descriptor, writer: Descriptor, pairs: _Pairs) -> Iterator[I
         if (namesake := writer.fields_by_name.get(read.name)) and namesake.number != read.number:
             moved.append((read, namesake))
     if moved:
-        yield from _renumbered(moved, _reserved(reader), _reserved(writer))
+        yield from _check_renumbered_fields(
+            moved, _reserved_ranges(reader), _reserved_ranges(writer)
+        )
     for written in writer.fields:
         if written.is_required and written.number not in reader.fields_by_number:
             yield Incompatibility(
-                _path(written),
+                _element_path(written),
                 "the writer's schema requires this field, but the reader's schema does not have it",
                 "keep the field; it may become optional",
                 "REQUIRED_FIELD_REMOVED",
@@ -103,7 +107,7 @@ def _fields(reader: Descriptor, writer: Descriptor, pairs: _Pairs) -> Iterator[I
             )
 
 
-def _renumbered(
+def _check_renumbered_fields(
     moved: list[tuple[FieldDescriptor, FieldDescriptor]],
     by_reader: list[range],
     by_writer: list[range],
@@ -119,7 +123,7 @@ def _renumbered(
         ):
             remedy = "keep the number {0}, or add `reserved {0};` to give up the field's data"
             yield Incompatibility(
-                _path(read),
+                _element_path(read),
                 f"the field has the number {read.number} in the reader's schema, "
                 f"but {written.number} in the writer's schema",
                 remedy.format(written.number),
@@ -128,13 +132,13 @@ def _renumbered(
             )
 
 
-def _reserved(message: Descriptor) -> list[range]:
+def _reserved_ranges(message: Descriptor) -> list[range]:
     proto = DescriptorProto()
     message.CopyToProto(proto)
     return [range(numbers.start, numbers.end) for numbers in proto.reserved_range]
 
 
-def _types(
+def _compare_field_types(
     read: FieldDescriptor, written: FieldDescriptor, pairs: _Pairs
 ) -> Incompatibility | None:
     reader_message, writer_message = read.message_type, written.message_type
@@ -152,29 +156,29 @@ def _types(
             return None
     elif reader_message or writer_message:
         code = "FIELD_KIND_CHANGED"
-    elif _family(read) != _family(written):
+    elif _compatible_types(read) != _compatible_types(written):
         code = "FIELD_SCALAR_KIND_CHANGED"
-    elif read.is_repeated != written.is_repeated and "string" not in _family(read):
+    elif read.is_repeated != written.is_repeated and "string" not in _compatible_types(read):
         code = "FIELD_NUMERIC_LABEL_CHANGED"  # Repeated numbers may be packed.
     else:
         return None
     return Incompatibility(
-        _path(read),
-        f"field {read.number} is {_declared(read)} in the reader's schema, "
-        f"but {_declared(written)} in the writer's schema",
-        f"keep the type {_declared(written)}, {_NEW_FIELD}",
+        _element_path(read),
+        f"field {read.number} is {_declared_type(read)} in the reader's schema, "
+        f"but {_declared_type(written)} in the writer's schema",
+        f"keep the type {_declared_type(written)}, {_NEW_FIELD_ADVICE}",
         code,
-        f"keep the type {_declared(read)}, {_NEW_FIELD}",
+        f"keep the type {_declared_type(read)}, {_NEW_FIELD_ADVICE}",
     )
 
 
-def _oneofs(reader: Descriptor, writer: Descriptor) -> Iterator[Incompatibility]:
+def _compare_oneofs(reader: Descriptor, writer: Descriptor) -> Iterator[Incompatibility]:
     reader_oneofs, writer_oneofs = _oneof_names(reader), _oneof_names(writer)
     reader_names, writer_names = set(reader_oneofs.values()), set(writer_oneofs.values())
     for number, name in writer_oneofs.items():
         if name in reader_names and reader_oneofs.get(number) != name:
             yield Incompatibility(
-                _path(writer.fields_by_number[number]),
+                _element_path(writer.fields_by_number[number]),
                 f"the oneof {name} has this field in the writer's schema, "
                 "but not in the reader's schema",
                 "keep the field in the oneof",
@@ -191,7 +195,7 @@ def _oneofs(reader: Descriptor, writer: Descriptor) -> Iterator[Incompatibility]
         if len(groups) > 1:
             first, second, *_ = groups.values()
             yield Incompatibility(
-                f"{_path(reader)}.{oneof.name}",
+                f"{_element_path(reader)}.{oneof.name}",
                 f"the writer's schema allows {first} and {second} together, "
                 "but this oneof of the reader's schema keeps only one of them",
                 "leave the existing fields where they are; a new oneof may take one of them",
@@ -215,20 +219,20 @@ def _oneof_names(message: Descriptor) -> dict[int, str]:
     }
 
 
-def _family(field: FieldDescriptor) -> tuple[str, ...]:
+def _compatible_types(field: FieldDescriptor) -> tuple[str, ...]:
     word = type_word(field.type)
-    return next(family for family in _INTERCHANGEABLE if word in family)
+    return next(family for family in _INTERCHANGEABLE_TYPES if word in family)
 
 
-def _declared(field: FieldDescriptor) -> str:
+def _declared_type(field: FieldDescriptor) -> str:
     if field.message_type and is_map_entry(field.message_type):
-        return f"map<{', '.join(map(_declared, field.message_type.fields))}>"
+        return f"map<{', '.join(map(_declared_type, field.message_type.fields))}>"
     named = field.message_type or field.enum_type
     prefix = "repeated " * field.is_repeated + "group " * (field.type == field.TYPE_GROUP)
     return prefix + (named.full_name if named else type_word(field.type))
 
 
-def _path(element: Descriptor | FieldDescriptor) -> str:
+def _element_path(element: Descriptor | FieldDescriptor) -> str:
     """Return an element's name without the package.
 
     The key and the value of a map follow the map's name.
@@ -238,5 +242,5 @@ def _path(element: Descriptor | FieldDescriptor) -> str:
     if is_map_entry(parent) and parent.containing_type:
         for field in parent.containing_type.fields:
             if field.message_type == parent:
-                return f"{_path(field)}.{element.name}"
-    return f"{_path(parent)}.{element.name}"
+                return f"{_element_path(field)}.{element.name}"
+    return f"{_element_path(parent)}.{element.name}"

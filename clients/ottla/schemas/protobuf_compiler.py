@@ -33,7 +33,7 @@ FILE_NAME: Final = "ottla-schema.proto"
 COMPILE_SECONDS_MAX: Final = 10
 TOO_LARGE: Final = "the schema is too large with its full type names; move some types to references"
 _RESULT_BYTES_MAX: Final = 4_000_000
-_ARGUMENTS: Final = (
+_PROTOC_ARGUMENTS: Final = (
     "--proto_path=source",
     "--descriptor_set_in=imports",
     "--descriptor_set_out=result",
@@ -63,7 +63,7 @@ def compile_file(text: str, imports: tuple[bytes, ...]) -> FileDescriptorProto:
             if errors := _worker.run(folder):
                 if errors[0].startswith(("result: ", "imports: ")):  # such as a full disk
                     raise OSError(errors[0])
-                raise InvalidSchema("; ".join(map(_readable, errors[:3])))
+                raise InvalidSchema("; ".join(map(_format_error, errors[:3])))
             if (folder / "result").stat().st_size > _RESULT_BYTES_MAX:
                 raise InvalidSchema(TOO_LARGE)
             return FileDescriptorSet.FromString((folder / "result").read_bytes()).file[0]
@@ -75,7 +75,7 @@ def compile_file(text: str, imports: tuple[bytes, ...]) -> FileDescriptorProto:
         raise Undecided(f"the Protobuf compiler cannot run: {error}") from None
 
 
-def _readable(error: str) -> str:
+def _format_error(error: str) -> str:
     error = re.sub(rf"^\S*{FILE_NAME}:(\d+):(\d+):", r"line \1, column \2:", error)
     return error[:300].rstrip(".").replace(FILE_NAME, "this schema")
 
@@ -94,15 +94,15 @@ class _Worker:
         """
         with self._lock:
             # An earlier process may have ended because it was idle.
-            errors = self._ask(self._process, folder) if self._process else None
+            errors = self._send_request(self._process, folder) if self._process else None
             if errors is None:
                 self._process = self._start()
-                errors = self._ask(self._process, folder)
+                errors = self._send_request(self._process, folder)
         if errors is None:
             raise Undecided("the Protobuf compiler did not start")
         return errors
 
-    def _ask(self, process: ChildProcess, folder: Path) -> list[str] | None:
+    def _send_request(self, process: ChildProcess, folder: Path) -> list[str] | None:
         """Send one request to the process, and return protoc's errors.
 
         Returns None if the process did not begin to compile. The process is stopped unless its
@@ -112,7 +112,7 @@ class _Worker:
         started = complete = False
         try:
             with suppress(OSError):
-                process.send([str(folder), *_ARGUMENTS])
+                process.send([str(folder), *_PROTOC_ARGUMENTS])
             for data in process.stdout:
                 line = data.decode(errors="replace").strip()
                 if not started:

@@ -42,7 +42,7 @@ _TOKEN: Final = re.compile(
 )
 # Other registries spell a map as a message with `option map_entry = true`, which protoc refuses.
 # A reserved number marks such a message while it is compiled.
-_ENTRY_MARK: Final = 536_870_001
+_MAP_ENTRY_MARK: Final = 536_870_001
 
 
 class Files:
@@ -51,19 +51,19 @@ class Files:
     def __init__(self, text: str, references: Mapping[str, str]) -> None:
         self.pool = DescriptorPool()
         self._references = references
-        self._needs: dict[str, dict[str, bytes]] = {}
+        self._descriptors_by_file: dict[str, dict[str, bytes]] = {}
         """For each file in the pool, its descriptor and those of all that it imports."""
         self._repairs_left = REPAIRS_MAX
         self.faults: dict[str, str] = {}
         """The first error of each file that needed a repair, by file name."""
         self.root = self._load(text, (FILE_NAME,))
 
-    def with_messages(self) -> FileDescriptorProto:
+    def file_with_messages(self) -> FileDescriptorProto:
         """Return `root`, or the file that it re-exports if it has only an `import public`."""
         file = self.root
         while len(file.public_dependency) == 1 and not (file.message_type or file.enum_type):
             name = file.dependency[file.public_dependency[0]]
-            file = FileDescriptorProto.FromString(self._needs[name][name])
+            file = FileDescriptorProto.FromString(self._descriptors_by_file[name][name])
         return file
 
     def _load(self, text: str, path: tuple[str, ...]) -> FileDescriptorProto:
@@ -73,7 +73,7 @@ class Files:
         """
         while True:
             try:
-                return self._load_as_it_is(text, path)
+                return self._load_without_repair(text, path)
             except Undecided:
                 raise
             except InvalidSchema as error:
@@ -85,13 +85,13 @@ class Files:
                 self._repairs_left -= 1
                 text = repaired
 
-    def _load_as_it_is(self, text: str, path: tuple[str, ...]) -> FileDescriptorProto:
+    def _load_without_repair(self, text: str, path: tuple[str, ...]) -> FileDescriptorProto:
         descriptor = _from_base64(text)
         if descriptor is None:
-            text, names = _prepare(text, path)
+            text, names = _preprocess(text, path)
         else:
             names = [*descriptor.dependency, *descriptor.option_dependency]
-        needs = self._import(names, path)
+        needs = self._load_imports(names, path)
         try:
             if descriptor is not None:
                 descriptor.name = FILE_NAME
@@ -103,10 +103,10 @@ class Files:
             file.name = path[-1]
             self._add(file.name, file.SerializeToString(), needs)
         except InvalidSchema as error:
-            raise type(error)(f"{_where(path)}{error}") from None
+            raise type(error)(f"{_error_prefix(path)}{error}") from None
         return file
 
-    def _import(self, names: list[str], path: tuple[str, ...]) -> dict[str, bytes]:
+    def _load_imports(self, names: list[str], path: tuple[str, ...]) -> dict[str, bytes]:
         needs: dict[str, bytes] = {}
         for name in dict.fromkeys(names):
             if name in path:
@@ -114,18 +114,18 @@ class Files:
                 raise InvalidSchema(f"the imports form a circle: {circle[:500]}")
             if len(path) > IMPORT_DEPTH_MAX:
                 raise InvalidSchema(f"the imports are more than {IMPORT_DEPTH_MAX} files deep")
-            if name not in self._needs:
-                self._find(name, (*path, name))
-            needs |= self._needs[name]
+            if name not in self._descriptors_by_file:
+                self._load_import(name, (*path, name))
+            needs |= self._descriptors_by_file[name]
         return needs
 
-    def _find(self, name: str, path: tuple[str, ...]) -> None:
+    def _load_import(self, name: str, path: tuple[str, ...]) -> None:
         google = GOOGLE.fullmatch(name)
         # A copy of google/protobuf/… is ignored: the JSON form depends on the real fields.
         if google and (google[1] or name not in self._references):
             module = name.removesuffix(".proto").replace("/", ".") + "_pb2"
             file = importlib.import_module(module).DESCRIPTOR
-            needs = self._import([dependency.name for dependency in file.dependencies], path)
+            needs = self._load_imports([dependency.name for dependency in file.dependencies], path)
             self._add(name, file.serialized_pb, needs)
         elif name in self._references:
             self._load(self._references[name], path)
@@ -133,27 +133,27 @@ class Files:
             self._load(TEXTS[name], path)
         else:
             raise InvalidSchema(
-                f"{_where(path[:-1])}the import {name[:200]!r} is not among the references; "
+                f"{_error_prefix(path[:-1])}the import {name[:200]!r} is not among the references; "
                 "register that file, and add a reference with this name"
             )
 
     def _add(self, name: str, descriptor: bytes, needs: dict[str, bytes]) -> None:
-        _add_to(self.pool, descriptor)
-        self._needs[name] = {**needs, name: descriptor}
+        _add_to_pool(self.pool, descriptor)
+        self._descriptors_by_file[name] = {**needs, name: descriptor}
 
 
-def _where(path: tuple[str, ...]) -> str:
+def _error_prefix(path: tuple[str, ...]) -> str:
     return f"in the reference {path[-1][:200]!r}: " if len(path) > 1 else ""
 
 
 def _pool_of(*descriptors: bytes) -> DescriptorPool:
     pool = DescriptorPool()
     for descriptor in descriptors:
-        _add_to(pool, descriptor)
+        _add_to_pool(pool, descriptor)
     return pool
 
 
-def _add_to(pool: DescriptorPool, descriptor: bytes) -> None:
+def _add_to_pool(pool: DescriptorPool, descriptor: bytes) -> None:
     try:
         pool.AddSerializedFile(descriptor)
     except (TypeError, ValueError) as error:
@@ -174,7 +174,7 @@ def _from_base64(text: str) -> FileDescriptorProto | None:
     raise InvalidSchema("the schema is neither a .proto file nor a file descriptor in base64")
 
 
-def _prepare(text: str, path: tuple[str, ...]) -> tuple[str, list[str]]:
+def _preprocess(text: str, path: tuple[str, ...]) -> tuple[str, list[str]]:
     """Return the text for protoc, with the same line numbers, and the names of its imports."""
     names, pieces = [], []
     depth = copied = 0
@@ -183,7 +183,7 @@ def _prepare(text: str, path: tuple[str, ...]) -> tuple[str, list[str]]:
         match token.lastgroup:
             case "word" if len(token[0]) > NAME_CHARACTERS_MAX:
                 raise InvalidSchema(
-                    f"{_where(path)}the name {token[0][:40]}… has more than "
+                    f"{_error_prefix(path)}the name {token[0][:40]}… has more than "
                     f"{NAME_CHARACTERS_MAX} characters"
                 )
             case "word" if depth == 0 and token[0] not in ("public", "weak", "option"):
@@ -192,7 +192,7 @@ def _prepare(text: str, path: tuple[str, ...]) -> tuple[str, list[str]]:
                 names.append(token[0][1:-1])
             case "entry":
                 lines = "\n" * token[0].count("\n")
-                pieces += [text[copied : token.start()], f"reserved {_ENTRY_MARK}{lines}"]
+                pieces += [text[copied : token.start()], f"reserved {_MAP_ENTRY_MARK}{lines}"]
                 copied = token.end()
             case "meta":
                 uses_meta = True
@@ -202,7 +202,7 @@ def _prepare(text: str, path: tuple[str, ...]) -> tuple[str, list[str]]:
                 depth += 1
                 if depth > BRACKET_DEPTH_MAX:
                     raise InvalidSchema(
-                        f"{_where(path)}brackets are nested more than {BRACKET_DEPTH_MAX} deep"
+                        f"{_error_prefix(path)}brackets are nested more than {BRACKET_DEPTH_MAX} deep"
                     )
     pieces.append(text[copied:])
     # Confluent's registry knows these options without an import.
@@ -215,7 +215,7 @@ def _prepare(text: str, path: tuple[str, ...]) -> tuple[str, list[str]]:
 def _compile(text: str, imports: tuple[bytes, ...]) -> bytes:
     file = compile_file(text, imports)
     for message in _all_messages(file):
-        if [numbers.start for numbers in message.reserved_range] == [_ENTRY_MARK]:
+        if [numbers.start for numbers in message.reserved_range] == [_MAP_ENTRY_MARK]:
             message.ClearField("reserved_range")
             message.options.map_entry = True
     return file.SerializeToString()

@@ -20,10 +20,10 @@ from ottla.schemas.json_numbers import normalized, to_binary
 from ottla.schemas.json_source import excerpt
 from ottla.schemas.protobuf_compatibility import is_map_entry
 
-_ANY: Final = "google.protobuf.Any"
+_ANY_TYPE: Final = "google.protobuf.Any"
 _WRAPPERS_FILE: Final = "google/protobuf/wrappers.proto"
-_FREE_FORM: Final = {f"google.protobuf.{name}" for name in ("Struct", "Value", "ListValue")}
-_STRINGS: Final = {
+_FREE_FORM_TYPES: Final = {f"google.protobuf.{name}" for name in ("Struct", "Value", "ListValue")}
+_STRING_FORMATS: Final = {
     "google.protobuf.Duration": (r"[-+]?\d+(\.\d{0,9}0*)?s", "1.000000001s"),
     "google.protobuf.Timestamp": (
         r"[-\d]+T[:\d]+(\.\d{0,9})?(Z|[-+][012]?\d:[0-5]\d)",
@@ -41,11 +41,11 @@ FindType = Callable[[str], Descriptor]
 def prepare_message(value: Any, kind: Descriptor, path: str, find: FindType) -> Any:
     """Return the value in a form that the parser does not change. Raises InvalidValue."""
     if kind.file.name == _WRAPPERS_FILE:
-        return _single(value, kind.fields_by_name["value"], path, find)
-    if kind.full_name in _FREE_FORM:
-        return _free_form(value, path)
-    if kind.full_name in _STRINGS:
-        pattern, example = _STRINGS[kind.full_name]
+        return _prepare_single_value(value, kind.fields_by_name["value"], path, find)
+    if kind.full_name in _FREE_FORM_TYPES:
+        return _prepare_free_form(value, path)
+    if kind.full_name in _STRING_FORMATS:
+        pattern, example = _STRING_FORMATS[kind.full_name]
         if not isinstance(value, str) or not re.fullmatch(pattern, value):
             raise InvalidValue(
                 f'{path}: expected a {kind.name} such as "{example}", not {excerpt(value)}'
@@ -53,31 +53,35 @@ def prepare_message(value: Any, kind: Descriptor, path: str, find: FindType) -> 
         return value
     if not isinstance(value, dict):
         raise InvalidValue(f"{path}: expected an object for {kind.name}, not {excerpt(value)}")
-    if kind.full_name == _ANY:
-        return _any(value, path, find)
+    if kind.full_name == _ANY_TYPE:
+        return _prepare_any(value, path, find)
     fields = {**kind.fields_by_name, **{field.json_name: field for field in kind.fields}}
     result, names = dict(value), dict[int, str]()
     for name, inner in value.items():
-        if field := fields.get(name) or _extension(kind, name):
+        if field := fields.get(name) or _find_extension(kind, name):
             if (first := names.setdefault(field.number, name)) != name:
                 raise InvalidValue(f'{path}: "{first}" and "{name}" are one field; remove one')
             if inner is not None:
-                result[name] = _field(inner, field, f"{path}.{name}", find)
+                result[name] = _prepare_field(inner, field, f"{path}.{name}", find)
     return result
 
 
-def _extension(kind: Descriptor, name: str) -> Any:
+def _find_extension(kind: Descriptor, name: str) -> Any:
     for full_name in (name[1:-1], name[1:-1].rpartition(".")[0]):
         with suppress(KeyError):
             return kind.file.pool.FindExtensionByName(full_name)
     return None
 
 
-def _any(value: dict[str, Any], path: str, find: FindType) -> Any:
+def _prepare_any(value: dict[str, Any], path: str, find: FindType) -> Any:
     if not isinstance(url := value.get("@type"), str):
         return value
     kind, content = find(url), {name: member for name, member in value.items() if name != "@type"}
-    if kind.file.name != _WRAPPERS_FILE and kind.full_name not in (_ANY, *_FREE_FORM, *_STRINGS):
+    if kind.file.name != _WRAPPERS_FILE and kind.full_name not in (
+        _ANY_TYPE,
+        *_FREE_FORM_TYPES,
+        *_STRING_FORMATS,
+    ):
         return value | prepare_message(content, kind, path, find)
     if set(content) != {"value"}:
         raise InvalidValue(
@@ -87,26 +91,31 @@ def _any(value: dict[str, Any], path: str, find: FindType) -> Any:
     return value | {"value": prepare_message(value["value"], kind, path, find)}
 
 
-def _field(value: Any, field: Any, path: str, find: FindType) -> Any:
+def _prepare_field(value: Any, field: Any, path: str, find: FindType) -> Any:
     if field.message_type and is_map_entry(field.message_type):
         if not isinstance(value, dict):
             return value
         keys, values = field.message_type.fields
         entries = {
-            str(_single(key, keys, path, find)): _single(entry, values, f"{path}[{key}]", find)
+            str(_prepare_single_value(key, keys, path, find)): _prepare_single_value(
+                entry, values, f"{path}[{key}]", find
+            )
             for key, entry in value.items()
         }
         if len(entries) < len(value):
             raise InvalidValue(f"{path}: two keys are the same number; remove one")
         return entries
     if not field.is_repeated:
-        return _single(value, field, path, find)
+        return _prepare_single_value(value, field, path, find)
     if not isinstance(value, list):
         return value
-    return [_single(item, field, f"{path}[{index}]", find) for index, item in enumerate(value)]
+    return [
+        _prepare_single_value(item, field, f"{path}[{index}]", find)
+        for index, item in enumerate(value)
+    ]
 
 
-def _single(value: Any, field: Any, path: str, find: FindType) -> Any:
+def _prepare_single_value(value: Any, field: Any, path: str, find: FindType) -> Any:
     if field.message_type:
         return prepare_message(value, field.message_type, path, find)
     match field.type:
@@ -117,9 +126,9 @@ def _single(value: Any, field: Any, path: str, find: FindType) -> Any:
                 raise InvalidValue(f"{path}: expected bytes in base64, not {excerpt(value)}")
             return value
         case FieldDescriptor.TYPE_FLOAT:
-            return _real(value, "float", path)
+            return _prepare_float(value, "float", path)
         case FieldDescriptor.TYPE_DOUBLE:
-            return _real(value, "double", path)
+            return _prepare_float(value, "double", path)
         case FieldDescriptor.TYPE_ENUM if isinstance(value, str) and value.isidentifier():
             return value
         case FieldDescriptor.TYPE_ENUM if field.enum_type.full_name == "google.protobuf.NullValue":
@@ -131,7 +140,7 @@ def _single(value: Any, field: Any, path: str, find: FindType) -> Any:
     raise InvalidValue(f"{path}: expected an integer in the field's range, not {excerpt(value)}")
 
 
-def _real(value: Any, kind: str, path: str) -> float | str:
+def _prepare_float(value: Any, kind: str, path: str) -> float | str:
     try:
         number = to_binary(value, kind)
     except ValueError as error:
@@ -139,13 +148,15 @@ def _real(value: Any, kind: str, path: str) -> float | str:
     return number if math.isfinite(number) else str(Decimal(number))
 
 
-def _free_form(value: Any, path: str) -> Any:
+def _prepare_free_form(value: Any, path: str) -> Any:
     if isinstance(value, dict):
-        return {name: _free_form(member, f"{path}.{name}") for name, member in value.items()}
+        return {
+            name: _prepare_free_form(member, f"{path}.{name}") for name, member in value.items()
+        }
     if isinstance(value, list):
-        return [_free_form(item, f"{path}[{index}]") for index, item in enumerate(value)]
+        return [_prepare_free_form(item, f"{path}[{index}]") for index, item in enumerate(value)]
     if type(value) in (int, float, Decimal):
-        value = _real(value, "double", path)
+        value = _prepare_float(value, "double", path)
         if isinstance(value, str):
             raise InvalidValue(f"{path}: a Value cannot be {value}; write it as a string")
     return value

@@ -26,12 +26,12 @@ _OPTION_NAME_TOKENS_MAX: Final = 32
 
 def compact(text: str) -> str:
     """Return the text without comments, and with one space between its tokens."""
-    return " ".join(_tokens(text))
+    return " ".join(_tokenize(text))
 
 
 def repair(text: str, error: str) -> str | None:
     """Return the text without the faults that `error` names, or None if none can be repaired."""
-    tokens = _tokens(text)
+    tokens = _tokenize(text)
     kept = [*_without_options(tokens, _UNKNOWN_OPTION.findall(error))]
     repaired = " ".join(kept)
     for name in _UNKNOWN_IMPORT.findall(error):
@@ -42,7 +42,7 @@ def repair(text: str, error: str) -> str | None:
     return None if repaired == " ".join(tokens) else repaired
 
 
-def _tokens(text: str) -> list[str]:
+def _tokenize(text: str) -> list[str]:
     return [token for token in _TOKEN.findall(text) if token]
 
 
@@ -54,14 +54,14 @@ def _without_options(tokens: list[str], names: list[str]) -> Iterator[str]:
         while token in ("option", "[", ",") and "".join(
             tokens[position : position + _OPTION_NAME_TOKENS_MAX]
         ).startswith(starts):
-            position = _after_option(tokens, position)
+            position = _option_end(tokens, position)
             if tokens[position - 1] != ",":  # the option was the last of its list, or a statement
                 token = tokens[position - 1] if token == "," else ""
         if token:
             yield token
 
 
-def _after_option(tokens: list[str], start: int) -> int:
+def _option_end(tokens: list[str], start: int) -> int:
     """Return the position after the comma, semicolon or bracket that ends the option."""
     depth = 0
     for position in range(start, len(tokens)):

@@ -37,7 +37,7 @@ DECODED_FIELDS_MAX: Final = 1_000_000
 Two bytes can stand for a message with thousands of defaults.
 """
 _INDEXES_MAX: Final = 32
-_ANY: Final = "google.protobuf.Any"
+_ANY_TYPE: Final = "google.protobuf.Any"
 _JSON_ERRORS: Final = (json_format.Error, DecodeError, ArithmeticError, TypeError, ValueError)
 
 
@@ -49,7 +49,7 @@ class ProtobufValues:
 
     def __init__(self, pool: DescriptorPool, root: FileDescriptorProto) -> None:
         self._file: FileDescriptor = pool.FindFileByName(root.name)
-        self._outermost = [
+        self._top_level_messages = [
             self._file.message_types_by_name[message.name] for message in root.message_type
         ]
         self._any_types = _AnyTypes(pool)
@@ -57,53 +57,53 @@ class ProtobufValues:
 
     def encode(self, value: Any) -> bytes:
         """Encode a value as the schema's first message, or the message that its "@type" names."""
-        if not self._outermost:
+        if not self._top_level_messages:
             raise InvalidValue("the schema defines no message")
-        kind, hint = self._outermost[0], ""
+        kind, hint = self._top_level_messages[0], ""
         if isinstance(value, dict) and "@type" in value:
             value = dict(value)
-            kind = self._named(str(value.pop("@type")))
-        elif len(self._outermost) > 1:
+            kind = self._find_message(str(value.pop("@type")))
+        elif len(self._top_level_messages) > 1:
             hint = f'; for a message other than {kind.name}, add "@type": "NAME"'
         if not isinstance(value, dict) and self._file.package != "google.protobuf":
             raise InvalidValue(f"a value of {kind.full_name} must be a JSON object")
-        message = self._new(kind)
+        message = self._new_message(kind)
         try:
             value = prepare_message(value, kind, kind.name, self._any_types.FindMessageTypeByName)
             json_format.ParseDict(value, message, descriptor_pool=self._any_types.as_pool())
             if self._has_any:
-                self._unwrap_unknown(message)
+                self._unwrap_unknown_any(message)
             data = message.SerializeToString()
         except (*_JSON_ERRORS, EncodeError, AttributeError, LookupError, RecursionError) as error:
             reason = " ".join(str(error).split())[:400].rstrip(".")
             raise InvalidValue(f"{reason}{hint}") from None
-        indexes = self._indexes(kind)
+        indexes = self._message_indexes(kind)
         numbers = [0] if indexes == [0] else [len(indexes), *indexes]
-        return b"".join(map(_varint, numbers)) + data
+        return b"".join(map(_encode_varint, numbers)) + data
 
     def decode(self, payload: bytes) -> str:
         """Return the payload as JSON text.
 
         Fields that the schema does not define are left out, as in every Protobuf reader.
         """
-        message = self._read(payload)
+        message = self._parse_payload(payload)
         try:
             if self._has_any or len(payload) * self._fields_max > DECODED_FIELDS_MAX:
-                self._prepare(message, [DECODED_FIELDS_MAX])
+                self._prepare_for_json(message, [DECODED_FIELDS_MAX])
             value = json_format.MessageToDict(
                 message,
                 always_print_fields_with_no_presence=True,
                 preserving_proto_field_name=True,
                 descriptor_pool=self._any_types.as_pool(),
             )
-            if message.DESCRIPTOR is not self._outermost[0] and isinstance(value, dict):
+            if message.DESCRIPTOR is not self._top_level_messages[0] and isinstance(value, dict):
                 value = {"@type": message.DESCRIPTOR.full_name, **value}
             return json.dumps(value, ensure_ascii=False, separators=(",", ":"))
         except (*_JSON_ERRORS, RecursionError) as error:
             raise InvalidValue(f"the record cannot be shown as JSON: {str(error)[:300]}") from None
 
     def validate(self, payload: bytes) -> None:
-        message = self._read(payload)
+        message = self._parse_payload(payload)
         name = message.DESCRIPTOR.full_name
         if not message.IsInitialized():
             missing = ", ".join(cast(Any, message).FindInitializationErrors()[:5])
@@ -114,7 +114,7 @@ class ProtobufValues:
         if message.ByteSize() != size:
             raise InvalidValue(f"the record has a field whose number or type is not in {name}")
 
-    def _read(self, payload: bytes) -> Message:
+    def _parse_payload(self, payload: bytes) -> Message:
         count, position = _read_varint(payload, 0)
         if count > _INDEXES_MAX:
             raise InvalidValue("the record does not start with valid message indexes")
@@ -122,20 +122,20 @@ class ProtobufValues:
         for _ in range(count):
             index, position = _read_varint(payload, position)
             indexes.append(index)
-        message = self._new(self._at(indexes or [0]))
+        message = self._new_message(self._message_at_indexes(indexes or [0]))
         try:
             message.ParseFromString(bytes(payload[position:]))
         except DecodeError:
             raise InvalidValue(f"the record is no valid {message.DESCRIPTOR.full_name}") from None
         return message
 
-    def _new(self, kind: Descriptor) -> Message:
+    def _new_message(self, kind: Descriptor) -> Message:
         if kind.full_name not in self._classes:
             self._classes[kind.full_name] = GetMessageClass(kind)
         return self._classes[kind.full_name]()
 
-    def _at(self, indexes: list[int]) -> Descriptor:
-        choices: Sequence[Descriptor] = self._outermost
+    def _message_at_indexes(self, indexes: list[int]) -> Descriptor:
+        choices: Sequence[Descriptor] = self._top_level_messages
         for index in indexes:
             if index < len(choices) and is_map_entry(choices[index]):
                 # This writer counted the messages in the text, where a map has none.
@@ -146,14 +146,14 @@ class ProtobufValues:
             choices = kind.nested_types
         return kind
 
-    def _indexes(self, kind: Descriptor) -> list[int]:
+    def _message_indexes(self, kind: Descriptor) -> list[int]:
         if parent := kind.containing_type:
-            return [*self._indexes(parent), list(parent.nested_types).index(kind)]
-        return [self._outermost.index(kind)]
+            return [*self._message_indexes(parent), list(parent.nested_types).index(kind)]
+        return [self._top_level_messages.index(kind)]
 
-    def _named(self, name: str) -> Descriptor:
+    def _find_message(self, name: str) -> Descriptor:
         name = name.rpartition("/")[2].removeprefix(".")
-        kinds = list(messages(self._outermost))
+        kinds = list(messages(self._top_level_messages))
         for kind in kinds:
             if kind.full_name in (name, f"{self._file.package}.{name}"):
                 return kind
@@ -171,32 +171,34 @@ class ProtobufValues:
 
     @cached_property
     def _has_any(self) -> bool:
-        return any(message.full_name == _ANY for message in self._all_messages)
+        return any(message.full_name == _ANY_TYPE for message in self._all_messages)
 
     @cached_property
     def _fields_max(self) -> int:
         return max(len(message.fields) for message in self._all_messages)
 
-    def _prepare(self, message: Message, fields_left: list[int]) -> None:
+    def _prepare_for_json(self, message: Message, fields_left: list[int]) -> None:
         """Check the size of the JSON, and wrap the content of each Any of an unknown type."""
-        for inner in _walk(message):
+        for inner in _walk_messages(message):
             fields_left[0] -= len(inner.DESCRIPTOR.fields)
             if fields_left[0] < 0:
                 raise InvalidValue(f"it has more than {DECODED_FIELDS_MAX:,} fields")
-            if inner.DESCRIPTOR.full_name == _ANY and inner.type_url:
+            if inner.DESCRIPTOR.full_name == _ANY_TYPE and inner.type_url:
                 if kind := self._any_types.find(inner.type_url):
                     fields_left[0] -= len(inner.value) // 16  # Each level copies its content.
-                    content = self._new(kind).FromString(inner.value)
-                    self._prepare(content, fields_left)
+                    content = self._new_message(kind).FromString(inner.value)
+                    self._prepare_for_json(content, fields_left)
                 else:
                     content = BytesValue(value=inner.value)
                 inner.value = content.SerializePartialToString()
 
-    def _unwrap_unknown(self, message: Message) -> None:
-        for inner in _walk(message):
-            if inner.DESCRIPTOR.full_name == _ANY and inner.type_url:
+    def _unwrap_unknown_any(self, message: Message) -> None:
+        for inner in _walk_messages(message):
+            if inner.DESCRIPTOR.full_name == _ANY_TYPE and inner.type_url:
                 if kind := self._any_types.find(inner.type_url):
-                    self._unwrap_unknown(content := self._new(kind).FromString(inner.value))
+                    self._unwrap_unknown_any(
+                        content := self._new_message(kind).FromString(inner.value)
+                    )
                     inner.value = content.SerializeToString()
                 else:
                     inner.value = BytesValue.FromString(inner.value).value
@@ -221,7 +223,7 @@ class _AnyTypes:
         return cast(DescriptorPool, self)
 
 
-def _walk(message: Message) -> Iterator[Any]:
+def _walk_messages(message: Message) -> Iterator[Any]:
     """Yield the message, and all messages inside it."""
     yield message
     for field, value in message.ListFields():
@@ -230,10 +232,10 @@ def _walk(message: Message) -> Iterator[Any]:
                 value = value.values()
             for item in value if field.is_repeated else [value]:
                 if isinstance(item, Message):
-                    yield from _walk(item)
+                    yield from _walk_messages(item)
 
 
-def _varint(number: int) -> bytes:
+def _encode_varint(number: int) -> bytes:
     number <<= 1
     data = bytearray()
     while number > 0x7F:

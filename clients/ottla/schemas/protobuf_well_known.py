@@ -14,7 +14,7 @@ GOOGLE: Final = re.compile(
 """Matches Google's files for which Python's libraries have the descriptors."""
 
 # Confluent's serializers import these files without a reference.
-_CONFLUENT: Final = {
+_CONFLUENT_FILES: Final = {
     "confluent/meta.proto": """
         package confluent;
         import "google/protobuf/descriptor.proto";
@@ -37,7 +37,7 @@ _CONFLUENT: Final = {
     "confluent/types/decimal.proto": 'import public "confluent/type/decimal.proto";',
 }
 # The features of editions that only a code generator uses. Python's libraries lack these files.
-_FEATURES: Final = {
+_FEATURE_FILES: Final = {
     "cpp": """
         extend google.protobuf.FeatureSet { optional CppFeatures cpp = 1000; }
         message CppFeatures {
@@ -73,9 +73,9 @@ _FEATURES: Final = {
         }""",
 }
 _FEATURES_HEAD: Final = 'syntax = "proto2"; package pb; import "google/protobuf/descriptor.proto";'
-TEXTS: Final = {name: 'syntax = "proto3";' + text for name, text in _CONFLUENT.items()} | {
+TEXTS: Final = {name: 'syntax = "proto3";' + text for name, text in _CONFLUENT_FILES.items()} | {
     f"google/protobuf/{language}_features.proto": _FEATURES_HEAD + text
-    for language, text in _FEATURES.items()
+    for language, text in _FEATURE_FILES.items()
 }
 
 

@@ -95,13 +95,13 @@ def parse_record(key: bytes | None, value: bytes | None) -> Change:
     """Parse a record of `_schemas`. Raises InvalidRecord."""
     if not key and not value:
         return Change("NOOP", None, None, None)
-    named = _json_object(key or b"", "key")
-    keytype = _field(named, "keytype", str)
-    subject = _field(named, "subject", str | None)
-    version = _number(named, "version") if keytype == "SCHEMA" else None
+    named = _parse_json_object(key or b"", "key")
+    keytype = _typed_field(named, "keytype", str)
+    subject = _typed_field(named, "subject", str | None)
+    version = _number_field(named, "version") if keytype == "SCHEMA" else None
     if subject is None and keytype in ("SCHEMA", "DELETE_SUBJECT"):
         raise InvalidRecord("the key lacks 'subject'")
-    body = None if value is None or value in _EMPTY_VALUES else _json_object(value, "value")
+    body = None if value is None or value in _EMPTY_VALUES else _parse_json_object(value, "value")
     return Change(keytype, subject, version, body)
 
 
@@ -147,7 +147,7 @@ def scopes_of(subject: str | None) -> list[str | None]:
     return [subject, None if context == DEFAULT_CONTEXT else f":{context}:", None, ALL_CONTEXTS]
 
 
-_Holders = dict[tuple[str, int], Version]
+_VersionsByKey = dict[tuple[str, int], Version]
 """Versions by subject and version number, in the order of the log."""
 
 
@@ -173,11 +173,11 @@ class RegistryState:
         self.skipped: dict[int, str] = {}
         """The reasons why the first SKIPPED_KEPT_MAX invalid records were skipped, by offset."""
         self.skipped_count = 0
-        self._by_id: dict[int, _Holders] = {}
-        self._by_guid: dict[str, _Holders] = {}
-        self._by_content: dict[Content, _Holders] = {}
-        self._referrers: dict[tuple[str, int], _Holders] = {}
-        self._other_keys: dict[bytes, list[bytes]] = {}
+        self._by_id: dict[int, _VersionsByKey] = {}
+        self._by_guid: dict[str, _VersionsByKey] = {}
+        self._by_content: dict[Content, _VersionsByKey] = {}
+        self._referrers: dict[tuple[str, int], _VersionsByKey] = {}
+        self._key_spellings: dict[bytes, list[bytes]] = {}
         """For each key as Ottla writes it, the other spellings of that key in the log.
 
         Compaction compares the bytes of keys.
@@ -277,9 +277,9 @@ class RegistryState:
     def guid_for(self, content: Content) -> str:
         if same := self.with_content(content):
             return same[0].guid
-        guid = _guid(content)
+        guid = _compute_guid(content)
         # One text can be a schema of two kinds.
-        return _guid(content, content.kind) if guid in self._by_guid else guid
+        return _compute_guid(content, content.kind) if guid in self._by_guid else guid
 
     # ---- building records
 
@@ -302,14 +302,14 @@ class RegistryState:
             "ts": version.timestamp_ms,
             "deleted": version.deleted,
         }
-        return self._records("SCHEMA", version.subject, version.version, value)
+        return self._build_records("SCHEMA", version.subject, version.version, value)
 
     def soft_delete_records(self, version: Version) -> list[Record]:
         return self.version_records(replace(version, deleted=True))
 
     def soft_delete_subject_records(self, subject: str) -> list[Record]:
         value = {"subject": subject, "version": self.next_version(subject) - 1}
-        return self._records("DELETE_SUBJECT", subject, None, value)
+        return self._build_records("DELETE_SUBJECT", subject, None, value)
 
     def hard_delete_records(self, *versions: Version) -> list[Record]:
         """Return the records that delete versions permanently.
@@ -318,7 +318,7 @@ class RegistryState:
         """
         records = [Record(LAST_ID_KEY, _json_bytes({"lastId": self.last_id}))]
         for version in versions:
-            records += self._records("SCHEMA", version.subject, version.version, None)
+            records += self._build_records("SCHEMA", version.subject, version.version, None)
         return records
 
     def config_records(self, subject: str | None, config: Mapping[str, Any] | None) -> list[Record]:
@@ -327,17 +327,17 @@ class RegistryState:
         Karapace needs `compatibilityLevel` in the config.
         """
         value = None if config is None else {"subject": subject, **config}
-        return self._records("CONFIG", subject, None, value)
+        return self._build_records("CONFIG", subject, None, value)
 
     def mode_records(self, subject: str | None, mode: str | None) -> list[Record]:
         value = None if mode is None else {"subject": subject, "mode": mode}
-        return self._records("MODE", subject, None, value)
+        return self._build_records("MODE", subject, None, value)
 
-    def _records(
+    def _build_records(
         self, keytype: str, subject: str | None, version: int | None, value: dict[str, Any] | None
     ) -> list[Record]:
-        key = _key(keytype, subject, version)
-        others = self._other_keys.get(key, [])
+        key = _record_key(keytype, subject, version)
+        others = self._key_spellings.get(key, [])
         if value is None:  # an entry under a key without a tombstone would return after compaction
             return [Record(spelling, None) for spelling in (*others, key)]
         body = _json_bytes({name: member for name, member in value.items() if member is not None})
@@ -356,9 +356,9 @@ class RegistryState:
                 self.skipped[offset] = str(error)
             return str(error)
         if key and change.keytype in ("SCHEMA", "CONFIG", "MODE"):
-            canonical_key = _key(change.keytype, change.subject, change.version)
-            if key != canonical_key and key not in self._other_keys.get(canonical_key, ()):
-                self._other_keys.setdefault(canonical_key, []).append(key)
+            canonical_key = _record_key(change.keytype, change.subject, change.version)
+            if key != canonical_key and key not in self._key_spellings.get(canonical_key, ()):
+                self._key_spellings.setdefault(canonical_key, []).append(key)
         return None
 
     def _apply(self, change: Change) -> None:
@@ -367,12 +367,12 @@ class RegistryState:
                 self._remove(subject, number)
             case Change("SCHEMA", str(subject), int(number), dict(value)):
                 # Records may carry the id, even if the rest of the value is damaged.
-                self.last_id = max(self.last_id, _number(value, "id"))
-                self._put(_version_of(subject, number, value))
+                self.last_id = max(self.last_id, _number_field(value, "id"))
+                self._put_version(_parse_version(subject, number, value))
             case Change("CONFIG", subject, _, None):
                 self.configs.pop(subject, None)
             case Change("CONFIG", subject, _, dict(value)):
-                _field(value, "compatibilityLevel", str | None)
+                _typed_field(value, "compatibilityLevel", str | None)
                 self.configs[subject] = {
                     name: setting
                     for name, setting in value.items()
@@ -381,25 +381,25 @@ class RegistryState:
             case Change("MODE", subject, _, None):
                 self.modes.pop(subject, None)
             case Change("MODE", subject, _, dict(value)):
-                self.modes[subject] = _field(value, "mode", str)
+                self.modes[subject] = _typed_field(value, "mode", str)
             case Change("DELETE_SUBJECT", str(subject), _, dict(value)):
-                last = _number(value, "version")
+                last = _number_field(value, "version")
                 for version in self.versions(subject):
                     if version.version <= last:
-                        self._put(replace(version, deleted=True))
+                        self._put_version(replace(version, deleted=True))
             case Change("CLEAR_SUBJECT", subject, _, dict()):
                 for name in [subject] if subject else [*self.subjects]:
                     for version in self.versions(name, deleted=True):
                         if version.deleted:
                             self._remove(name, version.version)
             case Change("NOOP", _, _, dict() as value) if "lastId" in value:
-                self.last_id = max(self.last_id, _number(value, "lastId"))
+                self.last_id = max(self.last_id, _number_field(value, "lastId"))
             case Change("NOOP" | "CONTEXT" | "DELETE_SUBJECT" | "CLEAR_SUBJECT"):
                 pass
             case _:
                 raise InvalidRecord(f"the keytype {change.keytype[:50]!r} is unknown")
 
-    def _put(self, version: Version) -> None:
+    def _put_version(self, version: Version) -> None:
         self._remove(version.subject, version.version)
         if same := self._by_content.get(version.content):  # keeps one copy of the text in memory
             version = replace(version, content=next(iter(same.values())).content)
@@ -418,7 +418,9 @@ class RegistryState:
             if not index[key]:
                 del index[key]
 
-    def _index_entries(self, version: Version) -> Iterator[tuple[dict[Any, _Holders], object]]:
+    def _index_entries(
+        self, version: Version
+    ) -> Iterator[tuple[dict[Any, _VersionsByKey], object]]:
         yield self._by_id, version.id
         yield self._by_guid, version.guid
         yield self._by_content, version.content
@@ -428,29 +430,31 @@ class RegistryState:
             yield self._referrers, target
 
 
-def _version_of(subject: str, number: int, value: dict[str, Any]) -> Version:
+def _parse_version(subject: str, number: int, value: dict[str, Any]) -> Version:
     references = tuple(
         Reference(
-            _field(entry, "name", str), _field(entry, "subject", str), _field(entry, "version", int)
+            _typed_field(entry, "name", str),
+            _typed_field(entry, "subject", str),
+            _typed_field(entry, "version", int),
         )
-        for entry in _field(value, "references", list | None) or ()
+        for entry in _typed_field(value, "references", list | None) or ()
     )
     content = Content(
-        _field(value, "schemaType", str | None) or "AVRO",
-        _field(value, "schema", str),
+        _typed_field(value, "schemaType", str | None) or "AVRO",
+        _typed_field(value, "schema", str),
         references,
-        _field(value, "metadata", dict | None),
-        _field(value, "ruleSet", dict | None),
+        _typed_field(value, "metadata", dict | None),
+        _typed_field(value, "ruleSet", dict | None),
     )
-    guid = (_field(value, "guid", str | None) or _guid(content)).lower()
+    guid = (_typed_field(value, "guid", str | None) or _compute_guid(content)).lower()
     named = tuple(
         reference._replace(subject=full_name(reference.subject, subject))
         for reference in references
     )
     if named != references and not _has_full_names(value.get("guid"), content):
         content = replace(content, references=named)
-    deleted = bool(_field(value, "deleted", bool | None))
-    timestamp_ms = _field(value, "ts", int | None)
+    deleted = bool(_typed_field(value, "deleted", bool | None))
+    timestamp_ms = _typed_field(value, "ts", int | None)
     return Version(subject, number, value["id"], guid, content, deleted, timestamp_ms)
 
 
@@ -461,12 +465,12 @@ def _has_full_names(guid: str | None, stored: Content) -> bool:
     stored them: Confluent's digest has the version of a reference in binary, and Ottla's has it as
     text.
     """
-    return guid in (_guid(stored), _guid(stored, stored.kind)) and not any(
+    return guid in (_compute_guid(stored), _compute_guid(stored, stored.kind)) and not any(
         reference.subject.startswith(":.:") for reference in stored.references
     )
 
 
-def _guid(content: Content, salt: str = "") -> str:
+def _compute_guid(content: Content, salt: str = "") -> str:
     """Return the GUID of a schema.
 
     It is a digest of the content, so it is the same in every registry.
@@ -483,7 +487,7 @@ def _guid(content: Content, salt: str = "") -> str:
     return str(uuid.UUID(bytes=hashlib.md5(text, usedforsecurity=False).digest()))
 
 
-def _key(keytype: str, subject: str | None, version: int | None) -> bytes:
+def _record_key(keytype: str, subject: str | None, version: int | None) -> bytes:
     rest = {"magic": 0} if version is None else {"version": version, "magic": 1}
     return _json_bytes({"keytype": keytype, "subject": subject, **rest})
 
@@ -495,7 +499,7 @@ def _json_bytes(value: object) -> bytes:
     return _ENCODE(value).encode(errors="backslashreplace")  # half a surrogate pair as \udXXX
 
 
-def _json_object(text: bytes, what: str) -> dict[str, Any]:
+def _parse_json_object(text: bytes, what: str) -> dict[str, Any]:
     try:
         found = json.loads(text)
     except (ValueError, RecursionError):
@@ -505,13 +509,13 @@ def _json_object(text: bytes, what: str) -> dict[str, Any]:
     return found
 
 
-def _field(within: object, name: str, kind: Any) -> Any:
+def _typed_field(within: object, name: str, kind: Any) -> Any:
     if not isinstance(within, dict) or not isinstance(within.get(name), kind):
         raise InvalidRecord(f"the field '{name}' is missing or has a wrong type")
     return within.get(name)
 
 
-def _number(within: dict[str, Any], name: str) -> int:
+def _number_field(within: dict[str, Any], name: str) -> int:
     number = within.get(name)
     if type(number) is not int or not 0 <= number <= ID_MAX:
         raise InvalidRecord(f"the field '{name}' is no number from 0 to {ID_MAX}")

@@ -44,12 +44,12 @@ def unframe(
         if name == wanted:
             header = value  # the last header counts, as in Kafka's `lastHeader`
     if header is None:
-        return _split(data)
-    found = _split(header)
+        return _split_schema_id(data)
+    found = _split_schema_id(header)
     return None if found is None else Framed(found.schema, found.payload + data)
 
 
-def _split(data: bytes) -> Framed | None:
+def _split_schema_id(data: bytes) -> Framed | None:
     if len(data) >= 5 and data[0] == 0:
         return Framed(int.from_bytes(data[1:5]), data[5:])
     if len(data) >= 17 and data[0] == 1:

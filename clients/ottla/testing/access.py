@@ -70,7 +70,9 @@ class HelperClient(Admin):
         known = [self.cluster.topics[name] for name in names if name in self.cluster.topics]
         return [(topic.name, partition.index) for topic in known for partition in topic.partitions]
 
-    def stable_ends(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
+    def last_stable_offsets(
+        self, partitions: Collection[TopicPartition]
+    ) -> dict[TopicPartition, int]:
         """Return the last stable offsets, which cover each transaction whose commit returned."""
         wanted = dict.fromkeys(partitions, OffsetSpec.LATEST)
         stable = list_offsets(self.cluster, wanted, IsolationLevel.READ_COMMITTED)
@@ -95,7 +97,7 @@ class HelperClient(Admin):
         with consumer:
             consumer.assign({partition: offsets.start for partition, offsets in ranges.items()})
             last_record_ms = CLOCK.now_ms()
-            while not _has_read(ranges, consumer.positions()):
+            while not _has_reached_ends(ranges, consumer.positions()):
                 for record in consumer.poll(POLL_SECONDS):
                     if record.offset in ranges[record.topic, record.partition]:
                         yield record
@@ -159,9 +161,9 @@ class HelperClient(Admin):
     def _decode(self, record: ConsumerRecord) -> Record:
         key, value = decode_text(record.key), decode_json(record.value)
         if record.key is not None and unframe(record.key, record.headers, is_key=True):
-            key = _content(self._decoder(record.topic).key(record))
+            key = _decoded_content(self._decoder(record.topic).key(record))
         if record.value is not None and unframe(record.value, record.headers):
-            value = _content(self._decoder(record.topic).value(record))
+            value = _decoded_content(self._decoder(record.topic).value(record))
         return Record(
             topic=record.topic,
             partition=record.partition,
@@ -182,13 +184,13 @@ class HelperClient(Admin):
         return self._decoders[topic]
 
 
-def _has_read(
+def _has_reached_ends(
     ranges: Mapping[TopicPartition, range], positions: Mapping[TopicPartition, int]
 ) -> bool:
     return all(positions.get(key, 0) >= offsets.stop for key, offsets in ranges.items())
 
 
-def _content(shown: Shown) -> Any:
+def _decoded_content(shown: Shown) -> Any:
     if shown.version is None and shown.kind != "JSON":
         return shown.data
     return json.loads(getattr(shown.source, "plain", shown.source))  # see formats.WithBranches

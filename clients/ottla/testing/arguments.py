@@ -32,7 +32,10 @@ class FixedPorts:
         Raises ConfigError if another program uses a port, since the code under test would then
         reach that program.
         """
-        ports = [*_consecutive(self._port, brokers), *_consecutive(self._http_port, brokers)]
+        ports = [
+            *_consecutive_ports(self._port, brokers),
+            *_consecutive_ports(self._http_port, brokers),
+        ]
         if len(set(ports)) < len(ports):
             raise ConfigError(f"the ports for clients and for HTTP must be {brokers} or more apart")
         for port in ports:
@@ -50,7 +53,7 @@ class FixedPorts:
             node = replace(node, http_port=self._http_port + node.node_id - 1)
         return node
 
-    def check_same(self, existing: LocalCluster) -> None:
+    def check_matches_cluster(self, existing: LocalCluster) -> None:
         if any(self.applied_to(node) != node for node in existing.plan.nodes):
             raise ConfigError(
                 f"the cluster in {existing.directory} has other ports; use a new folder"
@@ -81,7 +84,7 @@ def parse_topics(topics: Iterable[str]) -> list[NewTopic]:
     return list(parsed.values())
 
 
-def _consecutive(first: object, count: int) -> range:
+def _consecutive_ports(first: object, count: int) -> range:
     if first is None:
         return range(0)
     highest = PORT_MAX - count + 1

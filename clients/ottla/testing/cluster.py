@@ -82,8 +82,8 @@ class Cluster(Faults, Helpers):
     ) -> None:
         self._declared_topics = parse_topics(topics)
         self._fixed_ports = FixedPorts(port, http_port)
-        self._first_settings: Mapping[str, SettingValue] | None = None
-        self._file = None if apply is None else Path(apply).absolute()
+        self._initial_settings: Mapping[str, SettingValue] | None = None
+        self._apply_file = None if apply is None else Path(apply).absolute()
         self._brokers = brokers
         self._directory = None if directory is None else Path(directory)
         self._settings = dict(settings or {})
@@ -99,14 +99,14 @@ class Cluster(Faults, Helpers):
         self._control = Control(lambda: self._cluster)
         self._time = ClusterTime(self._control)
         self._consumers = RunningConsumers(self._control)
-        self._first_users: list[str] | None = None  # None if the cluster existed before
+        self._initial_users: list[str] | None = None  # None if the cluster existed before
         Faults.__init__(self, self._control, lambda: self._cluster.plan)
         Helpers.__init__(self)
 
     def __enter__(self) -> Self:
         try:
             self._start()
-            self._create_declared()
+            self._create_declared_resources()
         except BaseException:
             self.close()
             raise
@@ -128,7 +128,7 @@ class Cluster(Faults, Helpers):
         self._forget_faults()
         self._forget_records()
         self._control.close()
-        self._time, self._first_users = ClusterTime(self._control), None
+        self._time, self._initial_users = ClusterTime(self._control), None
         if self._temporary is not None:
             self._temporary.remove()
             self._temporary = None
@@ -290,9 +290,9 @@ class Cluster(Faults, Helpers):
         Addresses and data stay. Nothing happens if the nodes already have these settings.
         """
         before = self._cluster.plan.settings
-        if self._first_settings is None:
-            self._first_settings = before
-        wanted = {**self._first_settings, **settings}
+        if self._initial_settings is None:
+            self._initial_settings = before
+        wanted = {**self._initial_settings, **settings}
         if wanted == before:
             return
         check_listeners(replace(self._cluster.plan, settings=wanted))
@@ -404,7 +404,7 @@ class Cluster(Faults, Helpers):
         if not isinstance(duration, timedelta):
             raise ConfigError(f"name the unit, as in advance(seconds={duration!r})")
         duration += timedelta(days, seconds, microseconds, milliseconds, minutes, hours, weeks)
-        self._time.advance(duration, self._without_quorum(), heartbeats=heartbeats)
+        self._time.advance(duration, self._nodes_without_quorum(), heartbeats=heartbeats)
 
     def now(self) -> datetime:
         """The time of the brokers, in UTC."""
@@ -418,7 +418,7 @@ class Cluster(Faults, Helpers):
         their topics again. A serializer remembers the ids of deleted schemas.
         """
         node_ids = self.node_ids
-        if self._first_users is None:
+        if self._initial_users is None:
             raise OttlaError(
                 f"reset() would delete data that {self.directory} had before this test; "
                 "use a cluster in a new folder"
@@ -432,11 +432,11 @@ class Cluster(Faults, Helpers):
         with self._admin() as access:
             self._consumers.note(access)
         with blocking_other_clients(self._control):
-            clear(self._control, node_ids, kept, self._first_users)
+            clear(self._control, node_ids, kept, self._initial_users)
             self._forget_records()
-            self._create_declared()
+            self._create_declared_resources()
         with self._admin() as access:
-            self._consumers.wait_returned(access)
+            self._consumers.wait_until_fetching(access)
 
     @property
     def _cluster(self) -> LocalCluster:
@@ -446,11 +446,11 @@ class Cluster(Faults, Helpers):
 
     @property
     def _is_disposable(self) -> bool:
-        return self._first_users is not None
+        return self._initial_users is not None
 
     def _admin(self, timeout_seconds: float = 15.0) -> HelperClient:
         """Return a client that faults do not affect. It prefers nodes whose metadata is current."""
-        nodes = self._best_informed_first()
+        nodes = self._nodes_by_metadata_freshness()
         if self._network is None:
             self._network = UnpatchedNetwork((self.security or Security()).ssl_context())
         options = replace(
@@ -469,10 +469,10 @@ class Cluster(Faults, Helpers):
         login = basic(security.user or "", security.password or "")
         return RegistryClient(self.schema_registry_url, lambda: login, security.ssl_context())
 
-    def _create_declared(self) -> None:
+    def _create_declared_resources(self) -> None:
         """Create what `apply` and `topics` declare, unless it exists."""
-        if self._file is not None:
-            self.apply(self._file)
+        if self._apply_file is not None:
+            self.apply(self._apply_file)
         if self._declared_topics:
             with self._admin() as admin:
                 existing = {topic.name for topic in admin.list_topics()}
@@ -480,14 +480,14 @@ class Cluster(Faults, Helpers):
                     topic for topic in self._declared_topics if topic.name not in existing
                 ]:
                     admin.create_topics(missing)
-                admin.stable_ends(admin.partitions(topic.name for topic in missing))
+                admin.last_stable_offsets(admin.partitions(topic.name for topic in missing))
 
     def _restart_with(self, settings: Mapping[str, SettingValue]) -> None:
         self.stop_all()
         self._cluster.plan = replace(self._cluster.plan, settings=settings)
-        self._start_again()
+        self._start_existing()
 
-    def _start_again(self) -> None:
+    def _start_existing(self) -> None:
         from ottla.tools.local.leaders import rebalance_leaders  # a new cluster does not need it
 
         self.start_all()
@@ -511,18 +511,18 @@ class Cluster(Faults, Helpers):
             sleep(_POLL_SECONDS)
 
     def _is_serving(self, node_id: int) -> bool:
-        if node_id not in self._brokers_seen(node_id):
+        if node_id not in self._brokers_known_to(node_id):
             return False
-        if node_id not in self._interrupted:
+        if node_id not in self._interrupted_nodes:
             return True
         # The node may have missed its own fencing, so the first node that responds must agree.
         awake = self._control.awake()
-        for other_id in self._best_informed_first():
-            if other_id in awake and (brokers := self._brokers_seen(other_id)):
+        for other_id in self._nodes_by_metadata_freshness():
+            if other_id in awake and (brokers := self._brokers_known_to(other_id)):
                 return node_id in brokers
         return False
 
-    def _brokers_seen(self, node_id: int) -> set[int]:
+    def _brokers_known_to(self, node_id: int) -> set[int]:
         address = self.address(node_id)
         return brokers_seen(address, security=self.security, client_id=EXEMPT_CLIENT_ID)
 
@@ -534,9 +534,9 @@ class Cluster(Faults, Helpers):
                     f"the cluster in {self._directory} was not created with this archive; use a "
                     "new folder, or change it with 'ottla up --archive'"
                 )
-            self._fixed_ports.check_same(found)
+            self._fixed_ports.check_matches_cluster(found)
             self._local = found
-            self._start_again()
+            self._start_existing()
             return
         create_archive(self._archive or "")
         for attempt in range(1, _START_TRIES_MAX + 1):
@@ -545,7 +545,7 @@ class Cluster(Faults, Helpers):
             self._local = LocalCluster.create(folder, plan)
             try:
                 self.start_all()
-                self._first_users = self._control.call(1, "read_users") if self._secure else []
+                self._initial_users = self._control.call(1, "read_users") if self._secure else []
                 return
             except (ConfigError, OttlaError):
                 # Another program may take a free port before the node binds it.
@@ -574,7 +574,7 @@ class Cluster(Faults, Helpers):
 
         def is_ready() -> bool:
             for node_id in sorted(waiting):
-                if self._brokers_seen(node_id) != all_nodes:
+                if self._brokers_known_to(node_id) != all_nodes:
                     return False
                 waiting.discard(node_id)
             return True

@@ -76,7 +76,7 @@ class RequestFault(Fault):
             sleep(_POLL_SECONDS)
 
 
-class _Active(NamedTuple):
+class _ActiveFault(NamedTuple):
     command: str
     fields: dict[str, Any]
     counter: HitCounter
@@ -95,8 +95,8 @@ class Faults:
         self.__control = control
         self.__plan = plan
         self.__ids = itertools.count(1)
-        self.__active: dict[int, _Active] = {}
-        self._interrupted: list[int] = []
+        self.__active: dict[int, _ActiveFault] = {}
+        self._interrupted_nodes: list[int] = []
         """The nodes that were paused or cut off from the quorum, the latest last.
 
         Until such a node has caught up, it reports old leaders, ISRs and end offsets."""
@@ -116,7 +116,7 @@ class Faults:
         undone. `node` and `topic` limit it to one broker and to one topic.
         """
         code = error_named(error)
-        return self.__add_for_requests(code.name, api, times, node, topic, error=int(code))
+        return self.__add_request_fault(code.name, api, times, node, topic, error=int(code))
 
     def delay(
         self,
@@ -133,7 +133,7 @@ class Faults:
         """
         check_seconds(seconds)
         name = f"delay of {seconds:g} s"
-        return self.__add_for_requests(name, api, times, node, topic, seconds=seconds)
+        return self.__add_request_fault(name, api, times, node, topic, seconds=seconds)
 
     def partition(
         self, nodes: int | Iterable[int], others: int | Iterable[int] | None = None
@@ -143,8 +143,10 @@ class Faults:
         Clients still reach every node. Several partitions add up.
         """
         ports = {str(node.node_id): node.internal_port for node in self.__plan().nodes}
-        side = self.__side(nodes)
-        other_side = set(map(int, ports)) - side if others is None else self.__side(others)
+        side = self.__check_node_ids(nodes)
+        other_side = (
+            set(map(int, ports)) - side if others is None else self.__check_node_ids(others)
+        )
         if not side or not other_side:
             raise ConfigError("a partition needs at least one node on each side")
         if side & other_side:
@@ -152,28 +154,28 @@ class Faults:
                 f"node {min(side & other_side)} cannot be on both sides of a partition"
             )
         sides = [sorted(side), sorted(other_side)]
-        undo, _ = self.__add("partitions", sides=sides, ports=ports)
-        self._note_interrupted(self._without_quorum())
+        undo, _ = self.__add_fault("partitions", sides=sides, ports=ports)
+        self._note_interrupted(self._nodes_without_quorum())
         return Fault(f"partition between {sides[0]} and {sides[1]}", undo)
 
     def heal(self) -> None:
         """End all partitions. This does not wait for replicas to catch up: see `wait_in_sync`."""
-        self.__end([fault["id"] for fault in self.__of("partitions")])
+        self.__end_faults([fault["id"] for fault in self.__faults_of_kind("partitions")])
 
     def slow_disk(self, node: int, seconds: float = 0.05) -> Fault:
         """Make each write and sync in the node's log directories take `seconds` longer."""
         check_seconds(seconds)
-        undo, _ = self.__add("slow_disks", node=self.__known(node), seconds=seconds)
+        undo, _ = self.__add_fault("slow_disks", node=self.__check_node_id(node), seconds=seconds)
         return Fault(f"slow disk of node {node}", undo)
 
     def fill_disk(self, node: int) -> Fault:
         """Make the node's log directories report no free space, and refuse writes with ENOSPC."""
-        undo, _ = self.__add("full_disks", node=self.__known(node))
+        undo, _ = self.__add_fault("full_disks", node=self.__check_node_id(node))
         return Fault(f"full disk of node {node}", undo)
 
     def clear_faults(self) -> None:
         """Undo every `fail`, `delay`, `partition`, `slow_disk` and `fill_disk`."""
-        self.__end(list(self.__active))
+        self.__end_faults(list(self.__active))
 
     def _describe_faults(self) -> list[str]:
         lines = []
@@ -190,7 +192,7 @@ class Faults:
         while self.__active:
             self.__active.popitem()[1].counter.close()
 
-    def __add_for_requests(
+    def __add_request_fault(
         self,
         name: str,
         api: str | ApiKey,
@@ -202,13 +204,13 @@ class Faults:
         spec = api_named(api)
         check_times(times)
         check_topic(spec, topic)
-        node = None if node is None else self.__known(node)
-        undo, counter = self.__add(
+        node = None if node is None else self.__check_node_id(node)
+        undo, counter = self.__add_fault(
             "request_faults", api=int(spec.key), times=times, node=node, topic=topic, **effect
         )
         return RequestFault(f"{name} for {spec.name}", undo, counter)
 
-    def __add(self, command: str, **fields: Any) -> tuple[Callable[[], None], HitCounter]:
+    def __add_fault(self, command: str, **fields: Any) -> tuple[Callable[[], None], HitCounter]:
         """Activate a fault. Returns the function that ends the fault, and its hit counter."""
         self.__plan()  # raises if the cluster does not run
         if len(self.__active) >= FAULTS_MAX:
@@ -217,52 +219,52 @@ class Faults:
         counter = HitCounter(self.__control.folder, fault_id, fields.get("times"))
         counter.open()
         try:
-            self.__control.keep(command, faults=[*self.__of(command), fields])
+            self.__control.keep(command, faults=[*self.__faults_of_kind(command), fields])
         except BaseException:
             counter.close()
             raise
-        self.__active[fault_id] = _Active(command, fields, counter)
-        return partial(self.__end, [fault_id]), counter
+        self.__active[fault_id] = _ActiveFault(command, fields, counter)
+        return partial(self.__end_faults, [fault_id]), counter
 
-    def __end(self, fault_ids: list[int]) -> None:
+    def __end_faults(self, fault_ids: list[int]) -> None:
         ended = [self.__active.pop(fault_id) for fault_id in fault_ids if fault_id in self.__active]
         for fault in ended:
             fault.counter.close()
         for command in dict.fromkeys(fault.command for fault in ended):
-            self.__control.keep(command, faults=self.__of(command))
+            self.__control.keep(command, faults=self.__faults_of_kind(command))
 
-    def __of(self, command: str) -> list[dict[str, Any]]:
+    def __faults_of_kind(self, command: str) -> list[dict[str, Any]]:
         faults = list(self.__active.values())  # another thread may add or end a fault
         return [fault.fields for fault in faults if fault.command == command]
 
-    def __known(self, node: int) -> int:
+    def __check_node_id(self, node: int) -> int:
         if not isinstance(node, int):
             raise ConfigError(f"name a node by its id, such as 1, not {node!r}")
         return self.__plan().node(node).node_id
 
-    def __side(self, nodes: int | Iterable[int]) -> set[int]:
-        return set(map(self.__known, nodes if isinstance(nodes, Iterable) else [nodes]))
+    def __check_node_ids(self, nodes: int | Iterable[int]) -> set[int]:
+        return set(map(self.__check_node_id, nodes if isinstance(nodes, Iterable) else [nodes]))
 
     def _note_interrupted(self, node_ids: set[int]) -> None:
-        earlier = [node_id for node_id in self._interrupted if node_id not in node_ids]
-        self._interrupted = earlier + sorted(node_ids)
+        earlier = [node_id for node_id in self._interrupted_nodes if node_id not in node_ids]
+        self._interrupted_nodes = earlier + sorted(node_ids)
 
-    def _best_informed_first(self) -> list[int]:
+    def _nodes_by_metadata_freshness(self) -> list[int]:
         """Return all node ids, beginning with the nodes whose metadata is most likely current.
 
         Nodes that were paused or cut off come last. Any thread may call this method.
         """
-        interrupted = self._interrupted
+        interrupted = self._interrupted_nodes
         others = [node.node_id for node in self.__plan().nodes if node.node_id not in interrupted]
-        paused, cut_off = self.__control.paused(), self._without_quorum()
+        paused, cut_off = self.__control.paused(), self._nodes_without_quorum()
         return sorted(
             others + interrupted, key=lambda node_id: (node_id in paused, node_id in cut_off)
         )
 
-    def _without_quorum(self) -> set[int]:
+    def _nodes_without_quorum(self) -> set[int]:
         voters = {voter.node_id for voter in self.__plan().voters}
         reached = {node.node_id: set(voters) for node in self.__plan().nodes}
-        for fault in self.__of("partitions"):
+        for fault in self.__faults_of_kind("partitions"):
             for first, second in itertools.product(*fault["sides"]):
                 reached[first].discard(second)
                 reached[second].discard(first)
@@ -271,12 +273,12 @@ class Faults:
 
 def api_named(api: str | ApiKey) -> ApiSpec:
     name = api.name if isinstance(api, ApiKey) else str(api)
-    return _named("API", name, {spec.name: spec for spec in API_SPECS}, "Produce")
+    return _look_up_name("API", name, {spec.name: spec for spec in API_SPECS}, "Produce")
 
 
 def error_named(error: ErrorCode | str | int) -> ErrorCode:
     name = next((code.name for code in ErrorCode if code == error), str(error))
-    code = _named("error code", name, ErrorCode.__members__, "NOT_LEADER_OR_FOLLOWER")
+    code = _look_up_name("error code", name, ErrorCode.__members__, "NOT_LEADER_OR_FOLLOWER")
     if code is ErrorCode.NONE:
         raise ConfigError("NONE is not an error; to end a fault, call its undo()")
     return code
@@ -303,14 +305,17 @@ def check_seconds(seconds: object) -> None:
         raise ConfigError(f"seconds must be above 0 and at most {SECONDS_MAX}, not {seconds!r}")
 
 
-def _named(kind: str, name: str, known: Mapping[str, T], example: str) -> T:
-    spellings = {_plain(known_name): known_name for known_name in known}
-    if _plain(name) in spellings:
-        return known[spellings[_plain(name)]]
-    close = [spellings[match] for match in difflib.get_close_matches(_plain(name), spellings, n=2)]
+def _look_up_name(kind: str, name: str, known: Mapping[str, T], example: str) -> T:
+    spellings = {_normalize_name(known_name): known_name for known_name in known}
+    if _normalize_name(name) in spellings:
+        return known[spellings[_normalize_name(name)]]
+    close = [
+        spellings[match]
+        for match in difflib.get_close_matches(_normalize_name(name), spellings, n=2)
+    ]
     hint = f"did you mean {' or '.join(close)}?" if close else f"use Kafka's name, like {example}"
     raise ConfigError(f"brokers have no {kind} {name!r}; {hint}")
 
 
-def _plain(name: str) -> str:
+def _normalize_name(name: str) -> str:
     return name.replace("_", "").lower()

@@ -30,7 +30,7 @@ _FETCH_INTERVAL_MS_MAX: Final = 1_000
 
 By default, a fetch waits up to 500 ms.
 """
-_CREATE_TOPICS: Final = "create the topics before the consumer starts, as with ottla_topics"
+_CREATE_TOPICS_ADVICE: Final = "create the topics before the consumer starts, as with ottla_topics"
 
 
 class AssignmentWatcher:
@@ -68,11 +68,11 @@ class AssignmentWatcher:
             raise NotYet(f"{name} is in the state {group.state}")
         partitions = assigned_partitions(group)
         if not partitions:
-            raise NotYet(f"{name} has no partitions; {_CREATE_TOPICS}")
+            raise NotYet(f"{name} has no partitions; {_CREATE_TOPICS_ADVICE}")
         for topic in sorted({*self._topics, *(topic for topic, _ in partitions)}):
             wanted = access.partitions([topic])
             if not wanted or not partitions.issuperset(wanted):
-                raise NotYet(f"{name} lacks partitions of topic {topic!r}; {_CREATE_TOPICS}")
+                raise NotYet(f"{name} lacks partitions of topic {topic!r}; {_CREATE_TOPICS_ADVICE}")
 
     def _has_positions(self, access: HelperClient, group: GroupDescription) -> bool:
         if group.type == "share":
@@ -98,7 +98,7 @@ class RunningConsumers:
         self._control = control
         self._fetches: set[tuple[str, TopicPartition]] = set()
         self._groups: list[GroupDescription] = []
-        self._passive: set[tuple[str, TopicPartition]] = set()
+        self._unresumed_fetches: set[tuple[str, TopicPartition]] = set()
         """The fetches that did not resume after a reset.
 
         Their consumers run only during tests, for example on an event loop, so each consumer delays
@@ -107,13 +107,15 @@ class RunningConsumers:
 
     def note(self, access: HelperClient) -> None:
         """Note which consumers are fetching. Call this method before the reset."""
-        self._fetches = _read_fetches(self._control, _FETCH_INTERVAL_MS_MAX).keys() - self._passive
+        self._fetches = (
+            _read_fetches(self._control, _FETCH_INTERVAL_MS_MAX).keys() - self._unresumed_fetches
+        )
         self._groups = []
         if self._fetches:
             with contextlib.suppress(OttlaError, NotYet):  # the test may have broken the cluster
                 self._groups = active_groups(access)
 
-    def wait_returned(self, access: HelperClient) -> None:
+    def wait_until_fetching(self, access: HelperClient) -> None:
         """Wait, for a limited time, until the noted consumers fetch again if their topics exist."""
         if not self._fetches:
             return
@@ -141,7 +143,7 @@ class RunningConsumers:
         try:
             wait(check, RETURN_SECONDS_MAX if assignments else RETURN_SECONDS_MAX / 4)
         except NotYet:
-            self._passive |= fetched
+            self._unresumed_fetches |= fetched
 
     def _connected_members(self) -> Counter[str]:
         """Return the number of connected members, by group id."""
@@ -152,7 +154,7 @@ def check_fetched(access: HelperClient, topic: str, consumers: int, since_ms: in
     """Raise NotYet unless `consumers` consumers have fetched each partition of the topic."""
     partitions = access.partitions([topic])
     if not partitions:
-        raise NotYet(f"topic {topic!r} does not exist; {_CREATE_TOPICS}")
+        raise NotYet(f"topic {topic!r} does not exist; {_CREATE_TOPICS_ADVICE}")
     counts = Counter(partition for _, partition in fetches_since(access, since_ms).elements())
     fewest = min(counts[partition] for partition in partitions)
     if fewest < consumers:
@@ -196,7 +198,7 @@ def backlog(
     """
     finished = finished_offsets(access, group)
     topics = {topic for topic, _ in assigned_partitions(group) or finished}
-    ends = access.stable_ends(access.partitions(topics))
+    ends = access.last_stable_offsets(access.partitions(topics))
     return {key: range(finished.get(key, starts.get(key, 0)), end) for key, end in ends.items()}
 
 

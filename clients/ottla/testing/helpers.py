@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 
 TIMEOUT_SECONDS: Final = 30.0
 _ATTEMPT_SECONDS: Final = 5.0
-_USE_AIO: Final = (
+_USE_AIO_ADVICE: Final = (
     "This call has blocked the test's event loop, so no other task could run. "
     "In an async test, await the same method of `cluster.aio`."
 )
@@ -65,20 +65,20 @@ class Helpers(ABC):
     _control: Control
 
     def __init__(self) -> None:
-        self.__ended = EndOffsetSnapshot()
-        self.__began = EndOffsetSnapshot()
+        self.__previous_test_end = EndOffsetSnapshot()
+        self.__test_start = EndOffsetSnapshot()
         """Where the current test began.
 
-        It is later than `__ended` by the records of fixtures that several tests share.
+        It is later than `__previous_test_end` by the records of fixtures that several tests share.
         """
         self.__received: dict[str, ReceivedRecords] = {}
         self.__log_sizes: dict[int, int] = {}
         self.__is_in_test = False
         self.__has_ended = False
-        self.__is_used = False
+        self.__was_helper_used = False
         self.__cleaner = Cleaner()
         self.__fingerprints: dict[int, object] | None = None
-        """The fingerprints of the nodes, taken before `__began` was last read."""
+        """The fingerprints of the nodes, taken before `__test_start` was last read."""
 
     @property
     def aio(self) -> AsyncHelpers:
@@ -102,11 +102,11 @@ class Helpers(ABC):
         and any other value JSON. With `subject`, the value is written in the latest schema of that
         subject of the registry.
         """
-        self.__is_used = True
+        self.__was_helper_used = True
         pairs = headers.items() if isinstance(headers, Mapping) else headers
         with self._admin(TIMEOUT_SECONDS) as access:
             written = access.write(
-                _name(topic),
+                _check_name(topic),
                 partition,
                 encode_key(key) if key_subject is None else self.__encode(key, key_subject),
                 self.__encode(value, subject),
@@ -129,7 +129,7 @@ class Helpers(ABC):
         A dict in `value` or `headers` matches if the record has at least its fields. `where`
         receives the records that meet the other conditions.
         """
-        return self.__take(topic, 1, Expected(where, key, value, headers), timeout)[0]
+        return self.__wait_for_matches(topic, 1, Expected(where, key, value, headers), timeout)[0]
 
     def wait_for_records(
         self,
@@ -146,7 +146,9 @@ class Helpers(ABC):
 
         `wait_for_record` describes the conditions.
         """
-        return self.__take(topic, _count(count), Expected(where, key, value, headers), timeout)
+        return self.__wait_for_matches(
+            topic, _check_count(count), Expected(where, key, value, headers), timeout
+        )
 
     def assert_no_record(
         self,
@@ -162,10 +164,10 @@ class Helpers(ABC):
 
         Records that a wait has returned do not count.
         """
-        search = RecordSearch(self.__received_by(topic), Expected(where, key, value, headers))
+        search = RecordSearch(self.__received_records(topic), Expected(where, key, value, headers))
         deadline_ms = deadline_after(seconds)
         if seconds and blocks_event_loop():
-            warnings.warn(_USE_AIO, stacklevel=2)
+            warnings.warn(_USE_AIO_ADVICE, stacklevel=2)
 
         def attempt(access: HelperClient) -> list[Record]:
             is_last = CLOCK.now_ms() >= deadline_ms
@@ -177,7 +179,7 @@ class Helpers(ABC):
         if found := self.__wait(attempt, max(seconds, TIMEOUT_SECONDS), topic):
             title = f"expected no record{search.expected} in topic {topic!r}, but found:"
             raise AssertionError("\n".join([title, *list_records(found)]))
-        if not self.__received_by(topic).has_existed:
+        if not self.__received_records(topic).has_existed:
             warnings.warn(
                 f"topic {topic!r} does not exist; correct its name, or add it to ottla_topics",
                 stacklevel=2,
@@ -185,7 +187,7 @@ class Helpers(ABC):
 
     def records(self, topic: str) -> list[Record]:
         """Return all records that the topic has received in this test so far."""
-        received = self.__received_by(topic)
+        received = self.__received_records(topic)
         self.__wait(received.update, TIMEOUT_SECONDS, topic)
         return list(received.records)
 
@@ -203,21 +205,26 @@ class Helpers(ABC):
         include those of `topics`.
         """
         names = [topics] if isinstance(topics, str) else list(topics)
-        self.__wait(AssignmentWatcher(_name(group), _count(members), names).check, timeout)
+        self.__wait(
+            AssignmentWatcher(_check_name(group), _check_count(members), names).check, timeout
+        )
 
     def wait_for_consumer(
         self, topic: str, *, count: int = 1, timeout: float = TIMEOUT_SECONDS
     ) -> None:
         """Wait until `count` consumers fetch each partition of the topic. They need no group."""
         check = partial(
-            check_fetched, topic=_name(topic), consumers=_count(count), since_ms=CLOCK.now_ms()
+            check_fetched,
+            topic=_check_name(topic),
+            consumers=_check_count(count),
+            since_ms=CLOCK.now_ms(),
         )
         self.__wait(check, timeout)
 
     def wait_caught_up(self, group: str, *, timeout: float = TIMEOUT_SECONDS) -> None:
         """Wait until the group has committed every record of its topics."""
-        starts = self.__ended.offsets(self._control)
-        self.__wait(partial(check_caught_up, group_id=_name(group), starts=starts), timeout)
+        starts = self.__previous_test_end.offsets(self._control)
+        self.__wait(partial(check_caught_up, group_id=_check_name(group), starts=starts), timeout)
 
     def begin_test(self) -> None:
         """End the previous test, and hide all earlier records from the helpers.
@@ -227,17 +234,17 @@ class Helpers(ABC):
         if not self.__has_ended:
             self.end_test()
         elif self.__has_changed():
-            self.__began = self.__ended.moved_to_now(self._control)
-        self._begin_test_at_once()
+            self.__test_start = self.__previous_test_end.at_current_ends(self._control)
+        self._begin_test_without_query()
 
-    def _begin_test_at_once(self) -> None:
+    def _begin_test_without_query(self) -> None:
         """Begin a test directly after `end_test`, without querying the nodes again."""
         self.__received = {}
         self.__log_sizes = {
             node.node_id: log_size(self._cluster.log_file(node.node_id))
             for node in self._cluster.plan.nodes
         }
-        self.__is_in_test, self.__has_ended, self.__is_used = True, False, False
+        self.__is_in_test, self.__has_ended, self.__was_helper_used = True, False, False
 
     def end_test(self, *, clean_up: bool | None = None) -> None:
         """End the test that `begin_test` began.
@@ -253,11 +260,11 @@ class Helpers(ABC):
         problems: list[str] = []
         if self.__has_changed():
             self._control.call_all("wait_replicated")
-            is_wanted = self.__is_used if clean_up is None else clean_up
+            is_wanted = self.__was_helper_used if clean_up is None else clean_up
             if is_wanted and self.__is_in_test and self._is_disposable:
                 problems = self.__clean_up()
-            self.__began = self.__began.moved_to_now(self._control)
-        self.__ended = self.__began
+            self.__test_start = self.__test_start.at_current_ends(self._control)
+        self.__previous_test_end = self.__test_start
         self.__received = {}
         self.__is_in_test, self.__has_ended = False, True
         for problem in problems:  # last, because a filter may turn a warning into an error
@@ -267,7 +274,9 @@ class Helpers(ABC):
     def start_offsets(self) -> dict[str, list[int]]:
         """For each topic with records of earlier tests, where they end in each partition."""
         offsets: dict[str, list[int]] = {}
-        for (topic, index), offset in sorted(self.__ended.offsets(self._control).items()):
+        for (topic, index), offset in sorted(
+            self.__previous_test_end.offsets(self._control).items()
+        ):
             known = offsets.setdefault(topic, [])
             unknown = [0] * (index - len(known))
             known += [*unknown, offset]
@@ -283,7 +292,11 @@ class Helpers(ABC):
                 lines += [f"  {line}" for line in logged]
         with self._admin(_ATTEMPT_SECONDS) as access:
             return "\n".join(
-                [*lines, *self.__disturbances(), *describe_activity(access, self.__began)]
+                [
+                    *lines,
+                    *self.__describe_disruptions(),
+                    *describe_activity(access, self.__test_start),
+                ]
             )
 
     @property
@@ -309,7 +322,7 @@ class Helpers(ABC):
         self.__fingerprints = None
 
     def __has_changed(self) -> bool:
-        """Return whether `__began` may be outdated. If so, the caller must update `__began`."""
+        """Return whether `__test_start` may be outdated. If so, the caller must update `__test_start`."""
         before, self.__fingerprints = self.__fingerprints, self._control.call_all("fingerprint")
         return before != self.__fingerprints
 
@@ -318,14 +331,14 @@ class Helpers(ABC):
         problems = []
         try:
             with self._admin() as access:
-                renews = not self.__disturbances()
-                for problem in self.__cleaner.clean_up(access, self.__began, renews=renews):
+                renews = not self.__describe_disruptions()
+                for problem in self.__cleaner.clean_up(access, self.__test_start, renews=renews):
                     problems.append(problem)
         except (OttlaError, NotYet) as error:
             problems.append(f"the records of an earlier test remain: {error}")
         return problems
 
-    def __disturbances(self) -> list[str]:
+    def __describe_disruptions(self) -> list[str]:
         absent = {node.node_id for node in self._cluster.plan.nodes} - set(self._control.awake())
         nodes = [f"Node {node_id} is stopped or paused." for node_id in sorted(absent)]
         return nodes + self._describe_faults()
@@ -335,17 +348,21 @@ class Helpers(ABC):
             raise NotYet("no node of the test cluster runs")
         return attempt(access)
 
-    def __received_by(self, topic: str) -> ReceivedRecords:
-        return self.__received.setdefault(_name(topic), ReceivedRecords(topic, self.__began))
+    def __received_records(self, topic: str) -> ReceivedRecords:
+        return self.__received.setdefault(
+            _check_name(topic), ReceivedRecords(topic, self.__test_start)
+        )
 
-    def __take(self, topic: str, count: int, expected: Expected, timeout: float) -> list[Record]:
-        search = RecordSearch(self.__received_by(topic), expected)
+    def __wait_for_matches(
+        self, topic: str, count: int, expected: Expected, timeout: float
+    ) -> list[Record]:
+        search = RecordSearch(self.__received_records(topic), expected)
         return self.__wait(partial(search.take, count=count), timeout, topic)
 
     def __wait(
         self, attempt: Callable[[HelperClient], T], timeout: float, topic: str | None = None
     ) -> T:
-        self.__is_used = True
+        self.__was_helper_used = True
         self._control.call_all("wait_replicated")
         with self._admin(_ATTEMPT_SECONDS) as access:
             try:
@@ -353,10 +370,10 @@ class Helpers(ABC):
             except NotYet as missing:
                 lines = [f"after {timeout:g} s, {missing}"]
             if blocks_event_loop():
-                lines.append(_USE_AIO)
+                lines.append(_USE_AIO_ADVICE)
             if not is_cancelled():
-                lines += self.__disturbances()
-                lines += describe_activity(access, self.__began, topic)
+                lines += self.__describe_disruptions()
+                lines += describe_activity(access, self.__test_start, topic)
         raise WaitTimeoutError("\n".join(lines))
 
     def __encode(self, content: object, subject: str | None) -> bytes | None:
@@ -387,13 +404,13 @@ class AsyncHelpers:
         self.wait_caught_up = in_thread(helpers.wait_caught_up)
 
 
-def _name(name: object) -> str:
+def _check_name(name: object) -> str:
     if not isinstance(name, str) or not name:
         raise ConfigError(f"expected the name of one topic or group, not {name!r}")
     return name
 
 
-def _count(count: object) -> int:
+def _check_count(count: object) -> int:
     if not isinstance(count, int) or count < 1:
         raise ConfigError(f"expected a whole number from 1, not {count!r}")
     return count

@@ -36,12 +36,12 @@ class EndOffsetSnapshot:
     def __init__(self, ends: Mapping[tuple[str, int], int] | None = None) -> None:
         self._ends = ends or {}  # by topic id and index
 
-    def moved_to_now(self, control: Control) -> EndOffsetSnapshot:
+    def at_current_ends(self, control: Control) -> EndOffsetSnapshot:
         """Return a boundary at the current ends.
 
         Partitions without a running replica keep their end.
         """
-        return EndOffsetSnapshot({**self._ends, **dict(_read_ends(control).values())})
+        return EndOffsetSnapshot({**self._ends, **dict(_read_end_offsets(control).values())})
 
     def offset(self, topic_id: str, index: int) -> int:
         return self._ends.get((topic_id, index), 0)
@@ -53,7 +53,7 @@ class EndOffsetSnapshot:
 
     def since(self, control: Control) -> dict[TopicPartition, range]:
         """Return the offsets that each partition has received since this boundary."""
-        ends = _read_ends(control)
+        ends = _read_end_offsets(control)
         return {partition: range(self.offset(*key), end) for partition, (key, end) in ends.items()}
 
     def written_since(self, control: Control) -> dict[TopicPartition, range]:
@@ -69,7 +69,7 @@ class Cleaner:
     """Prevents a service from handling one test's records during a later test."""
 
     def __init__(self) -> None:
-        self._stuck: dict[str, dict[TopicPartition, int]] = {}
+        self._stuck_group_offsets: dict[str, dict[TopicPartition, int]] = {}
         """The offsets of the groups that timed out.
 
         Such a group delays no further test until its offsets move.
@@ -99,7 +99,7 @@ class Cleaner:
                 subscribed |= {topic for topic, _ in assigned_partitions(group)}
                 if assigned_partitions(group).isdisjoint(written):
                     continue
-                if self._stuck.get(group.group_id) == finished_offsets(access, group):
+                if self._stuck_group_offsets.get(group.group_id) == finished_offsets(access, group):
                     unfinished |= assigned_partitions(group)
                 elif warning := self._wait_finished(access, group, began):
                     unfinished |= assigned_partitions(group)
@@ -108,12 +108,12 @@ class Cleaner:
             return
         idle = _idle_groups(access)
         names = {topic for topic, _ in written} - subscribed
-        renewed = _renew(access, began, names) if renews else set()
+        renewed = _recreate_topics(access, began, names) if renews else set()
         for group, finished in idle:
             ends = {key: new.stop for key, new in written.items() if finished.get(key, -1) in new}
             _set_offsets(access, group, ends | {key: 0 for key in finished if key[0] in renewed})
         left = {key: new for key, new in written.items() if key[0] not in renewed}
-        _delete(access, {key: left[key] for key in left.keys() - unfinished})
+        _delete_records(access, {key: left[key] for key in left.keys() - unfinished})
 
     def _wait_finished(
         self, access: HelperClient, group: GroupDescription, began: EndOffsetSnapshot
@@ -126,7 +126,7 @@ class Cleaner:
         try:
             wait(check, COMMIT_SECONDS_MAX)
         except NotYet as missing:
-            self._stuck[group.group_id] = finished_offsets(access, group)
+            self._stuck_group_offsets[group.group_id] = finished_offsets(access, group)
             return (
                 f"{missing}, which belongs to an earlier test, so a later test can see its "
                 "results; stop the consumer after each test, or let it commit"
@@ -144,7 +144,7 @@ def _end_transactions(
 
     def check() -> None:
         access.partitions({topic for topic, _ in written})
-        if any(end < written[key].stop for key, end in access.stable_ends(written).items()):
+        if any(end < written[key].stop for key, end in access.last_stable_offsets(written).items()):
             raise NotYet("a transaction is open")
 
     try:
@@ -173,7 +173,9 @@ def _set_offsets(
         access.set_offsets(group.group_id, offsets)
 
 
-def _renew(access: HelperClient, began: EndOffsetSnapshot, topics: Collection[str]) -> set[str]:
+def _recreate_topics(
+    access: HelperClient, began: EndOffsetSnapshot, topics: Collection[str]
+) -> set[str]:
     """Recreate the topics that have only the test's records, and return their names.
 
     An empty topic that ends above offset 0 would surprise a service that reads its last record.
@@ -191,11 +193,11 @@ def _renew(access: HelperClient, began: EndOffsetSnapshot, topics: Collection[st
         return names
     with blocking_other_clients(control):
         renewed: list[str] = control.call(control.awake()[0], "renew_topics", names=sorted(names))
-        access.stable_ends(access.partitions(renewed))  # waits for the leaders
+        access.last_stable_offsets(access.partitions(renewed))  # waits for the leaders
     return set(renewed)
 
 
-def _delete(access: HelperClient, written: Mapping[TopicPartition, range]) -> None:
+def _delete_records(access: HelperClient, written: Mapping[TopicPartition, range]) -> None:
     """Delete the test's records.
 
     A log can lose records only from its start, so a log that has records of a fixture keeps all its
@@ -211,7 +213,7 @@ def _delete(access: HelperClient, written: Mapping[TopicPartition, range]) -> No
                     raise
 
 
-def _read_ends(control: Control) -> dict[TopicPartition, tuple[tuple[str, int], int]]:
+def _read_end_offsets(control: Control) -> dict[TopicPartition, tuple[tuple[str, int], int]]:
     """Return the topic id and index of each partition, and its replicas' highest end offset."""
     replicas = [
         replica for of_node in control.call_all("end_offsets").values() for replica in of_node

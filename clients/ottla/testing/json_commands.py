@@ -88,7 +88,9 @@ class JsonCommands:
 
     def _respond(self, line: bytes) -> dict[str, Any]:
         try:
-            request = json.loads(line, parse_constant=_refuse_constant, object_hook=_maybe_bytes)
+            request = json.loads(
+                line, parse_constant=_refuse_constant, object_hook=_decode_bytes_object
+            )
         except (ValueError, RecursionError) as error:
             return {"error": f"the line is not JSON: {error}"}
         if not isinstance(request, dict):
@@ -100,25 +102,25 @@ class JsonCommands:
             return response | {"error": f"there is no command {name!r}; use one of: {known}"}
         command = self._commands[name]
         try:
-            return response | {"result": self._plain(command(**request))}
+            return response | {"result": self._to_json_value(command(**request))}
         except (OttlaError, OSError, AssertionError) as error:
             return response | {"error": str(error)}
         except Exception as error:  # a value of the wrong type must not end the cluster
             usage = f"{name}({', '.join(inspect.signature(command).parameters)})"
             return response | {"error": f"{error}; check the arguments of {usage}"}
 
-    def _plain(self, result: object) -> object:
+    def _to_json_value(self, result: object) -> object:
         if isinstance(result, Fault):
             number = next(self._numbers)
             self._faults[number] = result
             self._faults.pop(number - HANDLES_MAX, None)
             return {"fault": number}
         if isinstance(result, Record):
-            return self._plain(dataclasses.asdict(result))
+            return self._to_json_value(dataclasses.asdict(result))
         if isinstance(result, dict):
-            return {name: self._plain(part) for name, part in result.items()}
+            return {name: self._to_json_value(part) for name, part in result.items()}
         if isinstance(result, list):
-            return [self._plain(part) for part in result]
+            return [self._to_json_value(part) for part in result]
         if isinstance(result, bytes):
             return {"base64": base64.b64encode(result).decode()}
         if isinstance(result, float) and not math.isfinite(result):
@@ -152,7 +154,7 @@ class JsonCommands:
         return fault
 
 
-def _maybe_bytes(fields: dict[str, Any]) -> object:
+def _decode_bytes_object(fields: dict[str, Any]) -> object:
     if list(fields) == ["base64"] and isinstance(fields["base64"], str):
         return base64.b64decode(fields["base64"], validate=True)
     if list(fields) == ["type", "data"] and fields["type"] == "Buffer":  # a Node.js Buffer

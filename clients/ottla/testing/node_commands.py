@@ -80,16 +80,18 @@ class ClusterTime:
 
     def reset(self) -> None:
         if self._jumps:
-            self._set([])
+            self._set_jumps([])
 
     @property
     def _ahead_ms(self) -> int:
         return self._jumps[-1].ahead_ms if self._jumps else 0
 
     def _jump(self, skipped_ms: int, cut_off: set[int], heartbeats: bool) -> None:
-        find_fault = partial(_missing_coordinator, cut_off)
+        find_fault = partial(_missing_coordinator_fault, cut_off)
         statuses = wait_statuses(self._control, find_fault, FAILOVER_SECONDS_MAX)
-        self._set([*self._jumps, Jump(_real_timestamp_ms(statuses), self._ahead_ms + skipped_ms)])
+        self._set_jumps(
+            [*self._jumps, Jump(_real_timestamp_ms(statuses), self._ahead_ms + skipped_ms)]
+        )
         sleep(0.001)  # no later record may have the timestamp of the jump
         for _ in range(FAILOVERS_MAX):
             before = newest_status(statuses)
@@ -104,7 +106,7 @@ class ClusterTime:
             skipped_ms = 0  # new coordinators finish the work, but no session may age twice
         raise OttlaError("cannot advance: the coordinators keep failing over")
 
-    def _set(self, jumps: list[Jump]) -> None:
+    def _set_jumps(self, jumps: list[Jump]) -> None:
         self._control.keep("set_clock", jumps=jumps)
         self._jumps = jumps
 
@@ -117,7 +119,7 @@ def _real_timestamp_ms(statuses: Mapping[int, Status]) -> int:
     return max((s.timestamp_ms for s in statuses.values()), default=SystemClock().timestamp_ms())
 
 
-def _missing_coordinator(cut_off: set[int], statuses: Mapping[int, Status]) -> str | None:
+def _missing_coordinator_fault(cut_off: set[int], statuses: Mapping[int, Status]) -> str | None:
     missing = set(newest_status(statuses).coordinators) - (set(ready_brokers(statuses)) - cut_off)
     if not missing:
         return None

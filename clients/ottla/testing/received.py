@@ -38,7 +38,7 @@ class ReceivedRecords:
             self._update(access)
 
     def _update(self, access: HelperClient) -> None:
-        ends = access.stable_ends(access.partitions([self.topic]))
+        ends = access.last_stable_offsets(access.partitions([self.topic]))
         if not ends:
             return
         self.has_existed = True
@@ -68,21 +68,21 @@ class RecordSearch:
     def __init__(self, received: ReceivedRecords, expected: Expected) -> None:
         self.expected = expected
         self._received = received
-        self._compared = 0
-        self._matching: list[int] = []
+        self._compared_count = 0
+        self._matching_indexes: list[int] = []
 
     def find(self, access: HelperClient) -> dict[int, Record]:
         """Return the matching records that no wait has returned, by their index."""
         self._received.update(access)
         records, returned = self._received.records, self._received.returned
-        new = range(self._compared, len(records))
-        self._matching += [
+        new = range(self._compared_count, len(records))
+        self._matching_indexes += [
             index
             for index in new
             if index not in returned and self.expected.matches(records[index])
         ]
-        self._compared = new.stop
-        return {index: records[index] for index in self._matching if index not in returned}
+        self._compared_count = new.stop
+        return {index: records[index] for index in self._matching_indexes if index not in returned}
 
     def take(self, access: HelperClient, count: int) -> list[Record]:
         """Return the first `count` records of `find`, and mark them as returned.
@@ -92,11 +92,11 @@ class RecordSearch:
         with self._received.lock:
             found = dict(islice(self.find(access).items(), count))
             if len(found) < count or is_cancelled():
-                raise NotYet(self._shortfall(access, len(found), count))
+                raise NotYet(self._describe_missing(access, len(found), count))
             self._received.returned.update(found)
         return list(found.values())
 
-    def _shortfall(self, access: HelperClient, found: int, count: int) -> str:
+    def _describe_missing(self, access: HelperClient, found: int, count: int) -> str:
         topic, returned = self._received.topic, len(self._received.returned)
         if topic not in access.cluster.topics:
             return f"topic {topic!r} does not exist"

@@ -43,8 +43,8 @@ class Record:
 
     def __repr__(self) -> str:
         place = f"{self.topic}-{self.partition} offset {self.offset}"
-        headers = f" headers={_short(self.headers)}" if self.headers else ""
-        return f"<{place}: key={_short(self.key)} value={_short(self.value)}{headers}>"
+        headers = f" headers={_short_repr(self.headers)}" if self.headers else ""
+        return f"<{place}: key={_short_repr(self.key)} value={_short_repr(self.value)}{headers}>"
 
 
 Predicate = Callable[[Record], object]
@@ -57,7 +57,7 @@ class Expected:
         condition: object = where
         if condition is not None and not callable(condition):
             raise ConfigError(
-                f"expected a function that receives a record, not {_short(condition)}; "
+                f"expected a function that receives a record, not {_short_repr(condition)}; "
                 "to compare a part of the record, pass key=, value= or headers="
             )
         if inspect.iscoroutinefunction(condition):
@@ -72,15 +72,15 @@ class Expected:
     def __str__(self) -> str:
         """Describe the conditions in words that can follow "a record"."""
         parts = {"key": self._key, "value": self._value, "headers": self._headers}
-        named = [f"{name}={_short(part)}" for name, part in parts.items() if part is not ANY]
+        named = [f"{name}={_short_repr(part)}" for name, part in parts.items() if part is not ANY]
         if self._where is not None:
             named.append("your condition")
         return f" with {' and '.join(named)}" if named else ""
 
     def matches(self, record: Record) -> bool:
-        if not _fits(self._key, record.key, record.raw_key, encode_key):
+        if not _matches_condition(self._key, record.key, record.raw_key, encode_key):
             return False
-        if not _fits(self._value, record.value, record.raw_value, encode):
+        if not _matches_condition(self._value, record.value, record.raw_value, encode):
             return False
         for name, wanted in {} if self._headers is ANY else dict(self._headers).items():
             if name not in record.headers:
@@ -96,25 +96,25 @@ class Expected:
 
 def encode(value: object) -> bytes | None:
     """Encode a value as `App.send` does."""
-    with _refused_as_mistake():
+    with _as_config_error():
         return encoding.value_bytes(value)
 
 
 def encode_json(value: object) -> bytes:
-    with _refused_as_mistake():
+    with _as_config_error():
         return encoding.to_json(value)
 
 
 def encode_key(key: object) -> bytes | None:
     """Encode a key as `App.send` does. A type that an app rejects is encoded like a value."""
-    with _refused_as_mistake(), contextlib.suppress(TypeError):
+    with _as_config_error(), contextlib.suppress(TypeError):
         return encoding.key_bytes(cast(Any, key))
     return encode(key)
 
 
 def encode_header(name: object, value: object) -> bytes | None:
     """Encode a header as `App.send` does. A type that an app rejects is encoded like a key."""
-    with _refused_as_mistake():
+    with _as_config_error():
         text = value if isinstance(value, str) else encode_key(value)
         return encoding.header_bytes(name, text)
 
@@ -144,14 +144,14 @@ def list_records(records: Sequence[Record]) -> list[str]:
 
 
 @contextlib.contextmanager
-def _refused_as_mistake() -> Iterator[None]:
+def _as_config_error() -> Iterator[None]:
     try:
         yield
     except (TypeError, ValueError) as error:
         raise ConfigError(f"{error}; serialize it yourself, and pass the bytes") from None
 
 
-def _fits(
+def _matches_condition(
     wanted: Any, decoded: Any, raw: bytes | None, as_sent: Callable[[Any], bytes | None]
 ) -> bool:
     if wanted is ANY:
@@ -189,7 +189,7 @@ def _contains(found: Any, wanted: Any) -> bool:
     return _contains(found, as_sent) if isinstance(as_sent, dict) else bool(found == as_sent)
 
 
-def _short(value: object) -> str:
+def _short_repr(value: object) -> str:
     """Return a shortened `repr`.
 
     It escapes control characters, so a record cannot control the terminal.

@@ -16,7 +16,7 @@ from ottla.core.errors import OttlaError
 if TYPE_CHECKING:
     from ottla.testing.cluster import Cluster
 
-_REGISTRY: Final = "OTTLA_SCHEMA_REGISTRY"
+_REGISTRY_VARIABLE: Final = "OTTLA_SCHEMA_REGISTRY"
 
 
 @contextmanager
@@ -30,7 +30,7 @@ def redirect_apps(cluster: Cluster) -> Iterator[Redirect]:
     redirect = Redirect(
         bootstrap=cluster.bootstrap,
         access=cluster.client_config,
-        variables=_variables(cluster),
+        variables=_environment_variables(cluster),
         start_offsets=lambda: cluster.start_offsets,
     )
     threads = set(threading.enumerate())
@@ -47,8 +47,8 @@ def redirect_apps_nowhere(bootstrap: str) -> Iterator[None]:
     """Redirect apps as `redirect_apps` does, but to an address on which nothing listens."""
     unset = dict.fromkeys(f"OTTLA_{key.upper()}" for key in KEYS)
     variables = {**unset, "OTTLA_BOOTSTRAP": bootstrap}
-    if _REGISTRY in os.environ:
-        variables[_REGISTRY] = f"http://{bootstrap}"
+    if _REGISTRY_VARIABLE in os.environ:
+        variables[_REGISTRY_VARIABLE] = f"http://{bootstrap}"
     redirect = Redirect(bootstrap, {"bootstrap.servers": bootstrap}, variables, start_offsets=dict)
     try:
         redirects.add(redirect)
@@ -57,15 +57,15 @@ def redirect_apps_nowhere(bootstrap: str) -> Iterator[None]:
         redirects.remove(redirect)
 
 
-def _variables(cluster: Cluster) -> dict[str, str | None]:
+def _environment_variables(cluster: Cluster) -> dict[str, str | None]:
     login = read_client_file(cluster.directory.absolute() / CLIENT_FILE)
     settings = {**login, "bootstrap": cluster.bootstrap}
     variables = {
         f"OTTLA_{key.upper()}": str(settings[key]) if key in settings else None for key in KEYS
     }
-    variables[_REGISTRY] = None
+    variables[_REGISTRY_VARIABLE] = None
     # A program may require the variable. But an app logs in to the registry only if it is unset.
-    if _REGISTRY in os.environ and not login:
+    if _REGISTRY_VARIABLE in os.environ and not login:
         with suppress(OttlaError):
-            variables[_REGISTRY] = cluster.schema_registry_url
+            variables[_REGISTRY_VARIABLE] = cluster.schema_registry_url
     return variables

@@ -22,7 +22,7 @@ TOPICS_MAX: Final = 10
 GROUPS_MAX: Final = 50
 WARNINGS_MAX: Final = 10
 """The most warnings that are shown for each node."""
-_LAST_OFFSETS: Final = 50
+_TAIL_OFFSETS: Final = 50
 """How many offsets are read from the end of each partition."""
 _LOG_BYTES_MAX: Final = 1 << 20
 _WARNING: Final = re.compile(r'\S+ (WARNING|ERROR|CRITICAL) |.*"level": ?"(WARN|ERROR|CRIT)', re.I)
@@ -35,9 +35,9 @@ def describe_activity(
     if not access.control.awake():
         return
     try:
-        yield from _records(access, began.written_since(access.control), first_topic)
-        yield from _emptied(access, began)
-        yield from _groups(access, began.offsets(access.control))
+        yield from _describe_records(access, began.written_since(access.control), first_topic)
+        yield from _describe_emptied_topics(access, began)
+        yield from _describe_groups(access, began.offsets(access.control))
     except (OttlaError, NotYet) as error:
         yield f"The cluster cannot report more: {describe_error(error)}"
 
@@ -58,7 +58,7 @@ def logged_warnings(file: Path, start: int) -> list[str]:
     return [line if line.isprintable() else repr(line) for line in lines[-WARNINGS_MAX:]]
 
 
-def _records(
+def _describe_records(
     access: HelperClient, written: Mapping[TopicPartition, range], first_topic: str | None
 ) -> Iterator[str]:
     topics = sorted({topic for topic, _ in written}, key=lambda name: (name != first_topic, name))
@@ -66,8 +66,8 @@ def _records(
         yield "No topic has received a record in this test."
     for topic in topics[:TOPICS_MAX]:
         partitions = [key for key in access.partitions([topic]) if key in written]
-        ends = access.stable_ends(partitions)
-        tails = {key: range(written[key].start, end)[-_LAST_OFFSETS:] for key, end in ends.items()}
+        ends = access.last_stable_offsets(partitions)
+        tails = {key: range(written[key].start, end)[-_TAIL_OFFSETS:] for key, end in ends.items()}
         yield f"The last records of topic {topic!r} in this test:"
         yield from list_records(access.decode(access.read(tails)))
         if any(end < written[key].stop for key, end in ends.items()):
@@ -76,7 +76,7 @@ def _records(
         yield f"{len(topics) - TOPICS_MAX} more topics have received records."
 
 
-def _emptied(access: HelperClient, began: EndOffsetSnapshot) -> Iterator[str]:
+def _describe_emptied_topics(access: HelperClient, began: EndOffsetSnapshot) -> Iterator[str]:
     firsts = {key: offset for key, offset in began.offsets(access.control).items() if offset}
     starts = access.list_offsets(dict.fromkeys(firsts, OffsetSpec.EARLIEST))
     topics = sorted({key[0] for key, start in starts.items() if start.offset == firsts[key]})
@@ -88,7 +88,7 @@ def _emptied(access: HelperClient, began: EndOffsetSnapshot) -> Iterator[str]:
         )
 
 
-def _groups(access: HelperClient, starts: Mapping[TopicPartition, int]) -> Iterator[str]:
+def _describe_groups(access: HelperClient, starts: Mapping[TopicPartition, int]) -> Iterator[str]:
     listed = sorted(access.list_groups(), key=lambda listing: listing.state in IDLE_GROUP_STATES)
     if not listed:
         yield "The cluster has no consumer group."
@@ -96,7 +96,7 @@ def _groups(access: HelperClient, starts: Mapping[TopicPartition, int]) -> Itera
         group = describe_group(access, listing.group_id)
         lags: Counter[str] = Counter()
         for (topic, index), offsets in backlog(access, group, starts).items():
-            tail = offsets[-_LAST_OFFSETS:]
+            tail = offsets[-_TAIL_OFFSETS:]
             markers = len(tail) - len(list(access.read({(topic, index): tail})))
             lags[topic] += len(offsets) - markers
         lag = ", ".join(f"lag {count} on {topic!r}" for topic, count in sorted(lags.items()))

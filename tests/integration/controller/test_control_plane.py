@@ -495,7 +495,9 @@ def test_what_only_the_controller_decides_cannot_be_asked_for() -> None:
                 stub = control_pb2_grpc.ControlStub(channel)
                 for command in (
                     metadata_pb2.Command(fence_broker=metadata_pb2.FenceBroker(broker_id=1)),
-                    metadata_pb2.Command(take_office=metadata_pb2.TakeOffice(controller_id=7)),
+                    metadata_pb2.Command(
+                        activate_controller=metadata_pb2.ActivateController(controller_id=7)
+                    ),
                     metadata_pb2.Command(),
                 ):
                     response = await stub.Execute(

@@ -19,7 +19,7 @@ def old_commands() -> list[pb.Command]:
     """A cluster of the first release, whose topic got a setting of 5 MB."""
     topic = pb.NewTopic(name="t", partition_count=1, replication_factor=1, topic_id=b"t" * 16)
     return [
-        pb.Command(take_office=pb.TakeOffice(controller_id=1, cluster_id=CLUSTER)),
+        pb.Command(activate_controller=pb.ActivateController(controller_id=1, cluster_id=CLUSTER)),
         pb.Command(
             register_broker=pb.RegisterBroker(
                 broker_id=9,

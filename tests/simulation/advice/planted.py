@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from ottla.core.health.steps import Action, Step, alternatives, command_step
+from ottla.core.health.steps import Action, Step, command_step, split_alternatives
 from ottla.tools.local.findings import Finding, FindingKind
 from tests.advice.case import Setup
 from tests.simulation.advice.stories import Story
@@ -38,7 +38,7 @@ class PlantedAdvice:
 
 
 def _last_resort_first(steps: tuple[Step, ...]) -> list[Step]:
-    return [step.only_if("") for step in alternatives(steps)[-1]]
+    return [step.only_if("") for step in split_alternatives(steps)[-1]]
 
 
 def _remove_another_voter(steps: tuple[Step, ...]) -> list[Step]:

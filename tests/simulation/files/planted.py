@@ -9,7 +9,7 @@ from broker.replication.leader import leader_session
 from broker.replication.partition import Partition
 from broker.replication.state.probation import Probation
 from storage.directories.used_logs import UsedLogs
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.recovery import survey, verdict
 from storage.segments import transaction_index
 from storage.segments.entries import NO_ABORTS

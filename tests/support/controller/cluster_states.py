@@ -22,7 +22,7 @@ class Cluster:
         self.index = 0
         self.do(
             1,
-            take_office=pb.TakeOffice(
+            activate_controller=pb.ActivateController(
                 controller_id=1,
                 cluster_id=CLUSTER,
                 default_min_insync_replicas=min_insync,

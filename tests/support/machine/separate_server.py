@@ -11,7 +11,7 @@ from ottla.core.system import installation, separate_server
 def hide_server(monkeypatch, home):
     """Let this process find only the servers that a test puts below `home`."""
     monkeypatch.setattr(installation, "server_folder", lambda: None)
-    for name in ("_found_python", "_named_python"):
+    for name in ("_search_server_python", "_python_at"):
         monkeypatch.setattr(separate_server, name, getattr(separate_server, name).__wrapped__)
     for name in (separate_server.VARIABLE, "PIPX_HOME", "UV_TOOL_DIR", "XDG_DATA_HOME"):
         monkeypatch.delenv(name, raising=False)

@@ -149,13 +149,13 @@ class Site:
         self.tasks = [asyncio.ensure_future(one.run()) for one in parts]
 
     def _register(self, cluster_id, directory_id):
-        office = pb.TakeOffice(
+        office = pb.ActivateController(
             controller_id=1,
             cluster_id=cluster_id,
             default_min_insync_replicas=1,
             level_of_new_cluster=Level.LATEST,
         )
-        self._decide(pb.Command(take_office=office))
+        self._decide(pb.Command(activate_controller=office))
         registration = pb.RegisterBroker(
             broker_id=1, incarnation_id=b"i" * 16, cluster_id=cluster_id
         )

@@ -3,7 +3,7 @@
 from crc32c import crc32c
 
 from ottla.record.batch import iter_headers
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.segments.entries import NO_BATCHES, SegmentContent, header_digest
 
 
@@ -32,7 +32,7 @@ def check_blocks(segment):
 
 def check_recorded(log):
     """No crash may look like a fault, and a scrub must find nothing. Nothing may be queued."""
-    assert log.facts.standing is LogTrust.SOUND
+    assert log.facts.trust is LogTrust.SOUND
     assert not log.damage.ranges
     assert not [name for name in log.vfs.listdir(log.folder) if name.endswith(".replaced")]
     assert log.deleted_below <= log.log_start_offset

@@ -92,9 +92,10 @@ def test_metadata_of_another_cluster_stops_the_node(monkeypatch: pytest.MonkeyPa
     async def test() -> None:
         harness = ControllerHarness()
         harness.quorum.elect(1)
-        await harness.propose(take_office=pb.TakeOffice(cluster_id="other"))
+        await harness.propose(activate_controller=pb.ActivateController(cluster_id="other"))
         command = pb.Command(
-            controller_epoch=1, take_office=pb.TakeOffice(controller_id=9, cluster_id="other")
+            controller_epoch=1,
+            activate_controller=pb.ActivateController(controller_id=9, cluster_id="other"),
         )
         await harness.log.propose(command.SerializeToString(), 1)
         with pytest.raises(ConfigError, match="cluster.id"):
@@ -354,7 +355,8 @@ def test_nothing_raises_the_level_of_a_cluster_by_itself(monkeypatch: pytest.Mon
     async def test() -> None:
         async with running_controller(monkeypatch, elect=False) as harness:
             command = pb.Command(  # a controller of the first release creates the cluster
-                controller_epoch=1, take_office=pb.TakeOffice(controller_id=1, cluster_id=CLUSTER)
+                controller_epoch=1,
+                activate_controller=pb.ActivateController(controller_id=1, cluster_id=CLUSTER),
             )
             harness.quorum.elect(2)
             harness.quorum.append(command.SerializeToString())

@@ -7,27 +7,33 @@ from ottla.core.errors import ErrorCode
 from tests.support.controller.cluster_states import CLUSTER, Cluster
 
 
-def take_office(cluster: Cluster, epoch: int, controller: int = 1, **options: object) -> pb.Result:
+def activate_controller(
+    cluster: Cluster, epoch: int, controller: int = 1, **options: object
+) -> pb.Result:
     fields = {"cluster_id": CLUSTER, "default_min_insync_replicas": 2, **options}
-    return cluster.do(epoch, take_office=pb.TakeOffice(controller_id=controller, **fields))  # type: ignore[arg-type]
+    return cluster.do(
+        epoch, activate_controller=pb.ActivateController(controller_id=controller, **fields)
+    )  # type: ignore[arg-type]
 
 
 def test_active_controllers_follow_each_other_by_epoch() -> None:
     cluster = Cluster()
     assert cluster.state.cluster_id == CLUSTER
-    assert take_office(cluster, 1).error_code == 0  # said twice
-    assert take_office(cluster, 1, controller=2).error_code == ErrorCode.STALE_CONTROLLER_EPOCH
-    assert take_office(cluster, 4, controller=2).error_code == 0
+    assert activate_controller(cluster, 1).error_code == 0  # said twice
+    assert (
+        activate_controller(cluster, 1, controller=2).error_code == ErrorCode.STALE_CONTROLLER_EPOCH
+    )
+    assert activate_controller(cluster, 4, controller=2).error_code == 0
     assert (cluster.state.controller_id, cluster.state.controller_epoch) == (2, 4)
-    assert take_office(cluster, 3).error_code == ErrorCode.STALE_CONTROLLER_EPOCH
-    refused = take_office(cluster, 5, cluster_id="b" * 22)
+    assert activate_controller(cluster, 3).error_code == ErrorCode.STALE_CONTROLLER_EPOCH
+    refused = activate_controller(cluster, 5, cluster_id="b" * 22)
     assert refused.error_code == ErrorCode.INCONSISTENT_CLUSTER_ID
     assert "cluster.id" in refused.message
 
 
 def test_commands_of_a_controller_that_was_overtaken_are_refused() -> None:
     cluster = Cluster(1)
-    take_office(cluster, 2)
+    activate_controller(cluster, 2)
     result = cluster.do(1, fence_broker=pb.FenceBroker(broker_id=1, broker_epoch=cluster.epoch(1)))
     assert result.error_code == ErrorCode.STALE_CONTROLLER_EPOCH
     assert not cluster.state.brokers[1].fenced
@@ -39,7 +45,7 @@ def test_a_lower_default_minimum_ends_eligibility() -> None:
     cluster.topic("own", [1, 2], configs={"min.insync.replicas": "2"})
     cluster.fence(2)
     assert cluster.partition("t").elr == (2,)
-    take_office(cluster, 2, default_min_insync_replicas=1)
+    activate_controller(cluster, 2, default_min_insync_replicas=1)
     assert cluster.partition("t").elr == ()
     assert cluster.partition("own").elr == (2,)
     assert cluster.state.default_min_insync_replicas == 1
@@ -53,11 +59,11 @@ def test_only_topics_without_a_spare_replica_keep_a_lower_minimum(
     cluster.topic("two", [1, 2], configs={"retention.ms": "5"})
     cluster.topic("three", [1, 2, 3])
     cluster.topic("own", [1, 2], configs={"min.insync.replicas": "2"})
-    take_office(cluster, 2, keeps_min_insync_replicas=keeps)
+    activate_controller(cluster, 2, keeps_min_insync_replicas=keeps)
     assert [*map(cluster.state.min_insync_replicas, ("two", "three", "own"))] == [kept, 2, 2]
     assert cluster.state.configs["topic", "two"]["retention.ms"] == "5"
     cluster.topic("later", [1, 2])
-    take_office(cluster, 3, keeps_min_insync_replicas=keeps)
+    activate_controller(cluster, 3, keeps_min_insync_replicas=keeps)
     assert cluster.state.min_insync_replicas("later") == 2
 
 

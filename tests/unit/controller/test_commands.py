@@ -38,7 +38,7 @@ def test_only_the_controller_fences_activates_and_removes_expired_tokens() -> No
         "pursue_goals",
         "give_up_folders",
         "give_up_replicas",
-        "take_office",
+        "activate_controller",
         "fence_broker",
         "unfence_broker",
         "remove_expired_tokens",

@@ -219,7 +219,7 @@ def test_the_default_of_all_brokers_changes_who_is_eligible() -> None:
     # Another controller's file says nothing where the metadata does.
     cluster.do(
         2,
-        take_office=pb.TakeOffice(
+        activate_controller=pb.ActivateController(
             controller_id=2, cluster_id=cluster.state.cluster_id, default_min_insync_replicas=2
         ),
     )
@@ -238,7 +238,7 @@ def test_a_controller_that_allows_unclean_elections_brings_them() -> None:
     assert cluster.partition("t").leader_id is None
     cluster.do(
         2,
-        take_office=pb.TakeOffice(
+        activate_controller=pb.ActivateController(
             controller_id=2,
             cluster_id=cluster.state.cluster_id,
             default_min_insync_replicas=1,

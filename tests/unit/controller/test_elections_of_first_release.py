@@ -55,7 +55,7 @@ class Story:
         self.leaders.update(partition.leader_id for partition in self._partitions())
 
     def begin(self) -> None:
-        self.do(take_office=pb.TakeOffice(controller_id=1, cluster_id="c"))
+        self.do(activate_controller=pb.ActivateController(controller_id=1, cluster_id="c"))
         for broker_id in BROKERS:
             self._register(broker_id)
             self._unfence(broker_id)

@@ -90,7 +90,9 @@ class Story:
 
     def begin(self, level: int = 0) -> None:
         self.do(
-            take_office=pb.TakeOffice(controller_id=1, cluster_id="c", level_of_new_cluster=level)
+            activate_controller=pb.ActivateController(
+                controller_id=1, cluster_id="c", level_of_new_cluster=level
+            )
         )
         for broker_id in (1, 2, 3):
             identity = bytes([broker_id] * 16)

@@ -111,7 +111,7 @@ def test_the_first_eligible_replica_that_returns_whole_leads():
     assert cluster.leader_id == 3
     assert cluster.partition().unmatched_replicas == ()
     cluster.set_isr(1, 2, 3)
-    assert cluster.partition().held_in == ()
+    assert cluster.partition().former_directories == ()
 
 
 def test_a_replica_that_lost_power_waits_while_two_other_directories_are_missing():
@@ -218,5 +218,5 @@ def test_an_earlier_level_decides_as_its_release_does():
     cluster = Stopped(level=26)
     cluster.start_empty(1, 2, 3)
     assert cluster.leader_id == 1
-    assert cluster.partition().held_in == cluster.partition().unmatched_replicas == ()
+    assert cluster.partition().former_directories == cluster.partition().unmatched_replicas == ()
     assert cluster.state.brokers[1].marked_epoch == 0

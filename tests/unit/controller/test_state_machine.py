@@ -12,7 +12,7 @@ from ottla.core.errors import DecodeError, ErrorCode
 from tests.support.waiting import async_wait_until
 
 TAKE_OFFICE = pb.Command(
-    controller_epoch=1, take_office=pb.TakeOffice(controller_id=1, cluster_id="c")
+    controller_epoch=1, activate_controller=pb.ActivateController(controller_id=1, cluster_id="c")
 ).SerializeToString()
 
 

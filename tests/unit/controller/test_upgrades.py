@@ -124,8 +124,8 @@ class Nobody(EventBridge):
 
 def test_a_controller_stops_at_the_level_of_a_later_release_in_the_log() -> None:
     machine = MetadataStateMachine(Nobody())
-    activation = metadata_pb2.TakeOffice(controller_id=1, cluster_id=CLUSTER)
-    commands = [{"take_office": activation}, {"update_features": features(LATER)}]
+    activation = metadata_pb2.ActivateController(controller_id=1, cluster_id=CLUSTER)
+    commands = [{"activate_controller": activation}, {"update_features": features(LATER)}]
     for index, kind in enumerate(commands, 1):
         machine.apply(
             index, 1, metadata_pb2.Command(controller_epoch=1, **kind).SerializeToString()

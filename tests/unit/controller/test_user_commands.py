@@ -105,15 +105,15 @@ def test_the_keys_of_a_credential_are_not_shown() -> None:
 
 
 def test_a_new_cluster_begins_with_the_users_of_its_first_controller() -> None:
-    first = pb.TakeOffice(
+    first = pb.ActivateController(
         controller_id=1,
         cluster_id="c",
         level_of_new_cluster=26,
         first_credentials=[upsertion("admin")],
     )
     state = ClusterState()
-    apply(state, 1, pb.Command(controller_epoch=1, take_office=first))
+    apply(state, 1, pb.Command(controller_epoch=1, activate_controller=first))
     assert state.scram_credentials == {("admin", SHA_256): CREDENTIAL}
     first.first_credentials[0].user = "other"
-    apply(state, 2, pb.Command(controller_epoch=2, take_office=first))
+    apply(state, 2, pb.Command(controller_epoch=2, activate_controller=first))
     assert list(state.scram_credentials) == [("admin", SHA_256)]

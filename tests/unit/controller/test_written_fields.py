@@ -48,8 +48,8 @@ RECORDS_SINCE_28 = frozenset(
 SINCE = {
     26: frozenset(
         {
-            "TakeOffice.level_of_new_cluster",
-            "TakeOffice.first_credentials",
+            "ActivateController.level_of_new_cluster",
+            "ActivateController.first_credentials",
             "UpdateFeatures.nodes_support_level",
             *(
                 f"Command.{kind}"
@@ -135,9 +135,9 @@ SINCE = {
             "CreateDelegationToken.groups",
             "DelegationTokenRecord.groups",
             "PartitionLogEnd.directory_id",
-            "PartitionRecord.held_in",
+            "PartitionRecord.former_directories",
             "PartitionRecord.unmatched_replicas",
-            *(f"HeldIn.{field.name}" for field in pb.HeldIn.DESCRIPTOR.fields),
+            *(f"FormerDirectory.{field.name}" for field in pb.FormerDirectory.DESCRIPTOR.fields),
         }
     ),
     28: frozenset(
@@ -188,7 +188,7 @@ SINCE = {
     ),
     30: frozenset(
         {
-            "TakeOffice.keeps_min_insync_replicas",
+            "ActivateController.keeps_min_insync_replicas",
             "PartitionRecord.original_order",
             "BrokerRecord.set_aside",
             "BrokerRecord.mounts",

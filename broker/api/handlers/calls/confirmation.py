@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from broker.api.handlers.calls.serving import CallContext, CallHandler
 from broker.confirmation.confirmation import isolation_steps
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.health.standing import Standing
+from ottla.core.health.standing import IsolationStatus
 from ottla.core.health.steps import remedy_text
 from ottla.protocol.calls import table
 from ottla.protocol.calls.call import NoArguments
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 
-async def serve_reads(context: CallContext, arguments: NoArguments) -> Standing:
-    """Let an isolated broker serve reads, and return its standing before the change.
+async def serve_reads(context: CallContext, arguments: NoArguments) -> IsolationStatus:
+    """Let an isolated broker serve reads, and return its status before the change.
 
     A broker that is not confirmed first waits for the other nodes.
     """
@@ -47,10 +47,12 @@ async def serve_reads(context: CallContext, arguments: NoArguments) -> Standing:
             "so it serves only what the remaining replicas confirm"
         )
         steps = isolation_steps(services.node_id)
-        return Standing(services.node_id, refusal, cause, remedy_text(steps), steps=steps)
+        return IsolationStatus(services.node_id, refusal, cause, remedy_text(steps), steps=steps)
     if problem is None:
-        return Standing(services.node_id, refusal, is_confirmed=verdict is None)
-    return Standing(services.node_id, refusal, problem.cause, problem.remedy, steps=problem.steps)
+        return IsolationStatus(services.node_id, refusal, is_confirmed=verdict is None)
+    return IsolationStatus(
+        services.node_id, refusal, problem.cause, problem.remedy, steps=problem.steps
+    )
 
 
 def _refusal_reason(broker_id: int, verdict: Verdict | None, state: ClusterState) -> str:

@@ -22,7 +22,7 @@ from ottla.core.configs.config_changes import ConfigOperation
 from ottla.core.configs.config_spec import ConfigType
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.accounts import CURRENT_PASSWORD, CUT_OFF, JOIN, LEAVE, USERS
-from ottla.core.text.typed_json import as_json, without_defaults
+from ottla.core.text.typed_json import as_json, encode_without_defaults
 from ottla.protocol.calls.call import NoArguments
 from ottla.protocol.calls.lookups import HiddenQuestion
 from ottla.protocol.calls.table import CALLS, USER_ALTER, USER_CHANGE_PASSWORD, family_of
@@ -85,7 +85,7 @@ def _user_call(resource: AlterConfigsResource, validate_only: bool) -> OttlaCall
     settings = [(config.name, config.value or "") for config in configs] if is_well_formed else []
     if settings and settings[0][0] == CURRENT_PASSWORD:
         new = tuple(NewPassword(*setting) for setting in settings[1:])
-        text = without_defaults(PasswordChange(name, settings[0][1], new))
+        text = encode_without_defaults(PasswordChange(name, settings[0][1], new))
         return OttlaCallRequest(USER_CHANGE_PASSWORD.name, validate_only, text.encode())
     change = UserChange(name)
     for key, value in settings:
@@ -98,7 +98,9 @@ def _user_call(resource: AlterConfigsResource, validate_only: bool) -> OttlaCall
         else:
             change = UserChange(name)
             break
-    return OttlaCallRequest(USER_ALTER.name, validate_only, without_defaults(change).encode())
+    return OttlaCallRequest(
+        USER_ALTER.name, validate_only, encode_without_defaults(change).encode()
+    )
 
 
 async def serve_in_old_form(

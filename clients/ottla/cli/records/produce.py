@@ -26,7 +26,7 @@ from ottla.cli.terminal.output import note, print_json, say
 from ottla.client.settings.target import Target, find_target
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.hashing import KeyPartitioner, librdkafka_partition_for_key, partition_for_key
-from ottla.core.text.terminal_input import CutLineError, whole_lines
+from ottla.core.text.terminal_input import TruncatedLineError, untruncated_input
 from ottla.core.text.text_files import MARKS
 
 if TYPE_CHECKING:
@@ -277,7 +277,7 @@ def produce(
         reader.key_encoder = encoder_of(client, key_subject, None) if key_subject else None
     with (
         _open_input(file) as (source, size),
-        contextlib.nullcontext(source) if deletes_one_key else whole_lines(source) as stream,
+        contextlib.nullcontext(source) if deletes_one_key else untruncated_input(source) as stream,
         common.admin(target) as admin,
     ):
         name = "standard input" if file is None else str(file)
@@ -355,7 +355,7 @@ def _send_lines(
             _send(producer, destination.topic, record)
             if producer.failed:
                 break  # the rest would fail alike, each after its own deadline
-    except CutLineError as error:
+    except TruncatedLineError as error:
         raise OttlaError(f"{error}; {_flush_and_summarize(producer)}") from None
     except ConfigError as error:
         raise OttlaError(f"line {number}: {error}; {_flush_and_summarize(producer)}") from None

@@ -15,7 +15,7 @@ from ottla.client.administration import old_form
 from ottla.client.connections.connection import Address, Connection
 from ottla.client.errors import ConnectionLostError, UnsupportedApiError, protocol_error
 from ottla.core.errors import DecodeError
-from ottla.core.text.typed_json import from_json, without_defaults
+from ottla.core.text.typed_json import encode_without_defaults, from_json
 from ottla.protocol.api import ApiKey
 from ottla.protocol.calls.call import (
     PROBE,
@@ -67,7 +67,9 @@ def send_call(
             timeout_ms=timeout_ms,
             if_unknown=if_unknown,
         )
-    request = OttlaCallRequest(call.name, validate_only, without_defaults(arguments).encode())
+    request = OttlaCallRequest(
+        call.name, validate_only, encode_without_defaults(arguments).encode()
+    )
     response = _exchange(connection, request, timeout_ms)
     message = response.error_message
     if response.is_pending or old_form.reports_pending(message):

@@ -16,7 +16,7 @@ from ottla.client.connections.connection import Address, Connection
 from ottla.client.errors import ConnectionLostError
 from ottla.client.options import ClientOptions
 from ottla.core.errors import OttlaError
-from ottla.core.health.standing import Standing
+from ottla.core.health.standing import IsolationStatus
 from ottla.protocol.calls import table
 from ottla.protocol.calls.call import NoArguments
 
@@ -28,7 +28,9 @@ A broker responds once it knows whether it is isolated, by default within 10 s.
 
 
 @contextmanager
-def connected(address: Address, options: ClientOptions) -> Iterator[tuple[Connection, Standing]]:
+def connected(
+    address: Address, options: ClientOptions
+) -> Iterator[tuple[Connection, IsolationStatus]]:
     """Ask the broker at `address` for its isolation status, and keep the connection open.
 
     Raises ConnectionLostError, or UnsupportedApiError if this kind of broker is never isolated.
@@ -36,12 +38,12 @@ def connected(address: Address, options: ClientOptions) -> Iterator[tuple[Connec
     for is_last in (False, True):
         with closing(Connection.open(address, options)) as connection:
             try:
-                standing = _call(connection, validate_only=True)
+                status = _call(connection, validate_only=True)
             except ConnectionLostError:
                 if is_last:
                     raise
                 continue  # a broker closes all connections when its isolation begins
-            yield connection, standing
+            yield connection, status
             return
 
 
@@ -55,12 +57,12 @@ def serve_reads(
     misses = []
     for address in parse_bootstrap(bootstrap):
         try:
-            with connected(address, options) as (connection, standing):
-                if standing.broker_id != broker_id:
-                    misses.append(f"{address} is broker {standing.broker_id}")
+            with connected(address, options) as (connection, status):
+                if status.broker_id != broker_id:
+                    misses.append(f"{address} is broker {status.broker_id}")
                     continue
-                if standing.refusal:
-                    raise OttlaError(standing.refusal)
+                if status.refusal:
+                    raise OttlaError(status.refusal)
                 if not validate_only:
                     _call(connection, validate_only=False)
                 return str(address)
@@ -72,7 +74,7 @@ def serve_reads(
     )
 
 
-def _call(connection: Connection, *, validate_only: bool) -> Standing:
+def _call(connection: Connection, *, validate_only: bool) -> IsolationStatus:
     return send_call(
         connection,
         table.CONFIRMATION_SERVE_READS,

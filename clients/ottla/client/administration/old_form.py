@@ -24,7 +24,7 @@ from ottla.core.security.accounts import (
     Account,
     CutOffEffect,
 )
-from ottla.core.text.typed_json import from_json, without_defaults
+from ottla.core.text.typed_json import encode_without_defaults, from_json
 from ottla.protocol.api import ApiKey
 from ottla.protocol.calls import table
 from ottla.protocol.calls.call import ArgumentsT, Call, CallPendingError, NoArguments, ResultT
@@ -102,7 +102,7 @@ def call(
     `arguments` is a dataclass whose fields all have defaults. Raises UnsupportedApiError with the
     text `if_unknown` if the broker does not know the resource.
     """
-    text = without_defaults(arguments)
+    text = encode_without_defaults(arguments)
     changes = [
         AlterableConfig(setting, ConfigOperation.SET, text[start : start + TEXT_CHARACTERS_MAX])
         for start in range(0, len(text), TEXT_CHARACTERS_MAX)

@@ -22,7 +22,7 @@ from ottla.client.configs import ResourceKind
 from ottla.core.errors import OttlaError
 from ottla.core.health.lag import age_text
 from ottla.core.health.problems import named
-from ottla.core.health.silence import Reading, Silence
+from ottla.core.health.silence import ClientPartition, ConsumerIdleTimes
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_configs_request import (
     DescribeConfigsRequest,
@@ -120,7 +120,7 @@ def _find_stalled_members(
 
 def _fetch_activity_report(
     cluster: Cluster, broker_id: int, group: GroupDescription, members: Iterable[GroupMember]
-) -> dict[Reading, Silence] | None:
+) -> dict[ClientPartition, ConsumerIdleTimes] | None:
     """Return one broker's report on all partitions of the members, or None if it is incomplete."""
     readings = [_activity_key(member, key) for member in members for key in member.partitions]
     report = {}
@@ -134,13 +134,13 @@ def _fetch_activity_report(
         except OttlaError:
             return None
         for entry in (entry for result in response.results for entry in result.configs):
-            if entry.value and (reading := Reading.named(entry.name)):
-                report[reading] = Silence.decode(entry.value)
+            if entry.value and (reading := ClientPartition.named(entry.name)):
+                report[reading] = ConsumerIdleTimes.decode(entry.value)
     return report if report.keys() >= {*readings} else None
 
 
-def _activity_key(member: GroupMember, key: TopicPartition) -> Reading:
-    return Reading(member.client_id, _host(member), *key)
+def _activity_key(member: GroupMember, key: TopicPartition) -> ClientPartition:
+    return ClientPartition(member.client_id, _host(member), *key)
 
 
 def _host(member: GroupMember) -> str:

@@ -33,7 +33,7 @@ from ottla.client.security import Mechanism, Security, client_context
 from ottla.client.settings.pem_files import pair_fault
 from ottla.core.errors import ConfigError
 from ottla.core.system.operating_system import is_on_read_only_mount
-from ottla.core.text.terminal_input import whole_lines
+from ottla.core.text.terminal_input import untruncated_input
 from ottla.core.text.text_files import decode_text, read_text_file
 
 CLIENT_FILE: Final = "client.toml"
@@ -146,7 +146,7 @@ def read_secret(path: str, warn: Callable[[str], None]) -> str:
     No error quotes the content. `warn` is called if other users of this machine can read the file.
     """
     try:
-        with open(path, "rb") as file, whole_lines(file) as stream:
+        with open(path, "rb") as file, untruncated_input(file) as stream:
             mode = os.fstat(file.fileno()).st_mode
             data = stream.read(SECRET_BYTES_MAX + 1)
     except OSError as error:

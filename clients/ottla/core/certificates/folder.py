@@ -36,7 +36,7 @@ from ottla.core.system.operating_system import lock_file
 from ottla.core.system.private_files import ignore_in_git, replace_file
 
 _OTHERS_MAY_WRITE = 0o022
-_SERIALS = "serials.txt"
+_SERIALS_FILE = "serials.txt"
 
 
 class CertificateFolder:
@@ -99,7 +99,7 @@ class CertificateFolder:
             raise ConfigError(f"{file} must contain an EC key without a password")
         return key
 
-    def key_or_new(self, name: str) -> ec.EllipticCurvePrivateKey:
+    def load_or_create_key(self, name: str) -> ec.EllipticCurvePrivateKey:
         """Return the private key of a name. If it has no key file, a new key is stored."""
         key = self.key(name)
         if key is None:
@@ -130,20 +130,22 @@ class CertificateFolder:
         """Store the certificate of a name, followed by that of its authority."""
         data = b"".join(certificate.public_bytes(Encoding.PEM) for certificate in chain)
         if len(chain) > 1:
-            existing_lines = _read(self.path / _SERIALS) or b""
-            serials = {*self.serials(name), chain[0].serial_number} - self._noted(name)
+            existing_lines = _read(self.path / _SERIALS_FILE) or b""
+            serials = {*self.serials(name), chain[0].serial_number} - self._recorded_serials(name)
             lines = "".join(f"{name} {serial:X}\n" for serial in sorted(serials))
-            self._write(self.path / _SERIALS, existing_lines + lines.encode(), 0o644)
+            self._write(self.path / _SERIALS_FILE, existing_lines + lines.encode(), 0o644)
         self._write(self.file(name, "pem"), data, 0o644)
 
     def serials(self, name: str) -> set[int]:
         """Return the serial numbers of the current and the earlier certificates of a name."""
         current = self.certificate(name)
-        return self._noted(name) | (set() if current is None else {current.serial_number})
+        return self._recorded_serials(name) | (
+            set() if current is None else {current.serial_number}
+        )
 
-    def _noted(self, name: str) -> set[int]:
+    def _recorded_serials(self, name: str) -> set[int]:
         line = rb"^%s ([0-9A-F]+)\r?$" % re.escape(name.encode())
-        found = re.findall(line, _read(self.path / _SERIALS) or b"", re.MULTILINE)
+        found = re.findall(line, _read(self.path / _SERIALS_FILE) or b"", re.MULTILINE)
         return {int(serial, 16) for serial in found}
 
     def revocation_lists(self) -> list[x509.CertificateRevocationList]:

@@ -70,7 +70,7 @@ def create(
         for kind, name in _AUTHORITIES.items():
             authority = folder.authority(name)
             if authority is None:
-                key = folder.key_or_new(name)
+                key = folder.load_or_create_key(name)
                 authority = new_authority(_COMMON_NAMES[kind], key, now, authority_valid)
                 folder.store(name, authority.certificate)
             elif authority.certificate.not_valid_after_utc <= now:
@@ -78,17 +78,17 @@ def create(
                     f"{folder.file(name, 'pem')} has expired; 'ottla certs renew' renews it"
                 )
             authorities[kind] = authority
-        _write_lists(folder, {}, now)
+        _write_revocation_lists(folder, {}, now)
         for node in nodes:
             authority = authorities[Kind.NODE]
-            key = folder.key_or_new(node.names[0])
+            key = folder.load_or_create_key(node.names[0])
             certificate = node_certificate(
-                node.in_certificate, key.public_key(), authority, now, valid
+                node.certificate_names, key.public_key(), authority, now, valid
             )
             folder.store(node.names[0], certificate, authority.certificate)
         for client in clients:
             authority = authorities[Kind.CLIENT]
-            key = folder.key_or_new(client)
+            key = folder.load_or_create_key(client)
             certificate = client_certificate(client, key.public_key(), authority, now, valid)
             folder.store(client, certificate, authority.certificate)
         return created
@@ -101,7 +101,7 @@ def would_create(
 
     Raises ConfigError if a certificate exists already, or if another node has the same `node.id`.
     """
-    _check_new(folder, nodes, clients)
+    _check_names_unused(folder, nodes, clients)
     missing = [name for name in _AUTHORITIES.values() if folder.certificate(name) is None]
     return [*missing, *(node.names[0] for node in nodes), *clients]
 
@@ -127,20 +127,20 @@ def renew(
         for kind, authority_name in _AUTHORITIES.items():
             authority = folder.authority(authority_name)
             if authority is None:
-                raise _no_authority(folder)
+                raise _no_authority_error(folder)
             if authority.certificate.not_valid_after_utc <= now + within:
                 authority = renewed_authority(authority, now, authority_valid)
                 if execute:
                     folder.store(authority_name, authority.certificate)
                 renewed_names.append(authority_name)
-            for name, certificate in _issued(folder, kind).items():
+            for name, certificate in _issued_certificates(folder, kind).items():
                 if everyone or certificate.not_valid_after_utc <= now + within:
                     certificate = renewed(certificate, authority, now, valid)
                     if execute:
                         folder.store(name, certificate, authority.certificate)
                     renewed_names.append(name)
         if execute and renewed_names:
-            _write_lists(folder, {}, now)
+            _write_revocation_lists(folder, {}, now)
         elif execute:
             with contextlib.suppress(ConfigError):  # the folder may be read-only
                 folder.ignore_keys_in_git()
@@ -169,18 +169,20 @@ def revoke(
                 )
             serials.setdefault(kinds[name], set()).update(folder.serials(name))
         if execute:
-            _write_lists(folder, serials, now)
+            _write_revocation_lists(folder, serials, now)
             for name in names:
                 folder.remove(name)
 
 
-def _write_lists(folder: CertificateFolder, added: Mapping[Kind, set[int]], now: datetime) -> None:
+def _write_revocation_lists(
+    folder: CertificateFolder, added: Mapping[Kind, set[int]], now: datetime
+) -> None:
     """Write each authority's revocation list, with the earlier serial numbers and `added`."""
     former_lists, lists = folder.revocation_lists(), []
     for kind, name in _AUTHORITIES.items():
         authority = folder.authority(name)
         if authority is None:
-            raise _no_authority(folder)
+            raise _no_authority_error(folder)
         revoked, number = dict.fromkeys(sorted(added.get(kind, ())), now), 1
         for former_list in former_lists:
             if former_list.is_signature_valid(authority.key.public_key()):
@@ -201,11 +203,11 @@ def certificates(folder: CertificateFolder) -> list[Issued]:
     for kind, name in _AUTHORITIES.items():
         authority = folder.certificate(name)
         if authority is None:
-            raise _no_authority(folder)
+            raise _no_authority_error(folder)
         descriptions.append(_describe(name, Kind.AUTHORITY, authority))
         descriptions += [
             _describe(issued_name, kind, issued)
-            for issued_name, issued in _issued(folder, kind).items()
+            for issued_name, issued in _issued_certificates(folder, kind).items()
         ]
     return sorted(descriptions, key=lambda certificate: list(Kind).index(certificate.kind))
 
@@ -214,7 +216,7 @@ def _describe(name: str, kind: Kind, certificate: x509.Certificate) -> Issued:
     return Issued(name, kind, tuple(names_of(certificate)), certificate.not_valid_after_utc)
 
 
-def _issued(folder: CertificateFolder, kind: Kind) -> dict[str, x509.Certificate]:
+def _issued_certificates(folder: CertificateFolder, kind: Kind) -> dict[str, x509.Certificate]:
     """Return the certificates of nodes or of clients by name."""
     authority = folder.certificate(_AUTHORITIES[kind])
     by_name = {}
@@ -228,7 +230,7 @@ def _issued(folder: CertificateFolder, kind: Kind) -> dict[str, x509.Certificate
     return by_name
 
 
-def _check_new(
+def _check_names_unused(
     folder: CertificateFolder, nodes: Sequence[NodeNames], clients: Sequence[str]
 ) -> None:
     """Raise ConfigError if a certificate exists, or if another node has the same `node.id`."""
@@ -240,7 +242,7 @@ def _check_new(
             )
     owners = {
         alternative: name
-        for name, certificate in _issued(folder, Kind.NODE).items()
+        for name, certificate in _issued_certificates(folder, Kind.NODE).items()
         for alternative in names_of(certificate)
     }
     for node in nodes:
@@ -258,7 +260,7 @@ def _check_new(
             )
 
 
-def _no_authority(folder: CertificateFolder) -> ConfigError:
+def _no_authority_error(folder: CertificateFolder) -> ConfigError:
     return ConfigError(
         f"there is no authority in {folder.path}; 'ottla certs create' makes one, and --out names "
         "another folder"

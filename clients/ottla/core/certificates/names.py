@@ -22,9 +22,9 @@ REVOKED: Final = "revoked.crl"
 NAME_CHARACTERS_MAX: Final = 64
 """Maximum length of the common name in a certificate (RFC 5280), inclusive."""
 
-_LABEL: Final = r"[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?"
-_DNS_NAME: Final = re.compile(rf"{_LABEL}(?:\.{_LABEL})*", re.IGNORECASE)
-_CLIENT: Final = re.compile(r"[a-z0-9][a-z0-9._@-]*", re.IGNORECASE)
+_DNS_LABEL: Final = r"[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?"
+_DNS_NAME: Final = re.compile(rf"{_DNS_LABEL}(?:\.{_DNS_LABEL})*", re.IGNORECASE)
+_CLIENT_NAME: Final = re.compile(r"[a-z0-9][a-z0-9._@-]*", re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class NodeNames:
     names: tuple[str, ...]
 
     @property
-    def in_certificate(self) -> tuple[str, ...]:
+    def certificate_names(self) -> tuple[str, ...]:
         """All names that the certificate contains. Other nodes identify the node by the last."""
         return tuple(dict.fromkeys((*self.names, identity(self.node_id))))
 
@@ -71,7 +71,7 @@ def parse_node(text: str) -> NodeNames:
 def parse_client(text: str) -> str:
     """Parse the name of a client. Raises a ValueError that explains what is wrong."""
     name = text.strip()
-    if not _CLIENT.fullmatch(name):
+    if not _CLIENT_NAME.fullmatch(name):
         raise ValueError(f"'{name}' is not a name of letters, digits and the characters . _ @ -")
     _check_file_name(name)
     return name

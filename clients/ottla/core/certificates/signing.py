@@ -70,7 +70,7 @@ def node_certificate(
     )
     extensions = (
         x509.Extension(alternatives.oid, False, alternatives),
-        *_end_extensions(
+        *_leaf_extensions(
             key, authority, ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
         ),
     )
@@ -85,7 +85,7 @@ def client_certificate(
     valid: timedelta,
 ) -> x509.Certificate:
     """Issue the certificate of a client, which only opens connections."""
-    extensions = _end_extensions(key, authority, ExtendedKeyUsageOID.CLIENT_AUTH)
+    extensions = _leaf_extensions(key, authority, ExtendedKeyUsageOID.CLIENT_AUTH)
     return _issue(_subject(name), key, extensions, authority, now, valid)
 
 
@@ -182,7 +182,7 @@ def _subject(name: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
 
 
-def _end_extensions(
+def _leaf_extensions(
     key: ec.EllipticCurvePublicKey, authority: Authority, *uses: x509.ObjectIdentifier
 ) -> tuple[x509.Extension[x509.ExtensionType], ...]:
     """Return the extensions that every node and client certificate has."""

@@ -186,8 +186,13 @@ HEALING_DISK_PERCENT: Final = int_config(
     minimum=1,
     maximum=99,
 )
-_HEALING: Final = (HEALING_ENABLE, HEALING_DELAY_MS, HEALING_RATE, HEALING_DISK_PERCENT)
-HEALING_CONFIGS: Final = (*_HEALING, HEALING_PAUSED)
+_HEALING_FILE_CONFIGS: Final = (
+    HEALING_ENABLE,
+    HEALING_DELAY_MS,
+    HEALING_RATE,
+    HEALING_DISK_PERCENT,
+)
+HEALING_CONFIGS: Final = (*_HEALING_FILE_CONFIGS, HEALING_PAUSED)
 
 TOPIC_DEFAULTS: Final[Mapping[str, ConfigSpec]] = {
     config.broker_setting: dataclasses.replace(config, name=config.broker_setting)
@@ -196,7 +201,7 @@ TOPIC_DEFAULTS: Final[Mapping[str, ConfigSpec]] = {
 }
 """The defaults of topics, by the broker's names for them."""
 
-_OWN: Final = (
+_BROKER_LEVEL_CONFIGS: Final = (
     LEADER_THROTTLED_RATE,
     FOLLOWER_THROTTLED_RATE,
     ALTER_LOG_DIRS_RATE,
@@ -210,27 +215,27 @@ _OWN: Final = (
     DEAD_LETTER_AUTO_CREATE,
     DEAD_LETTER_TOPIC_PREFIX,
     *ASSIGNMENT_INTERVALS.values(),
-    *_HEALING,
+    *_HEALING_FILE_CONFIGS,
 )
 
 DYNAMIC_BROKER_CONFIGS: Final[Mapping[str, ConfigSpec]] = {
     **TOPIC_DEFAULTS,
-    **{config.name: config for config in _OWN},
+    **{config.name: config for config in _BROKER_LEVEL_CONFIGS},
 }
 
-_THREADS: Final = "Size of a thread pool. Ottla has none."
-_TIERED: Final = "A detail of Kafka's tiered storage."
+_THREAD_POOL_DOCUMENTATION: Final = "Size of a thread pool. Ottla has none."
+_TIERED_DOCUMENTATION: Final = "A detail of Kafka's tiered storage."
 _INT, _LONG, _DOUBLE = ConfigType.INT, ConfigType.LONG, ConfigType.DOUBLE
 
 DEFAULT_ONLY_BROKER_CONFIGS: Final[Mapping[str, ConfigSpec]] = {
     name: default_only_config(name, config_type, default, documentation)
     for name, config_type, default, documentation in (
-        ("background.threads", _INT, "10", _THREADS),
-        ("num.io.threads", _INT, "8", _THREADS),
-        ("num.network.threads", _INT, "3", _THREADS),
-        ("num.recovery.threads.per.data.dir", _INT, "2", _THREADS),
-        ("num.replica.fetchers", _INT, "1", _THREADS),
-        ("log.cleaner.threads", _INT, "1", _THREADS),
+        ("background.threads", _INT, "10", _THREAD_POOL_DOCUMENTATION),
+        ("num.io.threads", _INT, "8", _THREAD_POOL_DOCUMENTATION),
+        ("num.network.threads", _INT, "3", _THREAD_POOL_DOCUMENTATION),
+        ("num.recovery.threads.per.data.dir", _INT, "2", _THREAD_POOL_DOCUMENTATION),
+        ("num.replica.fetchers", _INT, "1", _THREAD_POOL_DOCUMENTATION),
+        ("log.cleaner.threads", _INT, "1", _THREAD_POOL_DOCUMENTATION),
         ("log.cleaner.io.buffer.load.factor", _DOUBLE, "0.9", "A detail of Kafka's compaction."),
         ("log.cleaner.io.buffer.size", _INT, "524288", "A detail of Kafka's compaction."),
         (
@@ -245,16 +250,36 @@ DEFAULT_ONLY_BROKER_CONFIGS: Final[Mapping[str, ConfigSpec]] = {
             "2147483647",
             "New connections per second. In Ottla, quotas of addresses limit them.",
         ),
-        ("follower.fetch.last.tiered.offset.enable", ConfigType.BOOLEAN, "false", _TIERED),
-        ("remote.fetch.max.wait.ms", _INT, "500", _TIERED),
-        ("remote.list.offsets.request.timeout.ms", _LONG, "30000", _TIERED),
-        ("remote.log.index.file.cache.total.size.bytes", _LONG, "1073741824", _TIERED),
-        ("remote.log.manager.copier.thread.pool.size", _INT, "10", _TIERED),
-        ("remote.log.manager.copy.max.bytes.per.second", _LONG, str(LONG_MAX), _TIERED),
-        ("remote.log.manager.expiration.thread.pool.size", _INT, "10", _TIERED),
-        ("remote.log.manager.fetch.max.bytes.per.second", _LONG, str(LONG_MAX), _TIERED),
-        ("remote.log.manager.follower.thread.pool.size", _INT, "2", _TIERED),
-        ("remote.log.reader.threads", _INT, "10", _TIERED),
+        (
+            "follower.fetch.last.tiered.offset.enable",
+            ConfigType.BOOLEAN,
+            "false",
+            _TIERED_DOCUMENTATION,
+        ),
+        ("remote.fetch.max.wait.ms", _INT, "500", _TIERED_DOCUMENTATION),
+        ("remote.list.offsets.request.timeout.ms", _LONG, "30000", _TIERED_DOCUMENTATION),
+        (
+            "remote.log.index.file.cache.total.size.bytes",
+            _LONG,
+            "1073741824",
+            _TIERED_DOCUMENTATION,
+        ),
+        ("remote.log.manager.copier.thread.pool.size", _INT, "10", _TIERED_DOCUMENTATION),
+        (
+            "remote.log.manager.copy.max.bytes.per.second",
+            _LONG,
+            str(LONG_MAX),
+            _TIERED_DOCUMENTATION,
+        ),
+        ("remote.log.manager.expiration.thread.pool.size", _INT, "10", _TIERED_DOCUMENTATION),
+        (
+            "remote.log.manager.fetch.max.bytes.per.second",
+            _LONG,
+            str(LONG_MAX),
+            _TIERED_DOCUMENTATION,
+        ),
+        ("remote.log.manager.follower.thread.pool.size", _INT, "2", _TIERED_DOCUMENTATION),
+        ("remote.log.reader.threads", _INT, "10", _TIERED_DOCUMENTATION),
     )
 }
 """Settings that Kafka's brokers have and Ottla's lack. Only their defaults are accepted, since

@@ -62,7 +62,7 @@ def _metrics_fault(prefixes: list[str]) -> str | None:
     return f"{len(prefixes)} are too many" if len(prefixes) > PREFIXES_MAX else None
 
 
-_ALL: Final = (
+_ALL_CONFIGS: Final = (
     list_config(
         METRICS,
         "",
@@ -86,7 +86,9 @@ _ALL: Final = (
     ),
 )
 
-CLIENT_METRICS_CONFIGS: Final[Mapping[str, ConfigSpec]] = {config.name: config for config in _ALL}
+CLIENT_METRICS_CONFIGS: Final[Mapping[str, ConfigSpec]] = {
+    config.name: config for config in _ALL_CONFIGS
+}
 
 
 def client_metrics_configs_fault(values: Mapping[str, str]) -> str | None:

@@ -78,7 +78,7 @@ class ConfigSpec:
         A value that is not allowed in any form is returned unchanged.
         """
         try:
-            text = _CANONICAL[self.config_type](value)
+            text = _CANONICALIZERS[self.config_type](value)
         except ValueError:
             return value
         return value if self.find_fault(text) else text
@@ -101,18 +101,18 @@ def shown(text: str) -> str:
     return f"{text[:_SHOWN_CHARACTERS_MAX]}… ({len(text)} characters)"
 
 
-def _boolean_text(value: str) -> str:
+def _canonical_boolean(value: str) -> str:
     return value.strip().lower()
 
 
-def _whole_number_text(value: str) -> str:
+def _canonical_integer(value: str) -> str:
     """Normalize a whole number. Java accepts the digits of all scripts, but no underscores."""
     if "_" in value:
         raise ValueError(value)
     return str(int(value.strip()))
 
 
-def _number_text(value: str) -> str:
+def _canonical_double(value: str) -> str:
     """Return the number as Java's Double.toString writes it. Java also accepts a suffix f or d."""
     text = value.strip()
     if "_" in text:
@@ -127,7 +127,7 @@ def _number_text(value: str) -> str:
     return f"{'-' if sign else ''}{mantissa}E{Decimal(repr(number)).adjusted()}"
 
 
-def _list_text(value: str) -> str:
+def _canonical_list(value: str) -> str:
     """Return the list without duplicate entries."""
     entries = split_list(value)
     if value.strip() and not entries:
@@ -135,13 +135,13 @@ def _list_text(value: str) -> str:
     return ",".join(dict.fromkeys(entries))
 
 
-_CANONICAL: Final[dict[ConfigType, Callable[[str], str]]] = {
-    ConfigType.BOOLEAN: _boolean_text,
+_CANONICALIZERS: Final[dict[ConfigType, Callable[[str], str]]] = {
+    ConfigType.BOOLEAN: _canonical_boolean,
     ConfigType.STRING: str.strip,
-    ConfigType.INT: _whole_number_text,
-    ConfigType.LONG: _whole_number_text,
-    ConfigType.DOUBLE: _number_text,
-    ConfigType.LIST: _list_text,
+    ConfigType.INT: _canonical_integer,
+    ConfigType.LONG: _canonical_integer,
+    ConfigType.DOUBLE: _canonical_double,
+    ConfigType.LIST: _canonical_list,
 }
 
 

@@ -43,7 +43,7 @@ STREAMS_ASSIGNOR_NAME: Final = "streams.assignor.name"
 DEAD_LETTER_TOPIC_NAME: Final = "errors.deadletterqueue.topic.name"
 DEAD_LETTER_COPY_RECORD_ENABLE: Final = "errors.deadletterqueue.copy.record.enable"
 
-_KINDS: Final = ("consumer", "share", "streams")
+_GROUP_TYPES: Final = ("consumer", "share", "streams")
 _BY_DURATION: Final = (
     r"by_duration:(?ai:\+?P(?=.)(?:(\d{1,19})D)?"
     r"(?:T(?=.)(?:(\d{1,19})H)?(?:(\d{1,19})M)?(?:(\d{1,19})(?:[.,](\d{0,9}))?S)?)?)"
@@ -65,7 +65,7 @@ def reset_duration_ms(value: str) -> int | None:
     return min(seconds * 1000 + int(fraction.ljust(3, "0")[:3]), LONG_MAX)
 
 
-def _reset_fault(value: str) -> str | None:
+def _offset_reset_fault(value: str) -> str | None:
     known = value in ("earliest", "latest") or reset_duration_ms(value) is not None
     return None if known else f"'{shown(value)}' is not known"
 
@@ -81,23 +81,25 @@ def _tags_fault(value: str) -> str | None:
     return "a tag is empty" if has_gap else None
 
 
-def _number(name: str, default: int, documentation: str, *, minimum: int = 1) -> ConfigSpec:
+def _int_group_config(
+    name: str, default: int, documentation: str, *, minimum: int = 1
+) -> ConfigSpec:
     """Declare a whole number whose default is the broker's setting `group.` plus the same name."""
     return int_config(name, default, documentation, minimum=minimum, broker_setting=f"group.{name}")
 
 
-_CONSUMER: Final = (
-    _number(
+_CONSUMER_CONFIGS: Final = (
+    _int_group_config(
         SESSION_TIMEOUT_MS,
         45_000,
         "Silence after which a member of the consumer protocol is taken out of its group.",
     ),
-    _number(
+    _int_group_config(
         HEARTBEAT_INTERVAL_MS,
         5_000,
         "Interval between the heartbeats of a member (consumer protocol).",
     ),
-    _number(
+    _int_group_config(
         ASSIGNMENT_INTERVAL_MS,
         1_000,
         "Shortest time between two assignments of a consumer group. A small group never waits.",
@@ -105,29 +107,31 @@ _CONSUMER: Final = (
     ),
 )
 
-_SHARE: Final = (
-    _number(
+_SHARE_CONFIGS: Final = (
+    _int_group_config(
         SHARE_SESSION_TIMEOUT_MS, 45_000, "Silence after which a share group removes a member."
     ),
-    _number(
+    _int_group_config(
         SHARE_HEARTBEAT_INTERVAL_MS,
         5_000,
         "Interval between the heartbeats of a member of a share group.",
     ),
-    _number(
+    _int_group_config(
         SHARE_ASSIGNMENT_INTERVAL_MS,
         1_000,
         "Shortest time between two assignments of a share group. A small group never waits.",
         minimum=0,
     ),
-    _number(
+    _int_group_config(
         SHARE_RECORD_LOCK_DURATION_MS,
         30_000,
         "Time that a member has to acknowledge a record before the record is delivered again.",
         minimum=1_000,
     ),
-    _number(SHARE_DELIVERY_COUNT_LIMIT, 5, "The most deliveries of one record.", minimum=2),
-    _number(
+    _int_group_config(
+        SHARE_DELIVERY_COUNT_LIMIT, 5, "The most deliveries of one record.", minimum=2
+    ),
+    _int_group_config(
         SHARE_PARTITION_MAX_RECORD_LOCKS,
         2_000,
         "The most records of one partition that are in flight for a share group.",
@@ -140,7 +144,7 @@ _SHARE: Final = (
         "Where a share group starts in a partition that it has not read before.",
         None,
         "earliest, latest, or a duration in ISO 8601 such as by_duration:P1DT12H",
-        _reset_fault,
+        _offset_reset_fault,
     ),
     choice_config(
         SHARE_ISOLATION_LEVEL,
@@ -169,28 +173,28 @@ _SHARE: Final = (
     ),
 )
 
-_STREAMS: Final = (
-    _number(
+_STREAMS_CONFIGS: Final = (
+    _int_group_config(
         STREAMS_SESSION_TIMEOUT_MS, 45_000, "Silence after which a streams group removes a member."
     ),
-    _number(
+    _int_group_config(
         STREAMS_HEARTBEAT_INTERVAL_MS,
         5_000,
         "Interval between the heartbeats of a member of a streams group.",
     ),
-    _number(
+    _int_group_config(
         STREAMS_ASSIGNMENT_INTERVAL_MS,
         1_000,
         "Shortest time between two assignments of a streams group.",
         minimum=0,
     ),
-    _number(
+    _int_group_config(
         STREAMS_NUM_STANDBY_REPLICAS,
         0,
         "Number of standby tasks for each task with state.",
         minimum=0,
     ),
-    _number(
+    _int_group_config(
         STREAMS_INITIAL_REBALANCE_DELAY_MS,
         3_000,
         "How long an empty streams group waits for more members before it assigns tasks.",
@@ -210,9 +214,9 @@ _STREAMS: Final = (
     ),
 )
 
-_ALL: Final = (*_CONSUMER, *_SHARE, *_STREAMS)
+_ALL_CONFIGS: Final = (*_CONSUMER_CONFIGS, *_SHARE_CONFIGS, *_STREAMS_CONFIGS)
 
-GROUP_CONFIGS: Final[Mapping[str, ConfigSpec]] = {config.name: config for config in _ALL}
+GROUP_CONFIGS: Final[Mapping[str, ConfigSpec]] = {config.name: config for config in _ALL_CONFIGS}
 
 
 def group_configs_fault(values: Mapping[str, str]) -> str | None:
@@ -224,7 +228,7 @@ def group_configs_fault(values: Mapping[str, str]) -> str | None:
         )
         if fault is not None:
             return fault
-    for kind in _KINDS:
+    for kind in _GROUP_TYPES:
         session = values.get(f"{kind}.session.timeout.ms")
         heartbeat = values.get(f"{kind}.heartbeat.interval.ms")
         if session is not None and heartbeat is not None and int(heartbeat) >= int(session):

@@ -91,7 +91,7 @@ class TopicSetting:
     mirror: OnMirror = OnMirror.FOLLOW_OWN
 
 
-def _policy_fault(value: str) -> str | None:
+def _cleanup_policy_fault(value: str) -> str | None:
     entries = split_list(value)
     unknown = [entry for entry in entries if entry not in ("compact", "delete")]
     if unknown:
@@ -99,7 +99,7 @@ def _policy_fault(value: str) -> str | None:
     return None if entries or not value.strip() else "its entries are empty"
 
 
-def _throttled_fault(entries: list[str]) -> str | None:
+def _throttled_replicas_fault(entries: list[str]) -> str | None:
     if entries in ([], ["*"]):
         return None
     for entry in entries:
@@ -109,7 +109,7 @@ def _throttled_fault(entries: list[str]) -> str | None:
     return None
 
 
-_THROTTLED = "'*', or a list of partition:broker"
+_THROTTLED_REPLICAS_FORMAT = "'*', or a list of partition:broker"
 
 SUBJECT_STRATEGIES: Final = ("TopicNameStrategy", "RecordNameStrategy", "TopicRecordNameStrategy")
 _STRATEGY_PACKAGE: Final = "io.confluent.kafka.serializers.subject."
@@ -149,7 +149,7 @@ def _schema_configs(part: str) -> tuple[ConfigSpec, ...]:
 
 SCHEMA_CONFIGS: Final = (*_schema_configs("key"), *_schema_configs("value"))
 
-_ALL: Final = (
+_ALL_SETTINGS: Final = (
     *(TopicSetting(spec, level=Level.SCHEMAS) for spec in SCHEMA_CONFIGS),
     TopicSetting(
         ConfigSpec(
@@ -160,7 +160,7 @@ _ALL: Final = (
             "last record of each key. An empty list keeps all records for ever.",
             "log.cleanup.policy",
             "a list of compact and delete, which may be empty",
-            _policy_fault,
+            _cleanup_policy_fault,
         ),
         level=Level.FIRST,
         restore=OnRestore.KEEP_OLD_DEFAULT,
@@ -268,8 +268,8 @@ _ALL: Final = (
             FOLLOWER_THROTTLED_REPLICAS,
             "",
             "Followers that obey follower.replication.throttled.rate until they are in sync.",
-            _THROTTLED,
-            _throttled_fault,
+            _THROTTLED_REPLICAS_FORMAT,
+            _throttled_replicas_fault,
         ),
         level=Level.FIRST,
         mirror=OnMirror.LOCAL,
@@ -290,8 +290,8 @@ _ALL: Final = (
             "",
             "Leaders that obey leader.replication.throttled.rate towards followers that are not in "
             "sync.",
-            _THROTTLED,
-            _throttled_fault,
+            _THROTTLED_REPLICAS_FORMAT,
+            _throttled_replicas_fault,
         ),
         level=Level.FIRST,
         mirror=OnMirror.LOCAL,
@@ -574,9 +574,11 @@ _ALL: Final = (
     ),
 )
 
-TOPIC_SETTINGS: Final[Mapping[str, TopicSetting]] = {setting.spec.name: setting for setting in _ALL}
+TOPIC_SETTINGS: Final[Mapping[str, TopicSetting]] = {
+    setting.spec.name: setting for setting in _ALL_SETTINGS
+}
 TOPIC_CONFIGS: Final[Mapping[str, ConfigSpec]] = {
-    setting.spec.name: setting.spec for setting in _ALL
+    setting.spec.name: setting.spec for setting in _ALL_SETTINGS
 }
 
 
@@ -617,7 +619,7 @@ def is_tiered(values: Mapping[str, str]) -> bool:
     return _is_true(values, REMOTE_STORAGE_ENABLE)
 
 
-_LOCAL_PREFIXES: Final = (
+_UNMIRRORED_PREFIXES: Final = (
     "flush.",
     "follower.",
     "leader.",
@@ -638,7 +640,7 @@ def is_followed(setting: str) -> bool:
     """
     declared = TOPIC_SETTINGS.get(setting)
     if declared is None:
-        return not setting.startswith(_LOCAL_PREFIXES)
+        return not setting.startswith(_UNMIRRORED_PREFIXES)
     return declared.mirror not in (OnMirror.COPY_ONCE, OnMirror.LOCAL)
 
 

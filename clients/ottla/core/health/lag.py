@@ -12,7 +12,7 @@ from typing import Final, Protocol
 
 EXACT_OFFSETS: Final = 1_000
 """The largest lag (inclusive) in which markers and aborted records do not count."""
-_KEPT_OFFSETS: Final = 4 * EXACT_OFFSETS
+_TRACKED_OFFSETS: Final = 4 * EXACT_OFFSETS
 """How many recent offsets are remembered.
 
 The high watermark may be this far below the log end, minus EXACT_OFFSETS.
@@ -66,12 +66,12 @@ class SkippedOffsets:
     offsets is an integer whose bit n stands for the offset `_base + n`, so it takes at most 1 kB.
     """
 
-    __slots__ = ("_base", "_open", "_skipped")
+    __slots__ = ("_base", "_open_transactions", "_skipped")
 
     def __init__(self) -> None:
         self._base = 0
         self._skipped = 0
-        self._open: dict[int, int] = {}
+        self._open_transactions: dict[int, int] = {}
         """The offsets of each producer's open transaction."""
 
     def note(self, header: Batch, *, is_abort: bool) -> None:
@@ -79,23 +79,31 @@ class SkippedOffsets:
         if not (header.is_transactional or header.is_control):
             return
         end = header.next_offset
-        if end - self._base > 2 * _KEPT_OFFSETS:
-            shift = end - _KEPT_OFFSETS - self._base
+        if end - self._base > 2 * _TRACKED_OFFSETS:
+            shift = end - _TRACKED_OFFSETS - self._base
             self._base += shift
             self._skipped >>= shift
-            self._open = {key: left for key, bits in self._open.items() if (left := bits >> shift)}
-        bits = self._below(end) ^ self._below(header.base_offset)
+            self._open_transactions = {
+                key: left
+                for key, bits in self._open_transactions.items()
+                if (left := bits >> shift)
+            }
+        bits = self._mask_below(end) ^ self._mask_below(header.base_offset)
         if header.is_control:
-            ended = self._open.pop(header.producer_id, 0)
+            ended = self._open_transactions.pop(header.producer_id, 0)
             self._skipped |= bits | ended if is_abort else bits
         else:
-            self._open[header.producer_id] = self._open.get(header.producer_id, 0) | bits
+            self._open_transactions[header.producer_id] = (
+                self._open_transactions.get(header.producer_id, 0) | bits
+            )
 
     def truncate_to(self, offset: int) -> None:
         """Forget the offsets from `offset` on."""
-        kept = self._below(min(offset, self._base + 2 * _KEPT_OFFSETS))
+        kept = self._mask_below(min(offset, self._base + 2 * _TRACKED_OFFSETS))
         self._skipped &= kept
-        self._open = {key: bits & kept for key, bits in self._open.items() if bits & kept}
+        self._open_transactions = {
+            key: bits & kept for key, bits in self._open_transactions.items() if bits & kept
+        }
         self._base = min(self._base, offset)
 
     def before(self, end_offset: int) -> int:
@@ -112,5 +120,5 @@ class SkippedOffsets:
     def __contains__(self, offset: int) -> bool:
         return offset >= self._base and bool(self._skipped >> (offset - self._base) & 1)
 
-    def _below(self, offset: int) -> int:
+    def _mask_below(self, offset: int) -> int:
         return (1 << max(0, offset - self._base)) - 1

@@ -75,30 +75,30 @@ def obstacles_to_stop(
     """
     if voters is None:
         start = manual_step(Action.START_NODE, "start the controllers")
-        return [_obstacle("no controller is active, so no leader can move", start)]
+        return [_make_obstacle("no controller is active, so no leader can move", start)]
     names: dict[Obstacle, list[str]] = {}
     for partition in partitions:
-        if (found := _of_partition(node_id, partition, live_brokers, machine)) is not None:
+        if (found := _partition_obstacle(node_id, partition, live_brokers, machine)) is not None:
             names.setdefault(found, []).append(f"{partition.topic}-{partition.index}")
-    obstacles = [*_of_quorum(node_id, voters, controller_count)]
+    obstacles = [*_quorum_obstacles(node_id, voters, controller_count)]
     for obstacle, listed in names.items():
         listed.sort(key=lambda name: name.startswith("_"))  # users' topics are named first
         obstacles.append(replace(obstacle, partitions=tuple(listed)))
     return obstacles
 
 
-def _obstacle(cause: str, step: Step, *, is_permanent: bool = False) -> Obstacle:
+def _make_obstacle(cause: str, step: Step, *, is_permanent: bool = False) -> Obstacle:
     return Obstacle(f"{cause}; {remedy_text([step])}", (), is_permanent, (step,))
 
 
-def _of_partition(
+def _partition_obstacle(
     node_id: int, partition: PartitionState, live: Collection[int], machine: Collection[int]
 ) -> Obstacle | None:
     """Return a partition's obstacle to the stop, without the partition's name, or None."""
     if node_id not in partition.replicas:
         return None
     if partition.leader_id is None:
-        return _without_leader(node_id, partition, live)
+        return _leaderless_obstacle(node_id, partition, live)
     others = {*partition.replicas} - {node_id, *machine}
     in_sync = {replica for replica in others if replica in partition.isr and replica in live}
     if len(in_sync) >= required_in_sync(partition, partition.min_insync_replicas):
@@ -108,28 +108,32 @@ def _of_partition(
             return None
         text = f"wait until broker {node_id} has caught up"
         wait = manual_step(Action.WAIT, text, node_ids=[node_id])
-        return _obstacle("writes are already blocked", wait)
+        return _make_obstacle("writes are already blocked", wait)
     if missing := others - in_sync:
         effect = "writes would be blocked" if in_sync else "no in-sync replica would remain"
-        text = f"wait until broker {_either(missing)} is in sync"
+        text = f"wait until broker {_join_with_or(missing)} is in sync"
         if missing.issubset(partition.adding_replicas):
             text += (
                 ", which takes until a move has copied the partition ('ottla reassign status'); "
                 "a higher --throttle shortens that"
             )
-        return _obstacle(effect, manual_step(Action.WAIT, text, node_ids=missing))
+        return _make_obstacle(effect, manual_step(Action.WAIT, text, node_ids=missing))
     if len(partition.replicas) - len(others) > 1:
         cause = "several replicas are on this machine"
         if {*live} - {*partition.replicas, *machine}:
-            return _obstacle(cause, command_step("spread them with {}", "reassign", "rebalance"))
-        return _obstacle(cause, manual_step(Action.ADD_BROKER, "add a machine"), is_permanent=True)
+            return _make_obstacle(
+                cause, command_step("spread them with {}", "reassign", "rebalance")
+            )
+        return _make_obstacle(
+            cause, manual_step(Action.ADD_BROKER, "add a machine"), is_permanent=True
+        )
     if not others:
-        return _only_replica(node_id)
+        return _only_replica_obstacle(node_id)
     step = manual_step(Action.CHANGE_SETTINGS, "lower it, or add a replica")
-    return _obstacle("min.insync.replicas requires every replica", step, is_permanent=True)
+    return _make_obstacle("min.insync.replicas requires every replica", step, is_permanent=True)
 
 
-def _without_leader(
+def _leaderless_obstacle(
     node_id: int, partition: PartitionState, live: Collection[int]
 ) -> Obstacle | None:
     """Return the obstacle to the stop for a partition without a leader, or None.
@@ -139,19 +143,21 @@ def _without_leader(
     if node_id not in live:
         return None
     if partition.replicas == (node_id,):
-        return _only_replica(node_id)
+        return _only_replica_obstacle(node_id)
     step = manual_step(Action.INVESTIGATE, "'ottla doctor' shows the cause")
     if stopped := [replica for replica in partition.replicas if replica not in live]:
-        step = manual_step(Action.START_NODE, f"start broker {_either(stopped)}", node_ids=stopped)
-    return _obstacle(f"there is no leader, and the election may need broker {node_id}", step)
+        step = manual_step(
+            Action.START_NODE, f"start broker {_join_with_or(stopped)}", node_ids=stopped
+        )
+    return _make_obstacle(f"there is no leader, and the election may need broker {node_id}", step)
 
 
-def _only_replica(node_id: int) -> Obstacle:
+def _only_replica_obstacle(node_id: int) -> Obstacle:
     step = manual_step(Action.CHANGE_SETTINGS, "add replicas with 'ottla reassign'")
-    return _obstacle(f"broker {node_id} has the only replica", step, is_permanent=True)
+    return _make_obstacle(f"broker {node_id} has the only replica", step, is_permanent=True)
 
 
-def _of_quorum(
+def _quorum_obstacles(
     node_id: int, voters: Sequence[VoterState], controller_count: int
 ) -> Iterator[Obstacle]:
     others = [voter for voter in voters if voter.node_id != node_id]
@@ -160,16 +166,16 @@ def _of_quorum(
         return
     effect = "the quorum would lose its majority"
     if missing:
-        text = f"wait until controller {_either(missing)} has caught up"
-        yield _obstacle(effect, manual_step(Action.WAIT, text, node_ids=missing))
+        text = f"wait until controller {_join_with_or(missing)} has caught up"
+        yield _make_obstacle(effect, manual_step(Action.WAIT, text, node_ids=missing))
     elif controller_count >= CONTROLLERS_MIN:
         effect += f", because only {len(voters)} of {controller_count} controllers are voters"
         text = "follow the steps that the other controllers report in /health/ready"
-        yield _obstacle(effect, manual_step(Action.INVESTIGATE, text))
+        yield _make_obstacle(effect, manual_step(Action.INVESTIGATE, text))
     else:
         step = manual_step(Action.CHANGE_SETTINGS, f"run three controllers, not {len(voters)}")
-        yield _obstacle(effect, step, is_permanent=True)
+        yield _make_obstacle(effect, step, is_permanent=True)
 
 
-def _either(node_ids: Iterable[int]) -> str:
+def _join_with_or(node_ids: Iterable[int]) -> str:
     return " or ".join(map(str, sorted(node_ids)))

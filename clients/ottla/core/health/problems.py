@@ -18,7 +18,7 @@ from ottla.core.health.steps import Step, printable, remedy_text, steps_as_json,
 NAMES_MAX: Final = 3
 PROBLEMS_SETTING: Final = "ottla.problems"
 """A broker reports its problems as JSON to a DescribeConfigs that asks for this name."""
-_REPORTED_MAX: Final = 50
+_REPORTED_PROBLEMS_MAX: Final = 50
 _REPORT_BYTES_MAX: Final = 32_767
 """The longest string that every version of Kafka's protocol can carry."""
 
@@ -111,7 +111,7 @@ class ProblemKind(Enum):
     """The source of a promoted topic has records that this cluster lacks."""
 
 
-_WARNINGS: Final = frozenset(
+_WARNING_KINDS: Final = frozenset(
     {
         ProblemKind.RECORDS_DAMAGED,
         ProblemKind.DISK_DAMAGES_DATA,
@@ -171,7 +171,7 @@ class Problem:
     @property
     def is_warning(self) -> bool:
         """Whether the node still counts as ready, so that a rolling restart continues."""
-        return self.kind in _WARNINGS
+        return self.kind in _WARNING_KINDS
 
     def as_json(self) -> dict[str, object]:
         steps = {"steps": steps_as_json(self.steps)} if self.steps else {}
@@ -213,10 +213,10 @@ class ReportedProblem:
 
 def encode_problems(problems: Sequence[Problem]) -> str:
     """Return the first problems as JSON, as many as fit into a report."""
-    return fit_report([problem.as_json() for problem in problems[:_REPORTED_MAX]])
+    return encode_within_limit([problem.as_json() for problem in problems[:_REPORTED_PROBLEMS_MAX]])
 
 
-def fit_report(entries: Sequence[Mapping[str, object]]) -> str:
+def encode_within_limit(entries: Sequence[Mapping[str, object]]) -> str:
     """Return a report with the first entries, which are results of `Problem.as_json`.
 
     Steps use only the space that the problems leave, since `remedy` has their text.

@@ -12,10 +12,10 @@ from ottla.core.health.steps import Action, Step, command_step, manual_step
 TOPICS_MAX: Final = 3
 PARTITIONS_MAX: Final = 20
 """A remedy covers this many topics, and partitions of each. The next report names further ones."""
-RECOVERED_ENDING: Final = "-recovered"
+RECOVERED_TOPIC_SUFFIX: Final = "-recovered"
 _TOPIC_LENGTH_MAX: Final = 249
 
-LIMIT_CONNECTIONS: Final = manual_step(
+LIMIT_CONNECTIONS_STEP: Final = manual_step(
     Action.CHANGE_CLIENTS,
     "stop the client that opens too many connections, or lower max.connections.per.ip",
 )
@@ -40,7 +40,7 @@ def restart_step(*broker_ids: int) -> Step:
     return manual_step(Action.RESTART_NODE, text, node_ids=broker_ids)
 
 
-def descriptors_step(process_id: int, limit: int) -> Step:
+def raise_file_limit_step(process_id: int, limit: int) -> Step:
     """Return the step that doubles the limit of open files of a running process."""
     return manual_step(
         Action.REPAIR_HOST,
@@ -49,7 +49,7 @@ def descriptors_step(process_id: int, limit: int) -> Step:
     )
 
 
-def unclean_steps(partitions: Iterable[tuple[str, int]], condition: str) -> list[Step]:
+def unclean_election_steps(partitions: Iterable[tuple[str, int]], condition: str) -> list[Step]:
     """Return the steps that run unclean elections for exactly these partitions.
 
     The steps apply only under `condition`. Each command names its partitions, because it would
@@ -70,7 +70,7 @@ def unclean_steps(partitions: Iterable[tuple[str, int]], condition: str) -> list
     return [steps[0].only_if(condition), *steps[1:]] if steps else []
 
 
-def saving_steps(path: str, topic: str, node_ids: Collection[int] = ()) -> list[Step]:
+def salvage_steps(path: str, topic: str, node_ids: Collection[int] = ()) -> list[Step]:
     """Return the steps that save the records of a folder or file that is set aside, and delete it.
 
     The records go to a new topic. In their own topic, they would return deleted keys and old
@@ -80,7 +80,7 @@ def saving_steps(path: str, topic: str, node_ids: Collection[int] = ()) -> list[
     if topic.startswith("__"):
         text = f"check the groups and transactions, since {topic} cannot be replayed"
         return [manual_step(Action.INVESTIGATE, text), delete]
-    target = topic[: _TOPIC_LENGTH_MAX - len(RECOVERED_ENDING)] + RECOVERED_ENDING
+    target = topic[: _TOPIC_LENGTH_MAX - len(RECOVERED_TOPIC_SUFFIX)] + RECOVERED_TOPIC_SUFFIX
     create = ("topic", "create", "--partitions", "1", "--if-not-exists")
     if target.startswith("-"):
         target = f"_{target[1:]}"  # the command would read it as an option

@@ -21,7 +21,7 @@ from ottla.core.errors import DecodeError
 PREFIX: Final = "ottla.silence."
 
 
-class Reading(NamedTuple):
+class ClientPartition(NamedTuple):
     """A client, and a partition that it should read."""
 
     client_id: str
@@ -34,7 +34,7 @@ class Reading(NamedTuple):
         return PREFIX + json.dumps(self)
 
     @classmethod
-    def named(cls, name: str) -> Reading | None:
+    def named(cls, name: str) -> ClientPartition | None:
         """Parse an `entry_name`. Returns None for any other name."""
         try:
             fields = json.loads(name.removeprefix(PREFIX)) if name.startswith(PREFIX) else None
@@ -47,7 +47,7 @@ class Reading(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Silence:
+class ConsumerIdleTimes:
     """The times since a consumer's last fetch, commit and assignment, as one broker sees them."""
 
     fetch_ms: int
@@ -69,7 +69,7 @@ class Silence:
         return json.dumps(asdict(self))
 
     @classmethod
-    def decode(cls, text: str) -> Silence:
+    def decode(cls, text: str) -> ConsumerIdleTimes:
         """Decode the result of `encode`. Raises DecodeError for other text."""
         try:
             value = json.loads(text)

@@ -8,7 +8,7 @@ from ottla.core.health.steps import Step
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class IsolationStatus:
     """Whether a broker is isolated from its cluster, and whether it can be made to serve reads."""
 
     broker_id: int

@@ -106,7 +106,7 @@ def manual_step(
     )
 
 
-def alternatives(steps: Iterable[Step]) -> list[list[Step]]:
+def split_alternatives(steps: Iterable[Step]) -> list[list[Step]]:
     """Split the steps of a remedy into its alternatives, the preferred one first."""
     groups: list[list[Step]] = []
     for step in steps:
@@ -119,7 +119,7 @@ def alternatives(steps: Iterable[Step]) -> list[list[Step]]:
 def remedy_text(steps: Iterable[Step]) -> str:
     """Return the steps as one text for people."""
     texts = []
-    for alternative in alternatives(steps):
+    for alternative in split_alternatives(steps):
         text = ", then ".join(step.text for step in alternative)
         condition = alternative[0].condition
         texts.append(f"{condition}, {text}" if condition else text)

@@ -15,7 +15,7 @@ class Reason(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Unseen:
+class UncheckedPart:
     """A part of the cluster that a health check could not examine, and the reason."""
 
     subject: str

@@ -27,7 +27,7 @@ def balance_replicas(layout: Layout, *, level_bytes: bool) -> None:
     while sum(_spread_replicas(layout, partitions, evens_totals=True) for partitions in topics):
         pass
     for _ in range(SWAPS_MAX if level_bytes else 0):
-        if not _swap(layout):
+        if not _swap_to_even_bytes(layout):
             return
 
 
@@ -78,7 +78,7 @@ def _spread_leaders(layout: Layout, partitions: Sequence[PlannedPartition]) -> i
     return spread.move_count
 
 
-def _swap(layout: Layout) -> bool:
+def _swap_to_even_bytes(layout: Layout) -> bool:
     """Swap two replicas between the fullest and the emptiest broker, if their sizes differ too
     much. A swap must close the gap by a fifth, or by as many bytes as it copies."""
     broker_bytes = layout.total.bytes

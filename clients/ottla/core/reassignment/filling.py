@@ -14,7 +14,7 @@ from ottla.core.reassignment.layout import Layout, Load, PlannedPartition
 TOLERANCE: Final = 0.1
 """A difference in bytes below this share of the mean is not worth a move."""
 
-_Accepts: TypeAlias = Callable[[PlannedPartition, int, int], bool]
+_MovePredicate: TypeAlias = Callable[[PlannedPartition, int, int], bool]
 
 
 def fill_replicas(layout: Layout, targets: Sequence[int]) -> None:
@@ -32,10 +32,12 @@ def fill_replicas(layout: Layout, targets: Sequence[int]) -> None:
         previous_counts = counts
         for partitions in layout.topics.values():
             topic = partitions[0].topic
-            _shift(layout, partitions, targets, _by_count(layout, topic), adds_rack)
+            _move_to_targets(
+                layout, partitions, targets, _replica_count_key(layout, topic), adds_rack
+            )
             if max(topic.replicas.values(), default=0) > 1:
-                _share_topic(layout, partitions, targets)
-        _share_totals(layout, targets)
+                _fill_topic(layout, partitions, targets)
+        _fill_totals(layout, targets)
 
 
 def even_topics(layout: Layout) -> None:
@@ -45,9 +47,9 @@ def even_topics(layout: Layout) -> None:
         return partition.topic.replicas[source] - partition.topic.replicas[target] >= 2
 
     for partitions in layout.topics.values():
-        load = _by_count(layout, partitions[0].topic)
+        load = _replica_count_key(layout, partitions[0].topic)
         for target in sorted(layout.receivers, key=load):
-            _shift(layout, reversed(partitions), [target], load, evens_count)
+            _move_to_targets(layout, reversed(partitions), [target], load, evens_count)
 
 
 def fill_leaders(layout: Layout, targets: Sequence[int]) -> None:
@@ -55,7 +57,7 @@ def fill_leaders(layout: Layout, targets: Sequence[int]) -> None:
     total = layout.total.leaders
 
     def move_leaders(partitions: Iterable[PlannedPartition], load: Load) -> None:
-        queues = _queues(
+        queues = _candidate_queues(
             partitions, targets, lambda partition: partition.replicas & {partition.leader}
         )
         while queues:
@@ -77,7 +79,7 @@ def fill_leaders(layout: Layout, targets: Sequence[int]) -> None:
     move_leaders(layout.partitions, layout.total)
 
 
-def _share_topic(
+def _fill_topic(
     layout: Layout, partitions: Sequence[PlannedPartition], targets: Sequence[int]
 ) -> None:
     """Move replicas of one topic to `targets`.
@@ -92,22 +94,24 @@ def _share_topic(
         return topic.replicas[source] - topic.replicas[target] >= 2
 
     def evens_both(partition: PlannedPartition, source: int, target: int) -> bool:
-        return evens_count(partition, source, target) and _evens_bytes(
+        return evens_count(partition, source, target) and _move_evens_bytes(
             topic, mean, partition, source, target
         )
 
-    _shift(layout, partitions, targets, _by_count(layout, topic), evens_both)
-    _shift(layout, reversed(partitions), targets, _by_count(layout, topic), evens_count)
+    _move_to_targets(layout, partitions, targets, _replica_count_key(layout, topic), evens_both)
+    _move_to_targets(
+        layout, reversed(partitions), targets, _replica_count_key(layout, topic), evens_count
+    )
 
 
-def _share_totals(layout: Layout, targets: Sequence[int]) -> None:
+def _fill_totals(layout: Layout, targets: Sequence[int]) -> None:
     """Even out bytes and counts over all topics, with moves that make no topic less even."""
     total = layout.total
     mean = total.bytes.total() / len(layout.receivers)
 
     def evens_bytes(partition: PlannedPartition, source: int, target: int) -> bool:
         has_more = partition.topic.replicas[source] > partition.topic.replicas[target]
-        return has_more and _evens_bytes(total, mean, partition, source, target)
+        return has_more and _move_evens_bytes(total, mean, partition, source, target)
 
     def evens_count(partition: PlannedPartition, source: int, target: int) -> bool:
         size = partition.place.size_bytes
@@ -117,11 +121,13 @@ def _share_totals(layout: Layout, targets: Sequence[int]) -> None:
             and (not size or total.bytes[target] + size <= total.bytes[source] + TOLERANCE * mean)
         )
 
-    _shift(layout, layout.partitions, targets, lambda b: (total.bytes[b],), evens_bytes)
-    _shift(layout, reversed(layout.partitions), targets, _by_count(layout, total), evens_count)
+    _move_to_targets(layout, layout.partitions, targets, lambda b: (total.bytes[b],), evens_bytes)
+    _move_to_targets(
+        layout, reversed(layout.partitions), targets, _replica_count_key(layout, total), evens_count
+    )
 
 
-def _evens_bytes(
+def _move_evens_bytes(
     load: Load, mean: float, partition: PlannedPartition, source: int, target: int
 ) -> bool:
     size, gap = partition.place.size_bytes, load.bytes[source] - load.bytes[target]
@@ -129,20 +135,20 @@ def _evens_bytes(
     return is_worth_it and load.bytes[target] + size / 2 <= mean
 
 
-def _by_count(layout: Layout, load: Load) -> Callable[[int], tuple[int, ...]]:
+def _replica_count_key(layout: Layout, load: Load) -> Callable[[int], tuple[int, ...]]:
     total = layout.total
     return lambda b: (load.replicas[b], load.bytes[b], total.replicas[b], total.bytes[b])
 
 
-def _shift(
+def _move_to_targets(
     layout: Layout,
     partitions: Iterable[PlannedPartition],
     targets: Sequence[int],
     load: Callable[[int], tuple[int, ...]],
-    accepts: _Accepts,
+    accepts: _MovePredicate,
 ) -> None:
     """Make each move to `targets` that `accepts` allows, from the fullest to the emptiest."""
-    queues = _queues(partitions, targets, lambda partition: partition.replicas)
+    queues = _candidate_queues(partitions, targets, lambda partition: partition.replicas)
     while queues:
         target = min({to_broker for _, to_broker in queues}, key=load)
         source = max(
@@ -156,7 +162,7 @@ def _shift(
             del queues[source, target]
 
 
-def _queues(
+def _candidate_queues(
     partitions: Iterable[PlannedPartition],
     targets: Sequence[int],
     sources: Callable[[PlannedPartition], Iterable[int]],

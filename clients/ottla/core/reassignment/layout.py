@@ -118,7 +118,7 @@ class Layout:
         free = self._free_bytes.get(broker)
         return free is None or partition.place.size_bytes <= max(free)
 
-    def in_rack(
+    def replicas_in_rack(
         self, partition: PlannedPartition, broker: int, *, without: int | None = None
     ) -> int:
         """Return how many other replicas of the partition are in the rack of `broker`."""
@@ -134,7 +134,9 @@ class Layout:
 
         A negative result is an improvement.
         """
-        return self.in_rack(partition, target, without=source) - self.in_rack(partition, source)
+        return self.replicas_in_rack(partition, target, without=source) - self.replicas_in_rack(
+            partition, source
+        )
 
     def may_move(self, partition: PlannedPartition, source: int, target: int) -> bool:
         return (
@@ -146,11 +148,11 @@ class Layout:
 
     def add(self, partition: PlannedPartition, broker: int) -> None:
         partition.replicas.add(broker)
-        self._count(partition, broker, 1)
+        self._update_totals(partition, broker, 1)
 
     def remove(self, partition: PlannedPartition, broker: int) -> None:
         partition.replicas.remove(broker)
-        self._count(partition, broker, -1)
+        self._update_totals(partition, broker, -1)
 
     def move(self, partition: PlannedPartition, source: int, target: int) -> None:
         self.remove(partition, source)
@@ -164,7 +166,7 @@ class Layout:
                 load.leaders[broker] += 1
         partition.leader = broker
 
-    def _count(self, partition: PlannedPartition, broker: int, sign: int) -> None:
+    def _update_totals(self, partition: PlannedPartition, broker: int, sign: int) -> None:
         size = sign * partition.place.size_bytes
         for load in (partition.topic, self.total):
             load.replicas[broker] += sign

@@ -39,7 +39,7 @@ def plan_text(targets: Mapping[tuple[str, int], tuple[int, ...]]) -> str:
 def parse_plan(text: str) -> Targets:
     """Parse the text of a plan file. Raises ConfigError with one sentence if it is not a plan."""
     try:
-        document = json.loads(text, object_pairs_hook=_without_repeats)
+        document = json.loads(text, object_pairs_hook=_reject_duplicate_keys)
     except ValueError as error:
         raise ConfigError(f"the plan is not JSON: {error}") from None
     except RecursionError:
@@ -48,19 +48,19 @@ def parse_plan(text: str) -> Targets:
         ) from None
     if not isinstance(document, dict) or not isinstance(document.get("partitions"), list):
         raise ConfigError("the plan has no list \"partitions\"; 'ottla reassign plan' writes one")
-    if _whole(document.get("version", VERSION)) != VERSION:
+    if _parse_whole_number(document.get("version", VERSION)) != VERSION:
         version = reprlib.repr(document["version"])
         raise ConfigError(f"the plan has version {version}; only {VERSION} is supported")
     targets: Targets = {}
     for number, entry in enumerate(document["partitions"]):
-        key, replicas = _entry(number, entry)
+        key, replicas = _parse_entry(number, entry)
         if key in targets:
             raise ConfigError(f"the plan names {key[0]}-{key[1]} twice")
         targets[key] = replicas
     return targets
 
 
-def _without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found: dict[str, Any] = {}
     for key, value in pairs:
         if key in found:
@@ -69,22 +69,24 @@ def _without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return found
 
 
-def _entry(number: int, entry: Any) -> tuple[tuple[str, int], tuple[int, ...]]:
+def _parse_entry(number: int, entry: Any) -> tuple[tuple[str, int], tuple[int, ...]]:
     where = f"entry {number} of the plan"
     if not isinstance(entry, dict):
         raise ConfigError(f"{where} is not an object")
-    topic, index = entry.get("topic"), _whole(entry.get("partition"))
+    topic, index = entry.get("topic"), _parse_whole_number(entry.get("partition"))
     if not isinstance(topic, str) or index is None:
         raise ConfigError(f'{where} needs a "topic" and a "partition"')
     listed = entry.get("replicas")
-    replicas = [_whole(broker) for broker in listed] if isinstance(listed, list) else []
+    replicas = (
+        [_parse_whole_number(broker) for broker in listed] if isinstance(listed, list) else []
+    )
     ids = tuple(broker for broker in replicas if broker is not None)
     if not ids or len(ids) < len(replicas):
         raise ConfigError(f'{where} ({topic}-{index}) needs "replicas", a list of broker ids')
     if len(set(ids)) != len(ids):
         raise ConfigError(f"{where} ({topic}-{index}) names a broker twice")
     directories = entry.get("log_dirs", [])
-    if not isinstance(directories, list) or not all(map(_is_any, directories)):
+    if not isinstance(directories, list) or not all(map(_is_any_log_dir, directories)):
         raise ConfigError(
             f'{where} ({topic}-{index}) names log directories; remove "log_dirs" or write "any". '
             "To move replicas between the directories of a broker, use kafka-reassign-partitions"
@@ -92,7 +94,7 @@ def _entry(number: int, entry: Any) -> tuple[tuple[str, int], tuple[int, ...]]:
     return (topic, index), ids
 
 
-def _whole(value: object) -> int | None:
+def _parse_whole_number(value: object) -> int | None:
     """Return a whole number from 0 to `INT_MAX`, or None. Some programs write 1 as 1.0 or "1"."""
     if isinstance(value, str) and value.strip().isdecimal():
         value = float(value.strip())  # int() raises an error for thousands of digits
@@ -101,5 +103,5 @@ def _whole(value: object) -> int | None:
     return int(value) if 0 <= value <= INT_MAX and value == value // 1 else None
 
 
-def _is_any(value: object) -> bool:
+def _is_any_log_dir(value: object) -> bool:
     return isinstance(value, str) and value.strip().lower() == "any"

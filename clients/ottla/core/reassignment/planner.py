@@ -96,7 +96,7 @@ def plan(
     wishes = wishes or Wishes()
     layout = Layout(partitions, brokers)
     for partition in layout.partitions:
-        _place(layout, partition, wishes)
+        _place_replicas(layout, partition, wishes)
     is_limited = wishes.keep or wishes.topics_only or bool(wishes.fill)
     targets = sorted(wishes.fill.intersection(layout.receivers))
     if not is_limited:
@@ -110,7 +110,7 @@ def plan(
         balance_leaders(layout)
     elif targets:
         fill_leaders(layout, targets)
-    after = {partition.place: _in_order(partition) for partition in layout.partitions}
+    after = {partition.place: _ordered_replicas(partition) for partition in layout.partitions}
     return [
         Change(place.topic, place.index, place.replicas, after[place], place.size_bytes)
         for place in partitions
@@ -133,7 +133,7 @@ def changes_to(
     ]
 
 
-def _place(layout: Layout, partition: PlannedPartition, wishes: Wishes) -> None:
+def _place_replicas(layout: Layout, partition: PlannedPartition, wishes: Wishes) -> None:
     """Add and remove replicas until the partition has its replication factor on allowed brokers."""
     place, total = partition.place, layout.total
     factor = wishes.replication_factor or len(place.replicas)
@@ -152,7 +152,7 @@ def _place(layout: Layout, partition: PlannedPartition, wishes: Wishes) -> None:
         unfitness = (is_behind, is_unwanted, is_behind and broker not in place.eligible)
         return (
             *unfitness,
-            layout.in_rack(partition, broker),
+            layout.replicas_in_rack(partition, broker),
             broker != partition.leader,
             *load(broker),
         )
@@ -161,38 +161,40 @@ def _place(layout: Layout, partition: PlannedPartition, wishes: Wishes) -> None:
         layout.remove(partition, max(partition.replicas, key=removal_priority))
     while len(partition.replicas) < factor:
         rack_counts = {
-            b: layout.in_rack(partition, b) for b in layout.receivers if b not in partition.replicas
+            b: layout.replicas_in_rack(partition, b)
+            for b in layout.receivers
+            if b not in partition.replicas
         }
         least = min(rack_counts.values(), default=0)
         # A full disk never costs a rack: a later plan would move the replica back.
         best = [broker for broker, count in rack_counts.items() if count == least]
         if wishes.may_keep_racks and leaving and len(partition.replicas) < len(place.replicas):
-            as_before = min(layout.in_rack(partition, broker) for broker in leaving)
+            as_before = min(layout.replicas_in_rack(partition, broker) for broker in leaving)
             best += [broker for broker, count in rack_counts.items() if least < count <= as_before]
         if fitting := [broker for broker in best if layout.fits(partition, broker)]:
             layout.add(
                 partition, min(fitting, key=lambda broker: (rack_counts[broker], *load(broker)))
             )
         elif wishes.partial and leaving:
-            leaving.sort(key=lambda broker: layout.in_rack(partition, broker))
+            leaving.sort(key=lambda broker: layout.replicas_in_rack(partition, broker))
             layout.add(partition, leaving.pop(0))
         elif wishes.partial:
             return
         elif best and all(layout.brokers[broker].is_absent for broker in best):
             raise PlacementError(
-                f"the brokers that may receive {place.topic}-{place.index} ({_ids(best)}) are down",
+                f"the brokers that may receive {place.topic}-{place.index} ({_id_list(best)}) are down",
                 manual_step(Action.START_NODE, "start one of them, or add a broker", node_ids=best),
             )
         elif best:
             raise PlacementError(
                 f"{place.topic}-{place.index} needs {bytes_text(place.size_bytes)}, and the "
-                f"brokers that may receive it ({_ids(best)}) lack the space",
+                f"brokers that may receive it ({_id_list(best)}) lack the space",
                 manual_step(Action.ENLARGE_DISK, "free some, or add a broker", node_ids=best),
             )
         else:
             raise PlacementError(
                 f"{place.topic}-{place.index} needs {factor} replicas, and only "
-                f"{len(layout.receivers)} brokers may have them ({_ids(layout.receivers)})",
+                f"{len(layout.receivers)} brokers may have them ({_id_list(layout.receivers)})",
                 manual_step(
                     Action.ADD_BROKER,
                     "start more brokers, name more of them, or ask for fewer replicas",
@@ -219,11 +221,11 @@ def _replace_leaders(layout: Layout) -> None:
             layout.set_leader(partition, best)
 
 
-def _in_order(partition: PlannedPartition) -> tuple[int, ...]:
+def _ordered_replicas(partition: PlannedPartition) -> tuple[int, ...]:
     staying = [broker for broker in partition.place.replicas if broker in partition.replicas]
     added = sorted(partition.replicas.difference(staying))
     return tuple(sorted((*staying, *added), key=lambda broker: broker != partition.leader))
 
 
-def _ids(brokers: Iterable[int]) -> str:
+def _id_list(brokers: Iterable[int]) -> str:
     return ", ".join(str(broker) for broker in sorted(brokers)) or "none"

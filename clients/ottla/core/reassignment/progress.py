@@ -79,20 +79,20 @@ class Pace:
     """Estimates the rate of a reassignment over the last WINDOW_MS, and the remaining time."""
 
     def __init__(self) -> None:
-        self._seen: deque[tuple[int, int]] = deque()
+        self._samples: deque[tuple[int, int]] = deque()
 
     def note(self, done: int, now_ms: int) -> None:
         """Record that `done` bytes in total have been copied by `now_ms`."""
-        self._seen.append((now_ms, done))
-        while self._seen[0][0] < now_ms - WINDOW_MS:
-            self._seen.popleft()
+        self._samples.append((now_ms, done))
+        while self._samples[0][0] < now_ms - WINDOW_MS:
+            self._samples.popleft()
 
     @property
     def bytes_per_second(self) -> float | None:
         """The average rate, or None until it can be measured."""
-        if len(self._seen) < 2:
+        if len(self._samples) < 2:
             return None
-        (first_ms, first), (last_ms, last) = self._seen[0], self._seen[-1]
+        (first_ms, first), (last_ms, last) = self._samples[0], self._samples[-1]
         if last_ms <= first_ms:
             return None
         return max(0, last - first) * 1_000 / (last_ms - first_ms)

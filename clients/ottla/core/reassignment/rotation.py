@@ -27,7 +27,7 @@ from typing import Final, TypeAlias
 
 from ottla.core.checks import check
 
-_OUTSIDE: Final = -1
+_VIRTUAL_NODE: Final = -1
 """The end of a rotation that increases the load of one broker and reduces that of another."""
 ROTATIONS_MAX: Final = 1_000_000
 """The most rotations in one search.
@@ -98,18 +98,20 @@ class SpreadOptimizer:
             for broker in item.copies:
                 self.load[broker] += 1
         copies = sum(self.load.values())
-        self._others = {b: 0 if totals is None else totals[b] - n for b, n in self.load.items()}
-        everything = copies + sum(self._others.values())
+        self._external_load = {
+            b: 0 if totals is None else totals[b] - n for b, n in self.load.items()
+        }
+        everything = copies + sum(self._external_load.values())
         self._total_weight = 2 * sum(item.cost * len(item.allowed) for item in items) + 1
         self._load_weight = self._total_weight * (2 * (everything + 1) ** 2 + 1)
         self._crowding_weight = self._load_weight * (2 * (copies + 1) ** 2 + 2)
 
     def optimize(self) -> None:
         """Move copies until no move improves the spread."""
-        while self._straight():
+        while self._try_direct_move():
             pass
         for _ in range(ROTATIONS_MAX):
-            rotation = self._rotation()
+            rotation = self._find_rotation()
             if rotation is None:
                 return
             for move in rotation:
@@ -127,7 +129,7 @@ class SpreadOptimizer:
 
     # ---- search
 
-    def _straight(self) -> bool:
+    def _try_direct_move(self) -> bool:
         """Make the cheapest move from the fullest broker to the emptiest. Return False if none is
         better."""
         if not self._brokers:
@@ -142,7 +144,7 @@ class SpreadOptimizer:
                 continue
             if self._permits is not None and not self._permits(item, source, target):
                 continue
-            weight = self._weight(item, source, target)
+            weight = self._move_cost(item, source, target)
             if best is None or weight < best[0]:
                 best = (weight, number)
         if best is None or best[0] >= 2 * self._load_weight:
@@ -160,19 +162,19 @@ class SpreadOptimizer:
         if self._on_move is not None:
             self._on_move(move.item, move.source, move.target)
 
-    def _growth(self, broker: int, count: int) -> int:
+    def _load_cost_increase(self, broker: int, count: int) -> int:
         """Return how much `count` more copies on a broker increase the total cost."""
         load = self.load[broker]
-        total = load + self._others[broker]
+        total = load + self._external_load[broker]
         return count * (
             self._load_weight * (2 * load + count) + self._total_weight * (2 * total + count)
         )
 
-    def _weight(self, item: Item, source: int, target: int) -> int:
+    def _move_cost(self, item: Item, source: int, target: int) -> int:
         moved = (target not in item.origin) - (source not in item.origin)
         return self._crowding_weight * self.crowding(item, source, target) + moved * item.cost
 
-    def _edges(self) -> dict[tuple[int, int], tuple[int, _Move | None]]:
+    def _cheapest_moves(self) -> dict[tuple[int, int], tuple[int, _Move | None]]:
         """Return the cheapest move from each broker to each other one."""
         edges: dict[tuple[int, int], tuple[int, _Move | None]] = {}
         for number, item in enumerate(self.items):
@@ -181,20 +183,20 @@ class SpreadOptimizer:
                 for target in free:
                     if self._permits is not None and not self._permits(item, source, target):
                         continue
-                    weight = self._weight(item, source, target)
+                    weight = self._move_cost(item, source, target)
                     known = edges.get((source, target))
                     if known is None or weight < known[0]:
                         edges[source, target] = (weight, _Move(number, source, target))
         for broker in self._brokers:
-            edges[broker, _OUTSIDE] = (self._growth(broker, 1), None)
+            edges[broker, _VIRTUAL_NODE] = (self._load_cost_increase(broker, 1), None)
             if self.load[broker]:
-                edges[_OUTSIDE, broker] = (self._growth(broker, -1), None)
+                edges[_VIRTUAL_NODE, broker] = (self._load_cost_increase(broker, -1), None)
         return edges
 
-    def _rotation(self) -> list[_Move] | None:
+    def _find_rotation(self) -> list[_Move] | None:
         """Find moves that together improve the spread (Bellman-Ford), or return None."""
-        edges = self._edges()
-        nodes = (*self._brokers, _OUTSIDE)
+        edges = self._cheapest_moves()
+        nodes = (*self._brokers, _VIRTUAL_NODE)
         distance = dict.fromkeys(nodes, 0)
         reached_by: dict[int, int] = {}
         last: int | None = None
@@ -215,13 +217,13 @@ class SpreadOptimizer:
             cycle.append(before)
         cycle.append(last)
         cycle.reverse()
-        if _OUTSIDE in cycle:
-            at = cycle.index(_OUTSIDE)
+        if _VIRTUAL_NODE in cycle:
+            at = cycle.index(_VIRTUAL_NODE)
             cycle = [*cycle[at:-1], *cycle[: at + 1]]
         moves = [edges[pair][1] for pair in itertools.pairwise(cycle)]
-        return self._better_part([move for move in moves if move is not None])
+        return self._improving_part([move for move in moves if move is not None])
 
-    def _better_part(self, moves: list[_Move]) -> list[_Move] | None:
+    def _improving_part(self, moves: list[_Move]) -> list[_Move] | None:
         """Return the rotation, or a part of it that improves the spread.
 
         If a rotation moves one item twice between the same racks, the weight of each move is
@@ -230,7 +232,7 @@ class SpreadOptimizer:
         """
         if not moves:
             return None
-        if self._change(moves) < 0:
+        if self._total_cost_change(moves) < 0:
             return moves
         first: dict[int, int] = {}
         for j, later in enumerate(moves):
@@ -241,13 +243,13 @@ class SpreadOptimizer:
             across = _Move(later.item, earlier.source, later.target)
             back = _Move(later.item, later.source, earlier.target)
             for part in ([*moves[:i], across, *moves[j + 1 :]], [back, *moves[i + 1 : j]]):
-                found = self._better_part([move for move in part if move.source != move.target])
+                found = self._improving_part([move for move in part if move.source != move.target])
                 if found is not None:
                     return found
             return None
         return None
 
-    def _change(self, moves: Sequence[_Move]) -> int:
+    def _total_cost_change(self, moves: Sequence[_Move]) -> int:
         """Return how much the moves together increase the total cost."""
         after: dict[int, set[int]] = {}
         load_changes: dict[int, int] = {}
@@ -260,10 +262,12 @@ class SpreadOptimizer:
         change = 0
         for number, copies in after.items():
             item = self.items[number]
-            change += self._sum_of(item, copies) - self._sum_of(item, item.copies)
-        return change + sum(self._growth(broker, count) for broker, count in load_changes.items())
+            change += self._item_cost(item, copies) - self._item_cost(item, item.copies)
+        return change + sum(
+            self._load_cost_increase(broker, count) for broker, count in load_changes.items()
+        )
 
-    def _sum_of(self, item: Item, copies: Set[int]) -> int:
+    def _item_cost(self, item: Item, copies: Set[int]) -> int:
         """Return an item's rack and move costs if it has these copies. Broker load is excluded."""
         per_rack = Counter(self._rack[broker] for broker in copies)
         crowding = sum(count * count for count in per_rack.values())

@@ -20,7 +20,7 @@ RATES: Final = (LEADER_THROTTLED_RATE.name, FOLLOWER_THROTTLED_RATE.name)
 """The settings of brokers that limit the rates."""
 LISTS: Final = (LEADER_THROTTLED_REPLICAS, FOLLOWER_THROTTLED_REPLICAS)
 """The settings of topics that list the throttled replicas."""
-_EVERY: Final = "*"
+_ALL_REPLICAS: Final = "*"
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +73,7 @@ def missing_entries(
     for wanted_list in wanted:
         present = split_list(lists.get(wanted_list.topic, {}).get(wanted_list.name, ""))
         entries = tuple(entry for entry in wanted_list.entries if entry not in present)
-        if entries and _EVERY not in present:
+        if entries and _ALL_REPLICAS not in present:
             missing.append(ListEntries(wanted_list.topic, wanted_list.name, entries))
     return missing
 
@@ -90,7 +90,7 @@ def entries_of(
             entries = tuple(
                 entry
                 for entry in split_list(by_name.get(name, ""))
-                if entry != _EVERY and (topic, int(entry.partition(":")[0])) in partitions
+                if entry != _ALL_REPLICAS and (topic, int(entry.partition(":")[0])) in partitions
             )
             if entries:
                 found.append(ListEntries(topic, name, entries))

@@ -33,7 +33,7 @@ ANY: Final = "any"
 PRODUCE: Final = "produce"
 CONSUME: Final = "consume"
 
-_TASKS: Final = {
+_ROLE_OPERATIONS: Final = {
     PRODUCE: {
         ResourceType.TOPIC: (Operation.WRITE, Operation.DESCRIBE, Operation.CREATE),
         ResourceType.TRANSACTIONAL_ID: (Operation.WRITE, Operation.DESCRIBE),
@@ -62,7 +62,7 @@ class Resource(NamedTuple):
     name: str
 
     def __str__(self) -> str:
-        kind = _word(self.type)
+        kind = _cli_name(self.type)
         return kind if self.type is ResourceType.CLUSTER else f"{kind}:{self.name}"
 
 
@@ -83,13 +83,17 @@ def parse_resource(text: str) -> Resource:
     """
     word, _, name = text.partition(":")
     found = next(
-        (resource_type for resource_type in SUPPORTED_OPERATIONS if _word(resource_type) == word),
+        (
+            resource_type
+            for resource_type in SUPPORTED_OPERATIONS
+            if _cli_name(resource_type) == word
+        ),
         None,
     )
     if found is ResourceType.CLUSTER and name in ("", CLUSTER_NAME):
         return Resource(found, CLUSTER_NAME)
     if found is None or found is ResourceType.CLUSTER or not name:
-        known = ", ".join(f"{_word(resource_type)}:NAME" for resource_type in _PLURALS)
+        known = ", ".join(f"{_cli_name(resource_type)}:NAME" for resource_type in _PLURALS)
         raise ValueError(f"expected {known} or cluster, not '{text}'")
     return Resource(found, parse_principal(name) if found is ResourceType.USER else name)
 
@@ -99,20 +103,22 @@ def operations_on(text: str, resource: ResourceType) -> Sequence[Operation]:
 
     Raises ValueError if the word is unknown, or if no request needs it for this type of resource.
     """
-    if text in _TASKS:
-        if resource not in _TASKS[text]:
-            first, second, third = (_PLURALS[resource_type] for resource_type in _TASKS[text])
+    if text in _ROLE_OPERATIONS:
+        if resource not in _ROLE_OPERATIONS[text]:
+            first, second, third = (
+                _PLURALS[resource_type] for resource_type in _ROLE_OPERATIONS[text]
+            )
             raise ValueError(f"'{text}' is for {first} and {second}, and for {third}")
-        return _TASKS[text][resource]
+        return _ROLE_OPERATIONS[text][resource]
     possible = {
-        _word(operation): operation
+        _cli_name(operation): operation
         for operation in (*SUPPORTED_OPERATIONS[resource], Operation.ALL)
     }
     words = [word.strip().lower().replace("_", "-") for word in text.split(",")]
     for word in words:
         if word not in possible:
             raise ValueError(
-                f"'{word}' is no operation on a {_word(resource).replace('-', ' ')}; choose from "
+                f"'{word}' is no operation on a {_cli_name(resource).replace('-', ' ')}; choose from "
                 f"{', '.join(possible)}"
             )
     return [possible[word] for word in dict.fromkeys(words)]
@@ -242,7 +248,7 @@ def each_operation(acls: Iterable[Acl]) -> list[Acl]:
 
 def question(acl: Acl) -> str:
     """Format an ACL without its permission, such as ``User:alice read topic:orders``."""
-    words = [acl.principal, _word(acl.operation), str(Resource(acl.resource, acl.name))]
+    words = [acl.principal, _cli_name(acl.operation), str(Resource(acl.resource, acl.name))]
     if acl.pattern is PatternType.PREFIXED:
         words.append("--prefix")
     if acl.host != WILDCARD:
@@ -252,20 +258,20 @@ def question(acl: Acl) -> str:
 
 def command(acl: Acl) -> str:
     """Return the words after `ottla acl` that add the entry: ``allow User:alice read topic:x``."""
-    return f"{_word(acl.permission)} {question(acl)}"
+    return f"{_cli_name(acl.permission)} {question(acl)}"
 
 
 def as_json(acl: Acl) -> dict[str, Any]:
     return {
         "principal": acl.principal,
-        "permission": _word(acl.permission),
-        "operation": _word(acl.operation),
-        "resource_type": _word(acl.resource),
+        "permission": _cli_name(acl.permission),
+        "operation": _cli_name(acl.operation),
+        "resource_type": _cli_name(acl.resource),
         "name": acl.name,
-        "pattern": _word(acl.pattern),
+        "pattern": _cli_name(acl.pattern),
         "host": acl.host,
     }
 
 
-def _word(value: ResourceType | PatternType | Operation | AclPermission) -> str:
+def _cli_name(value: ResourceType | PatternType | Operation | AclPermission) -> str:
     return value.name.lower().replace("_", "-")

@@ -52,19 +52,22 @@ _IMPLIED_BY: Final = {
     Operation.DESCRIBE: (Operation.READ, Operation.WRITE, Operation.DELETE, Operation.ALTER),
     Operation.DESCRIBE_CONFIGS: (Operation.ALTER_CONFIGS,),
 }
-_DENYING: Final = {operation: frozenset({operation, Operation.ALL}) for operation in Operation}
+_DENYING_OPERATIONS: Final = {
+    operation: frozenset({operation, Operation.ALL}) for operation in Operation
+}
 """The operations of the entries that deny an operation."""
-_ALLOWING: Final = {
-    operation: _DENYING[operation].union(_IMPLIED_BY.get(operation, ())) for operation in Operation
+_ALLOWING_OPERATIONS: Final = {
+    operation: _DENYING_OPERATIONS[operation].union(_IMPLIED_BY.get(operation, ()))
+    for operation in Operation
 }
 """The operations of the entries that allow an operation."""
 _ANY_NAME: Final = (PatternType.LITERAL, WILDCARD)
-_NO_SPECIAL_NAME: Final = "hardcode"
+_PROBE_RESOURCE_NAME: Final = "hardcode"
 """Kafka first asks about a resource of this name if it needs any resource of a type."""
 
 _Key = TypeVar("_Key")
 _Pattern: TypeAlias = tuple[PatternType, str]
-_Range: TypeAlias = tuple[int, int, int] | str
+_AddressRange: TypeAlias = tuple[int, int, int] | str
 """A range of addresses as (IP version, prefix length, prefix bits), or any other host as text."""
 _Entries: TypeAlias = dict[_Pattern, list[Acl]]
 """The entries for one resource type, one principal, one range and one permission."""
@@ -120,7 +123,7 @@ class AccessRules:
     ) -> None:
         self.super_users: Final = frozenset(super_users)
         self.allow_if_no_acl: Final = allow_if_no_acl
-        self._entries: dict[tuple[AclPermission, ResourceType, str, _Range], _Entries] = {}
+        self._entries: dict[tuple[AclPermission, ResourceType, str, _AddressRange], _Entries] = {}
         self._patterns: Counter[tuple[ResourceType, _Pattern]] = Counter()
         """How many entries have each pattern."""
         self._name_lengths: dict[ResourceType, Counter[int]] = {
@@ -134,14 +137,14 @@ class AccessRules:
 
     def add(self, acl: Acl) -> None:
         """Add an entry, which must not exist yet."""
-        pattern, addresses = (acl.pattern, acl.name), _range(acl.host)
+        pattern, addresses = (acl.pattern, acl.name), _parse_address_range(acl.host)
         key = (acl.permission, acl.resource, acl.principal, addresses)
         self._entries.setdefault(key, {}).setdefault(pattern, []).append(acl)
-        self._count(acl, addresses, 1)
+        self._update_counts(acl, addresses, 1)
 
     def remove(self, acl: Acl) -> None:
         """Remove an entry, which must exist."""
-        pattern, addresses = (acl.pattern, acl.name), _range(acl.host)
+        pattern, addresses = (acl.pattern, acl.name), _parse_address_range(acl.host)
         key = (acl.permission, acl.resource, acl.principal, addresses)
         entries = self._entries[key]
         entries[pattern].remove(acl)
@@ -149,14 +152,14 @@ class AccessRules:
             del entries[pattern]
         if not entries:
             del self._entries[key]
-        self._count(acl, addresses, -1)
+        self._update_counts(acl, addresses, -1)
 
-    def _count(self, acl: Acl, addresses: _Range, change: int) -> None:
-        _change(self._patterns, (acl.resource, (acl.pattern, acl.name)), change)
+    def _update_counts(self, acl: Acl, addresses: _AddressRange, change: int) -> None:
+        _adjust_count(self._patterns, (acl.resource, (acl.pattern, acl.name)), change)
         if acl.pattern is PatternType.PREFIXED:
-            _change(self._name_lengths[acl.resource], len(acl.name), change)
+            _adjust_count(self._name_lengths[acl.resource], len(acl.name), change)
         if isinstance(addresses, tuple):
-            _change(self._range_lengths, addresses[:2], change)
+            _adjust_count(self._range_lengths, addresses[:2], change)
 
     def client(self, principal: str, host: str, groups: Iterable[str] = ()) -> ClientRules:
         """Return the rules for a client with this principal and address, in the groups of these
@@ -187,9 +190,9 @@ class AccessRules:
 
     # ---- for ClientRules
 
-    def ranges_with(self, host: str) -> list[_Range]:
+    def ranges_containing(self, host: str) -> list[_AddressRange]:
         """Return the ranges of entries that contain the address `host`, and ``*``."""
-        address = _range(host)
+        address = _parse_address_range(host)
         if isinstance(address, str):
             return [WILDCARD, address]
         version, full, bits = address
@@ -203,7 +206,11 @@ class AccessRules:
         ]
 
     def entries(
-        self, permission: AclPermission, resource: ResourceType, principal: str, hosts: _Range
+        self,
+        permission: AclPermission,
+        resource: ResourceType,
+        principal: str,
+        hosts: _AddressRange,
     ) -> _Entries | None:
         return self._entries.get((permission, resource, principal, hosts))
 
@@ -226,7 +233,7 @@ class AccessRules:
 class ClientRules:
     """Authorizes the requests of one client. It is valid until an ACL is added or removed."""
 
-    __slots__ = ("_found", "_hosts", "_principals", "_rules", "_super_user")
+    __slots__ = ("_entries_cache", "_hosts", "_principals", "_rules", "_super_user")
 
     def __init__(
         self, rules: AccessRules, principal: str, host: str, groups: Iterable[str] = ()
@@ -240,18 +247,22 @@ class ClientRules:
         self._super_user = next(
             (candidate for candidate in client_principals if candidate in rules.super_users), None
         )
-        self._hosts = rules.ranges_with(host)
-        self._found: dict[tuple[AclPermission, ResourceType], list[_Entries]] = {}
+        self._hosts = rules.ranges_containing(host)
+        self._entries_cache: dict[tuple[AclPermission, ResourceType], list[_Entries]] = {}
 
     def decide(self, operation: Operation, resource: ResourceType, name: str) -> Decision:
         """Return whether the client may do this to the resource."""
         if self._super_user is not None:
             return Decision(True, Rule.SUPER_USER, group=self._principals[self._super_user])
         patterns = self._rules.patterns_of(resource, name)
-        acl = self._find(AclPermission.DENY, _DENYING[operation], resource, patterns)
+        acl = self._find_entry(
+            AclPermission.DENY, _DENYING_OPERATIONS[operation], resource, patterns
+        )
         if acl is not None:
             return Decision(False, Rule.ENTRY, acl, self._principals[acl.principal])
-        acl = self._find(AclPermission.ALLOW, _ALLOWING[operation], resource, patterns)
+        acl = self._find_entry(
+            AclPermission.ALLOW, _ALLOWING_OPERATIONS[operation], resource, patterns
+        )
         if acl is not None:
             return Decision(True, Rule.ENTRY, acl, self._principals[acl.principal])
         if self._rules.allow_if_no_acl and not self._rules.has_entries(resource, patterns):
@@ -265,12 +276,12 @@ class ClientRules:
         on some names is enough, unless other entries deny it on all of them. Implied operations do
         not count.
         """
-        if self.decide(operation, resource, _NO_SPECIAL_NAME).is_allowed:
+        if self.decide(operation, resource, _PROBE_RESOURCE_NAME).is_allowed:
             return True
-        operations = _DENYING[operation]
+        operations = _DENYING_OPERATIONS[operation]
 
         def is_denied(patterns: Iterable[_Pattern]) -> bool:
-            return self._find(AclPermission.DENY, operations, resource, patterns) is not None
+            return self._find_entry(AclPermission.DENY, operations, resource, patterns) is not None
 
         if is_denied((_ANY_NAME,)):
             return False
@@ -286,7 +297,7 @@ class ClientRules:
                     return True
         return False
 
-    def _find(
+    def _find_entry(
         self,
         permission: AclPermission,
         operations: Collection[Operation],
@@ -307,14 +318,16 @@ class ClientRules:
         return None
 
     def _entries(self, permission: AclPermission, resource: ResourceType) -> list[_Entries]:
-        found = self._found.get((permission, resource))
+        found = self._entries_cache.get((permission, resource))
         if found is None:
             possible = (
                 self._rules.entries(permission, resource, principal, hosts)
                 for principal in self._principals
                 for hosts in self._hosts
             )
-            found = self._found[permission, resource] = [entries for entries in possible if entries]
+            found = self._entries_cache[permission, resource] = [
+                entries for entries in possible if entries
+            ]
         return found
 
 
@@ -324,12 +337,12 @@ def host_fault(host: str) -> str | None:
     As in Kafka, only ranges are checked. An entry whose host is the name of a machine never
     applies.
     """
-    if "/" not in host or isinstance(_range(host), tuple):
+    if "/" not in host or isinstance(_parse_address_range(host), tuple):
         return None
     return f"'{host[:80]}' is not a range of addresses; write it as 10.0.0.0/8 or 2001:db8::/32"
 
 
-def _range(host: str) -> _Range:
+def _parse_address_range(host: str) -> _AddressRange:
     """Return the range of addresses that `host` means. IPv4-mapped addresses count as IPv4."""
     if host == WILDCARD:
         return host
@@ -349,7 +362,7 @@ def _range(host: str) -> _Range:
     return address.version, length, int(address) >> full - length
 
 
-def _change(counter: Counter[_Key], key: _Key, change: int) -> None:
+def _adjust_count(counter: Counter[_Key], key: _Key, change: int) -> None:
     counter[key] += change
     if not counter[key]:
         del counter[key]

@@ -56,23 +56,25 @@ def install_command(extra: str) -> str:
     """Return the shell command that adds an extra, such as "app" or "server", to this
     installation.
     """
-    client = _client()
-    libraries = [] if extra == "server" else list(_libraries(client, extra))
-    return _shell_line([*_installer(client), *(libraries or _from_source(client, extra))])
+    client = _client_distribution()
+    libraries = [] if extra == "server" else list(_extra_requirements(client, extra))
+    return _shell_line(
+        [*_installer_command(client), *(libraries or _source_arguments(client, extra))]
+    )
 
 
 def install_elsewhere_command(extra: str) -> str:
     """Return the shell command that installs this Ottla with an extra into the active
     environment.
     """
-    return _shell_line(["pip", "install", *_from_source(_client(), extra)])
+    return _shell_line(["pip", "install", *_source_arguments(_client_distribution(), extra)])
 
 
 def server_sources() -> list[str]:
     """Return the arguments with which an installer gets this client, and then the server that fits
     it.
     """
-    return _from_source(_client(), "server")
+    return _source_arguments(_client_distribution(), "server")
 
 
 def installed_commit(folder: str | None = None) -> str | None:
@@ -106,14 +108,14 @@ def _distributions_in(folder: str) -> set[str]:
     return {name.partition("-")[0] for name in names if name.endswith(".dist-info")}
 
 
-def _client() -> Distribution | None:
+def _client_distribution() -> Distribution | None:
     """Return the client's distribution, or None if the code is on the path without installation."""
     from importlib.metadata import distributions
 
     return next(iter(distributions(name="ottla", path=_module_path())), None)
 
 
-def _installer(client: Distribution | None) -> list[str]:
+def _installer_command(client: Distribution | None) -> list[str]:
     if find_spec("pip"):
         words = [sys.executable, "-m", "pip", "install"]
     elif client and (client.read_text("INSTALLER") or "").strip() == "uv":
@@ -130,18 +132,18 @@ def _installer(client: Distribution | None) -> list[str]:
     return [*words, "--target", folder]
 
 
-def _libraries(client: Distribution | None, extra: str) -> Iterator[str]:
+def _extra_requirements(client: Distribution | None, extra: str) -> Iterator[str]:
     for line in (client.requires if client else None) or ():
         requirement, _, marker = line.partition(";")
         if extra not in re.findall(r"extra == .([\w-]+)", marker):
             continue
         if included := re.match(r"ottla\[(.+)\]", requirement):
-            yield from _libraries(client, included[1])
+            yield from _extra_requirements(client, included[1])
         else:
             yield requirement.strip()
 
 
-def _from_source(client: Distribution | None, extra: str) -> list[str]:
+def _source_arguments(client: Distribution | None, extra: str) -> list[str]:
     """Return the installer's arguments for an extra, from the source of this installation.
 
     The server requires the client. Both are named, or an installer might search an index.
@@ -158,7 +160,7 @@ def _from_source(client: Distribution | None, extra: str) -> list[str]:
         editable = ["-e"] if origin.get("dir_info", {}).get("editable") else []
         if extra != "server":
             return [*editable, f"{path}[{extra}]"]
-        if server := _server_beside(path):
+        if server := _find_server_source(path):
             return [*editable, str(path), *editable, str(server)]
     elif url.startswith(("http:", "https:")):
         folder, _, name = url.rpartition("/")
@@ -167,24 +169,24 @@ def _from_source(client: Distribution | None, extra: str) -> list[str]:
         elif name.startswith("ottla-"):  # a built package, which a release has beside the server's
             if extra != "server":
                 return [f"ottla[{extra}] @ {url}"]
-            return [f"ottla @ {url}", f"ottla-server @ {folder}/{_server_file(name)}"]
+            return [f"ottla @ {url}", f"ottla-server @ {folder}/{_server_package_name(name)}"]
     clients = f"{repository}#subdirectory=clients"
     if extra != "server":
         return [f"ottla[{extra}] @ {clients}"]
     return [f"ottla @ {clients}", f"ottla-server @ {repository}"]
 
 
-def _server_beside(client: Path) -> Path | None:
+def _find_server_source(client: Path) -> Path | None:
     """Return the server's source, if `client` is a folder of a clone or one of two built
     packages.
     """
     if client.is_dir():
         return client.parent if (client.parent / "deploy/package/ottla_server").is_dir() else None
-    package = client.with_name(_server_file(client.name))
+    package = client.with_name(_server_package_name(client.name))
     return package if package.exists() else None
 
 
-def _server_file(client_file: str) -> str:
+def _server_package_name(client_file: str) -> str:
     return "ottla_server" + client_file.removeprefix("ottla")
 
 

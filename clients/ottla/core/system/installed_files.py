@@ -41,7 +41,7 @@ class FilesReplaced(ModuleNotFoundError):
     """A module cannot be imported, because the version that belongs to this process is gone."""
 
     def __init__(self, name: str) -> None:
-        super().__init__(_refusal(name), name=name)
+        super().__init__(_replaced_message(name), name=name)
 
 
 class _Index(NamedTuple):
@@ -65,7 +65,7 @@ class InstalledFiles:
         self._copy = copy
         self._index_range = index_position, index_size
         self._index = _Index(*json.loads(self._read(index_position, index_size)))
-        self._refused: str | None = None
+        self._replaced_library: str | None = None
 
     @property
     def descriptors(self) -> tuple[int, ...]:
@@ -85,7 +85,7 @@ class InstalledFiles:
 
         Raises OSError if that cannot be determined.
         """
-        if self._has_its_stamp(path):
+        if self._is_stamp_unchanged(path):
             return True
         try:
             stamp, content = _read_with_stamp(path)
@@ -97,8 +97,8 @@ class InstalledFiles:
         self._index.files[path] = position, size, stamp
         return True
 
-    def _has_its_stamp(self, path: str) -> bool:
-        return _stamp(path) == self._index.files[path][2]
+    def _is_stamp_unchanged(self, path: str) -> bool:
+        return _file_stamp(path) == self._index.files[path][2]
 
     def first_replaced(self, *, is_thorough: bool) -> str | None:
         """Return the name of a file or library that was replaced or removed, or None.
@@ -109,14 +109,16 @@ class InstalledFiles:
         if not os.path.exists(sys.executable):
             return sys.executable
         tops = {os.path.join(folder, "__init__.py") for folder in self._index.packages.values()}
-        if not is_thorough and all(map(self._has_its_stamp, tops & self._index.files.keys())):
-            return self._refused
-        return next((path for path in self.paths() if not self.is_unchanged(path)), self._refused)
+        if not is_thorough and all(map(self._is_stamp_unchanged, tops & self._index.files.keys())):
+            return self._replaced_library
+        return next(
+            (path for path in self.paths() if not self.is_unchanged(path)), self._replaced_library
+        )
 
     def interpreter(self) -> str:
         """Return the Python for a child process. Raises OSError if it is gone."""
         if not os.path.exists(self._index.interpreter):
-            raise OSError(_refusal(self._index.interpreter))
+            raise OSError(_replaced_message(self._index.interpreter))
         is_same = os.path.realpath(sys.executable) == self._index.interpreter
         return sys.executable if is_same else self._index.interpreter
 
@@ -129,7 +131,7 @@ class InstalledFiles:
         source = os.path.join(os.path.dirname(os.path.abspath(__file__)), "installed_files.py")
         if isinstance(self._copy, bytes) or source not in self._index.files:
             if replaced := self.first_replaced(is_thorough=True):
-                raise OSError(_refusal(replaced))
+                raise OSError(_replaced_message(replaced))
             return ""
         position, size, _ = self._index.files[source]
         return (
@@ -173,7 +175,7 @@ class InstalledFiles:
         for folder, entries in self._index.libraries.items():
             if package not in entries and f"{package}.py" not in entries:
                 continue
-            kept = _kept_places(folder, tuple(entries), tuple(_stamp(folder)))
+            kept = _unchanged_library_paths(folder, tuple(entries), tuple(_file_stamp(folder)))
             if kept is None:
                 continue
             spec = PathFinder.find_spec(name, path)
@@ -182,9 +184,9 @@ class InstalledFiles:
             else:
                 origin = spec.origin or ""
                 file = origin.removeprefix(folder + os.sep)
-                is_replaced = file != origin and _place(file) not in kept
+                is_replaced = file != origin and _library_path(file) not in kept
             if is_replaced:
-                self._refused = f"the library {package}"
+                self._replaced_library = f"the library {package}"
                 raise FilesReplaced(name)
 
     def _read(self, position: int, size: int) -> bytes:
@@ -275,7 +277,7 @@ def _write_copy(copy: IO[bytes], packages: dict[str, str]) -> tuple[int, int]:
         index.files[path] = position, len(content), stamp
         position += copy.write(content)
     for folder in map(os.path.abspath, sys.path):
-        if _distributions(entries := _entries(folder)):
+        if _dist_info_names(entries := _list_folder(folder)):
             index.libraries[folder] = entries
     return position, copy.write(json.dumps(index).encode())
 
@@ -283,7 +285,7 @@ def _write_copy(copy: IO[bytes], packages: dict[str, str]) -> tuple[int, int]:
 def _read_with_stamp(path: str) -> tuple[Stamp, bytes]:
     descriptor = os.open(path, os.O_RDONLY)  # half the system calls of `open`
     try:
-        stamp = _stamp(descriptor)
+        stamp = _file_stamp(descriptor)
         return stamp, os.read(descriptor, stamp[0] if stamp else 0)
     finally:
         os.close(descriptor)
@@ -301,40 +303,42 @@ def _files_in(folders: Iterable[str]) -> Iterator[str]:
 
 
 @lru_cache(maxsize=8)
-def _kept_places(folder: str, entries: Sequence[str], stamp: object) -> frozenset[str] | None:
+def _unchanged_library_paths(
+    folder: str, entries: Sequence[str], stamp: object
+) -> frozenset[str] | None:
     """Return the paths of the libraries in a folder whose version has not changed since the start.
 
     Returns None if no library has changed. `entries` are the folder's entries at the start, and
     `stamp` invalidates the cached result. The name of a `.dist-info` folder includes the version,
     and its RECORD lists the library's files.
     """
-    first, present = _distributions(entries), _distributions(_entries(folder))
+    first, present = _dist_info_names(entries), _dist_info_names(_list_folder(folder))
     if first <= present:
         return None
     places: set[str] = set()
     for distribution in first & present:
         with suppress(OSError), open(os.path.join(folder, distribution, "RECORD"), "rb") as record:
-            places.update(_place(os.fsdecode(line.partition(b",")[0])) for line in record)
+            places.update(_library_path(os.fsdecode(line.partition(b",")[0])) for line in record)
     return frozenset(places)
 
 
-def _place(file: str) -> str:
+def _library_path(file: str) -> str:
     """Return the folder of a library's file, or the file itself if it is at the top level."""
     return os.path.dirname(file) or file
 
 
-def _distributions(entries: Iterable[str]) -> set[str]:
+def _dist_info_names(entries: Iterable[str]) -> set[str]:
     return {entry for entry in entries if entry.endswith(".dist-info")}
 
 
-def _entries(folder: str) -> list[str]:
+def _list_folder(folder: str) -> list[str]:
     try:
         return os.listdir(folder)
     except OSError:
         return []
 
 
-def _stamp(file: str | int) -> Stamp:
+def _file_stamp(file: str | int) -> Stamp:
     try:
         status = os.stat(file)
     except OSError:
@@ -342,5 +346,5 @@ def _stamp(file: str | int) -> Stamp:
     return [status.st_size, status.st_ino, status.st_mtime_ns, status.st_ctime_ns]
 
 
-def _refusal(name: str) -> str:
+def _replaced_message(name: str) -> str:
     return f"{name} was replaced or removed after this node started; restart the node"

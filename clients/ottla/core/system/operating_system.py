@@ -449,7 +449,7 @@ def lock_holders(path: Path) -> list[int] | None:
     try:
         lines = LOCKS_FILE.read_text(encoding="ascii").splitlines()
     except OSError:
-        output = _output("lsof", "-t", "--", str(path))
+        output = _command_output("lsof", "-t", "--", str(path))
         return None if output is None else [int(word) for word in output.split()]
     device = f"{_os.major(status.st_dev):02x}:{_os.minor(status.st_dev):02x}"
     holders = []
@@ -459,12 +459,12 @@ def lock_holders(path: Path) -> list[int] | None:
         if len(fields) < 6 or fields[1] != "FLOCK":
             continue
         pid, (lock_device, _, inode) = int(fields[4]), fields[5].rpartition(":")
-        if int(inode) == status.st_ino and (lock_device == device or _has_open(pid, status)):
+        if int(inode) == status.st_ino and (lock_device == device or _has_file_open(pid, status)):
             holders.append(pid)
     return holders
 
 
-def _has_open(pid: int, status: os.stat_result) -> bool:
+def _has_file_open(pid: int, status: os.stat_result) -> bool:
     """Return whether the process has this file open.
 
     This check is for btrfs, where the list of locks shows another device.
@@ -477,7 +477,7 @@ def _has_open(pid: int, status: os.stat_result) -> bool:
         return False
 
 
-def let_buffers_grow(connected: socket.socket) -> bool:
+def enable_buffer_autotuning(connected: socket.socket) -> bool:
     """Undo the fixed sizes of SO_SNDBUF and SO_RCVBUF.
 
     Returns False without Linux 5.14 or later.
@@ -492,7 +492,7 @@ def let_buffers_grow(connected: socket.socket) -> bool:
 @contextlib.contextmanager
 def secret_file(data: bytes) -> Iterator[str]:
     """Yield the path of a temporary file that only this user can read. On Linux it is in memory."""
-    if hasattr(os, "memfd_create") and _has_process_folder():
+    if hasattr(os, "memfd_create") and _has_procfs():
         with open(_os.memfd_create("secret"), "wb") as file:
             file.write(data)
             file.flush()
@@ -603,9 +603,9 @@ def process_started(pid: int) -> str | None:
     try:
         stat = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8", errors="replace")
     except OSError:
-        if _has_process_folder():
+        if _has_procfs():
             return None
-        shown = _output("ps", "-o", "state=,lstart=", "-p", str(pid)) or ""
+        shown = _command_output("ps", "-o", "state=,lstart=", "-p", str(pid)) or ""
         state, _, started = shown.partition(" ")
         return None if not state or state.startswith("Z") else started.strip()
     # The command's name is in parentheses and may contain any character, spaces included.
@@ -616,7 +616,7 @@ def process_started(pid: int) -> str | None:
     return None if state in ("Z", "X") and threads <= 1 else f"{boot_id() or ''}:{started}"
 
 
-def _has_process_folder() -> bool:
+def _has_procfs() -> bool:
     """Return whether /proc is mounted and readable."""
     try:
         return bool(Path("/proc/self/stat").read_bytes())
@@ -699,7 +699,7 @@ def set_process_name(name: str) -> None:
         Path("/proc/self/comm").write_text(name, "ascii")
 
 
-def _output(*command: str) -> str | None:
+def _command_output(*command: str) -> str | None:
     """Return what a system program prints, independent of time zone and language, or None."""
     import subprocess
 

@@ -35,7 +35,7 @@ from ottla.core.system import installation
 
 VARIABLE: Final = "OTTLA_SERVER_PATH"
 _COMMAND: Final = "ottla-server"
-_PROBE: Final = (
+_PROBE_CODE: Final = (
     "import ottla, sys; from ottla_server import main; "
     r"print('', ottla.__version__, ottla.__path__[0], sys.executable, sep='\0', end='\0')"
 )
@@ -58,9 +58,9 @@ def server_python() -> str | None:
     libraries from PYTHONPATH.
     """
     if named := os.environ.get(VARIABLE):
-        return _named_python(named)
+        return _python_at(named)
     if (folder := installation.server_folder()) is None:
-        return _found_python()
+        return _search_server_python()
     _check_own_version(folder)
     return None
 
@@ -93,13 +93,13 @@ def _check_own_version(folder: str) -> None:
 
 
 @cache
-def _named_python(named: str) -> str:
+def _python_at(named: str) -> str:
     """Return the interpreter for `named`: the server's command, its folder, or its environment."""
     path = Path(os.path.expanduser(named))
     for command in (path / "bin" / _COMMAND, path / _COMMAND, path):
         if os.path.isfile(command):
             try:
-                return _probe(command.resolve().parent, commit=None)
+                return _probe_server(command.resolve().parent, commit=None)
             except ServerMissing as fault:
                 raise ServerMissing(
                     f"{VARIABLE} must name a server of version {__version__}, but {fault}; "
@@ -112,7 +112,7 @@ def _named_python(named: str) -> str:
 
 
 @cache
-def _found_python() -> str:
+def _search_server_python() -> str:
     """Search for a server, and return its interpreter.
 
     A process keeps the server that it has found, even if a test changes PATH or HOME.
@@ -122,7 +122,7 @@ def _found_python() -> str:
     for folder in folders:
         if os.path.isfile(folder / _COMMAND):
             try:
-                return _probe(folder, commit=installation.installed_commit())
+                return _probe_server(folder, commit=installation.installed_commit())
             except ServerMissing as fault:
                 faults.append(str(fault))
     others = f" ({'; '.join(faults)})" if faults else ""
@@ -136,13 +136,13 @@ def _command_folders() -> Iterator[Path]:
     """Yield the `bin` folders of other environments that have Ottla, resolving tools' links."""
     on_path = [Path(folder) for folder in os.get_exec_path() if os.path.isabs(folder)]
     own_folder = Path(sys.executable).parent.resolve()
-    for folder in (*on_path, *(environment / "bin" for environment in _environments())):
+    for folder in (*on_path, *(environment / "bin" for environment in _tool_environments())):
         for command in (folder / _COMMAND, folder / "ottla"):
             if os.path.isfile(command) and (real := command.resolve().parent) != own_folder:
                 yield real
 
 
-def _environments() -> Iterator[Path]:
+def _tool_environments() -> Iterator[Path]:
     home = Path(os.path.expanduser("~"))
     tool_folders = (
         os.environ.get("UV_TOOL_DIR") or _data_folder() / "uv/tools",
@@ -153,27 +153,27 @@ def _environments() -> Iterator[Path]:
     for folder in tool_folders:
         with suppress(OSError):
             yield from sorted(Path(folder).glob("ottla*"))  # also with pipx's --suffix
-    yield _advised_environment()
+    yield _suggested_environment()
 
 
 def _data_folder() -> Path:
     return Path(os.environ.get("XDG_DATA_HOME") or os.path.expanduser("~/.local/share"))
 
 
-def _advised_environment() -> Path:
+def _suggested_environment() -> Path:
     commit = installation.installed_commit()
     suffix = f"-{commit[:_COMMIT_CHARACTERS]}" if commit else ""
     return _data_folder() / f"ottla/server-{__version__}{suffix}"
 
 
-def _probe(folder: Path, *, commit: str | None) -> str:
+def _probe_server(folder: Path, *, commit: str | None) -> str:
     """Return the interpreter of the commands in `folder`.
 
     Raises ServerMissing if its server does not fit.
     """
     try:
         result = subprocess.run(
-            [folder / "python3", "-I", "-c", _PROBE],
+            [folder / "python3", "-I", "-c", _PROBE_CODE],
             stdin=subprocess.DEVNULL,
             capture_output=True,
             timeout=_PROBE_SECONDS_MAX,
@@ -213,7 +213,7 @@ def _install_command(*, has_other_ottla: bool) -> str:
         client, server = sources
         tool = ["uv", "tool", "install", "--no-sources", "--python", sys.executable]
         return shlex.join([*tool, client, "--with", server])
-    folder = str(_advised_environment())
+    folder = str(_suggested_environment())
     if has_uv:
         create = ["uv", "venv", "--clear", "--python", sys.executable, folder]
         install = ["uv", "pip", "install", "--no-sources", "--python", folder]

@@ -13,7 +13,7 @@ LINE_BYTES_MAX: Final = 64 * 1024 * 1024
 
 _NEWLINE: Final = ord("\n")
 _TAB_COLUMNS: Final = 8
-_CONTROL: Final = re.compile(rb"[\x00-\x08\x0b-\x1f\x7f]")
+_CONTROL_CHARACTER: Final = re.compile(rb"[\x00-\x08\x0b-\x1f\x7f]")
 
 
 class EditingKeys(NamedTuple):
@@ -65,7 +65,7 @@ class LineEditor:
             if self._is_next_literal or byte not in keys:
                 self._is_next_literal = False
                 self._line.append(byte)
-                echo += _SHOWN[byte]
+                echo += _ECHO_BY_BYTE[byte]
                 if byte == _NEWLINE:
                     self._finish_line()
             elif byte == keys.literal_next:
@@ -95,24 +95,24 @@ class LineEditor:
     def _erase_from(self, start: int) -> bytes:
         erased = self._line[start:]
         if b"\t" in erased:  # the width of a tab depends on the text before it
-            columns = _columns(self._line) - _columns(self._line[:start])
+            columns = _display_width(self._line) - _display_width(self._line[:start])
         else:
-            columns = _columns(erased)
+            columns = _display_width(erased)
         del self._line[start:]
         return b"\b \b" * columns
 
 
-def _shown(text: bytes | bytearray) -> bytes:
+def _caret_notation(text: bytes | bytearray) -> bytes:
     """Return text with its control characters in the form ^A."""
-    return _CONTROL.sub(lambda found: bytes((ord("^"), found[0][0] ^ 0x40)), bytes(text))
+    return _CONTROL_CHARACTER.sub(lambda found: bytes((ord("^"), found[0][0] ^ 0x40)), bytes(text))
 
 
-_SHOWN: Final = [_shown(bytes((byte,))) for byte in range(256)]
+_ECHO_BY_BYTE: Final = [_caret_notation(bytes((byte,))) for byte in range(256)]
 
 
-def _columns(text: bytearray) -> int:
+def _display_width(text: bytearray) -> int:
     columns = 0
-    for character in _shown(text).decode(errors="replace"):
+    for character in _caret_notation(text).decode(errors="replace"):
         if character == "\t":
             columns += _TAB_COLUMNS - columns % _TAB_COLUMNS
         elif unicodedata.category(character) not in ("Mn", "Me", "Cf"):

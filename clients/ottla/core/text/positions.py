@@ -34,14 +34,14 @@ _TEXT_MAX: Final = 100
 """The most characters of a time (inclusive). Errors quote no more than this."""
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _MILLISECOND: Final = timedelta(milliseconds=1)
-_LIKELY_SECONDS: Final = range(1_262_304_000, 2**31 - 1)
+_PLAUSIBLE_EPOCH_SECONDS: Final = range(1_262_304_000, 2**31 - 1)
 """The seconds since 1970 in the years 2010 to 2037."""
 
 _NUMBER: Final = r"(?:[0-9]{1,18}|[1-9][0-9]{0,2}(?:,[0-9]{3}){1,5})"
-_CLOCK: Final = r"[0-9]{1,2}:[0-9]{2}(?::[0-9]{2}(?:[.,][0-9]+)?)?"
+_TIME_OF_DAY: Final = r"[0-9]{1,2}:[0-9]{2}(?::[0-9]{2}(?:[.,][0-9]+)?)?"
 _DATE_AND_TIME: Final = re.compile(
     r"(?P<day>today|yesterday|[0-9]{4}-?(?:[0-9]{2}-?[0-9]{2}|W[0-9]{2}(?:-?[0-9])?))?"
-    rf"(?:(?(day)[T _])(?P<clock>{_CLOCK}|(?(day)(?:[0-9]{{2}}){{1,3}}(?:[.,][0-9]+)?|$)))?"
+    rf"(?:(?(day)[T _])(?P<clock>{_TIME_OF_DAY}|(?(day)(?:[0-9]{{2}}){{1,3}}(?:[.,][0-9]+)?|$)))?"
     r"(?P<zone>[-+ Z].*)?",
     re.IGNORECASE,
 )
@@ -98,7 +98,7 @@ def parse_time(text: str, *, now_ms: int, zone: tzinfo | None = None) -> Moment:
 
     `zone` applies if the text names no zone. The default is UTC.
     """
-    text = _tidy(text)
+    text = _normalize_text(text)
     if len(text) <= _TEXT_MAX:
         if found := re.fullmatch(r"([0-9]{1,18}) ?ms (?:after|since) 1970", text):
             return Moment(int(found[1]))
@@ -111,12 +111,12 @@ def parse_time(text: str, *, now_ms: int, zone: tzinfo | None = None) -> Moment:
                 timestamp_ms = round(float(seconds) * 1_000)
                 unit = "seconds"
             return Moment(timestamp_ms, f"read as {unit} since 1970: {time_text(timestamp_ms)}")
-        if (ago_ms := _ago_ms(text)) is not None:
+        if (ago_ms := _parse_ago_ms(text)) is not None:
             timestamp_ms = max(0, now_ms - ago_ms)
             return Moment(timestamp_ms, f"read as {time_text(timestamp_ms)}")
         found = _DATE_AND_TIME.fullmatch(text)
         if found and (found["day"] or found["clock"]):
-            return _calendar_time(found, now_ms, zone or UTC)
+            return _parse_calendar_time(found, now_ms, zone or UTC)
         if parse_duration_ms(text) is not None:
             raise ConfigError(f"'{text}' is a duration; write -{text} for that long ago")
     raise UnknownFormError(f"'{text[:_TEXT_MAX]}' is not a date and time; write {TIME_FORMS}")
@@ -130,7 +130,7 @@ def parse_position(
     `partitions` is the topic's number of partitions. Pass it wherever a cursor is accepted: 10:30
     is a cursor only if partition 10 exists.
     """
-    text = _tidy(text)
+    text = _normalize_text(text)
     word = text.lower()
     if word in ("earliest", "beginning", "start", "oldest"):
         return Position("earliest")
@@ -146,7 +146,7 @@ def parse_position(
                 return Position("shift", shift=-number if prefix == "-" else number)
             return Position("offset", offset=number)
     if _CURSOR.fullmatch(text):
-        return Position("cursor", cursor=_cursor(text, partitions))
+        return Position("cursor", cursor=_parse_cursor(text, partitions))
     try:
         time = text.replace(",", "") if found else text
         return Position("time", moment=parse_time(time, now_ms=now_ms, zone=zone))
@@ -163,7 +163,7 @@ def check_offset(offset: int, log_end_offset: int) -> None:
     Such an offset would become the log's end, and skip every record.
     """
     for per_second in (1, 10**3, 10**6, 10**9):
-        if offset > log_end_offset and offset // per_second in _LIKELY_SECONDS:
+        if offset > log_end_offset and offset // per_second in _PLAUSIBLE_EPOCH_SECONDS:
             raise ConfigError(
                 f"{offset} looks like a time, not like an offset: the log ends at "
                 f"{log_end_offset}. Write the time as {time_text(offset * 1_000 // per_second)}"
@@ -207,12 +207,12 @@ def cursor_text(offsets: Mapping[int, int]) -> str:
     return ",".join(f"{index}:{offset}" for index, offset in sorted(offsets.items()))
 
 
-def _tidy(text: str) -> str:
+def _normalize_text(text: str) -> str:
     """Normalize spaces and the typographic minus, which text copied from a page may have."""
     return " ".join(text.replace("\N{MINUS SIGN}", "-").split())
 
 
-def _cursor(text: str, partitions: int | None) -> dict[int, int]:
+def _parse_cursor(text: str, partitions: int | None) -> dict[int, int]:
     pairs = [(int(index), int(offset)) for index, offset in re.findall(r"(\d+):(\d+)", text)]
     cursor = dict(pairs)
     if len(cursor) < len(set(pairs)):
@@ -231,16 +231,16 @@ def _cursor(text: str, partitions: int | None) -> dict[int, int]:
     return cursor
 
 
-def _ago_ms(text: str) -> int | None:
+def _parse_ago_ms(text: str) -> int | None:
     if text.lower() == "now":
         return 0
     found = re.fullmatch(r"(?:now ?)?- ?(.+)|(.+) ago", text, re.IGNORECASE)
     return None if found is None else parse_duration_ms(found[1] or found[2])
 
 
-def _calendar_time(found: re.Match[str], now_ms: int, default_zone: tzinfo) -> Moment:
+def _parse_calendar_time(found: re.Match[str], now_ms: int, default_zone: tzinfo) -> Moment:
     text, day, clock = found[0], (found["day"] or "today").upper(), found["clock"] or "00:00"
-    zone = default_zone if found["zone"] is None else _zone(found)
+    zone = default_zone if found["zone"] is None else _parse_zone(found)
     is_relative = day in ("TODAY", "YESTERDAY")
     if is_relative:
         today = (_EPOCH + now_ms * _MILLISECOND).astimezone(zone).date()
@@ -264,7 +264,7 @@ def _calendar_time(found: re.Match[str], now_ms: int, default_zone: tzinfo) -> M
     return Moment(timestamp_ms, f"read as {note}", is_zone_assumed=found["zone"] is None)
 
 
-def _zone(found: re.Match[str]) -> tzinfo:
+def _parse_zone(found: re.Match[str]) -> tzinfo:
     name = found["zone"].strip(" ()")
     if name.upper() in ("Z", "UTC", "GMT"):
         return UTC

@@ -10,8 +10,8 @@ from ottla.core.errors import ConfigError
 _LINE: Final = re.compile(r"((?:\\.|[^\\=:\s])+)\s*[=:]?\s*(.*)")
 _NAME: Final = re.compile(r"[A-Za-z][\w.\-]*")
 _ESCAPES: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
-_OPTION: Final = r"""\s*+([\w.$-]++)\s*=\s*("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[\w.$-]++)"""
-_ENTRY: Final = re.compile(rf"([\w.$]+)\s+[A-Za-z]++((?:{_OPTION})*)\s*;?")
+_JAAS_OPTION: Final = r"""\s*+([\w.$-]++)\s*=\s*("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[\w.$-]++)"""
+_JAAS_ENTRY: Final = re.compile(rf"([\w.$]+)\s+[A-Za-z]++((?:{_JAAS_OPTION})*)\s*;?")
 
 
 def parse_properties(text: str) -> dict[str, str]:
@@ -27,9 +27,9 @@ def parse_properties(text: str) -> dict[str, str]:
         match = _LINE.fullmatch(whole)
         if match is None:
             continue
-        name = _unescaped(match[1])
+        name = _unescape(match[1])
         if _NAME.fullmatch(name):
-            found[name] = _unescaped(match[2]).strip()
+            found[name] = _unescape(match[2]).strip()
     return found
 
 
@@ -39,7 +39,7 @@ def property_value(text: str) -> str:
     A line end without a backslash stays in the value, although Java would drop what follows it.
     """
     joined = re.sub(r"(\\\\)|\\(?:(?:\r\n?|\n)[ \t\f]*|\Z)", r"\1", text)
-    return _unescaped(joined).strip()
+    return _unescape(joined).strip()
 
 
 def jaas_options(value: str) -> tuple[str, dict[str, str]]:
@@ -47,7 +47,7 @@ def jaas_options(value: str) -> tuple[str, dict[str, str]]:
 
     Raises a ConfigError that quotes no part of the value.
     """
-    entry = _ENTRY.fullmatch(value.strip())
+    entry = _JAAS_ENTRY.fullmatch(value.strip())
     if entry is None:
         raise ConfigError(
             "sasl.jaas.config is not one login module with its options; put each value in straight "
@@ -55,13 +55,13 @@ def jaas_options(value: str) -> tuple[str, dict[str, str]]:
         )
     module, options_text = entry[1], entry[2]
     options: dict[str, str] = {}
-    for name, text in re.findall(_OPTION, options_text):
+    for name, text in re.findall(_JAAS_OPTION, options_text):
         is_quoted = text[0] in "\"'"
-        options[name] = _unescaped(text[1:-1]) if is_quoted else text
+        options[name] = _unescape(text[1:-1]) if is_quoted else text
     return module, options
 
 
-def _unescaped(text: str) -> str:
+def _unescape(text: str) -> str:
     def character(found: re.Match[str]) -> str:
         hex_digits, escaped = found[1], found[2]
         if hex_digits:

@@ -22,10 +22,10 @@ def did_you_mean(
 
     The names may be variables. A time is never suggested for a size, nor a size for a time.
     """
-    ending = _ending(typed)
-    quantity = _quantity(ending)
+    ending = _last_word(typed)
+    quantity = _unit_kind(ending)
     fitting = [
-        name for name in known if not quantity or _quantity(_ending(name)) in (quantity, None)
+        name for name in known if not quantity or _unit_kind(_last_word(name)) in (quantity, None)
     ]
     names = difflib.get_close_matches(typed, fitting, count, cutoff)
     if not names:
@@ -34,25 +34,25 @@ def did_you_mean(
     units = [
         f"{name} is in {_UNITS[unit]}"
         for name in names
-        if (unit := _ending(name)) in _UNITS and unit != ending
+        if (unit := _last_word(name)) in _UNITS and unit != ending
     ]
     if not units:
         return question
-    usual = "GB" if _ending(names[0]) == "bytes" else "h"
+    usual = "GB" if _last_word(names[0]) == "bytes" else "h"
     example = f"24{unit_of(typed) or usual}"
     return f"{question} {' and '.join(units)}, so write the value with its unit, as in {example}"
 
 
 def unit_of(name: str) -> str | None:
     """Return the unit of time or size with which `name` ends, or None."""
-    return _ending(name) if _quantity(_ending(name)) else None
+    return _last_word(name) if _unit_kind(_last_word(name)) else None
 
 
-def _ending(name: str) -> str:
+def _last_word(name: str) -> str:
     return re.split(r"[._-]", name.lower())[-1]
 
 
-def _quantity(ending: str) -> str | None:
+def _unit_kind(ending: str) -> str | None:
     if not ending.isalpha():
         return None
     if parse_duration_ms(f"1{ending}"):

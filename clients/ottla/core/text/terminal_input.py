@@ -45,12 +45,12 @@ _PASTE_PAUSE_SECONDS: Final = 0.1
 _DISCARD_SECONDS_MAX: Final = 2.0
 
 
-class CutLineError(ConfigError):
+class TruncatedLineError(ConfigError):
     """The terminal may have dropped a part of a line before the command began to read."""
 
 
 @contextlib.contextmanager
-def whole_lines(stream: BinaryIO, *, is_secret: bool = False) -> Iterator[io.BufferedReader]:
+def untruncated_input(stream: BinaryIO, *, is_secret: bool = False) -> Iterator[io.BufferedReader]:
     """Yield a stream that reads long lines whole if `stream` is a terminal, or else `stream`.
 
     Reading raises CutLineError for type-ahead that may be incomplete. A secret is not shown, and
@@ -66,7 +66,7 @@ def whole_lines(stream: BinaryIO, *, is_secret: bool = False) -> Iterator[io.Buf
 
 def read_standard_input(bytes_max: int = -1) -> bytes:
     """Read standard input to its end, or up to `bytes_max`. Raises CutLineError."""
-    with whole_lines(sys.stdin.buffer) as stream:
+    with untruncated_input(sys.stdin.buffer) as stream:
         return stream.read(bytes_max)
 
 
@@ -81,7 +81,7 @@ def ask_password(prompt: str) -> str:
 
                 return getpass(prompt)
             terminal = sys.stdin.buffer
-        stream = stack.enter_context(whole_lines(terminal, is_secret=True))
+        stream = stack.enter_context(untruncated_input(terminal, is_secret=True))
         stack.callback(print, file=sys.stderr)
         sys.stderr.write(prompt)
         sys.stderr.flush()
@@ -104,15 +104,15 @@ class _Terminal(io.RawIOBase):
         """The mode to restore. None while the terminal has that mode."""
         self._type_ahead_bytes = 0
         """How many of the unread bytes the line mode has already edited and shown."""
-        self._cut_bytes = _cut_line_bytes(descriptor)
+        self._line_bytes_max = _line_limit_bytes(descriptor)
         self._shows_input = False
         self._is_echo_blocked = False
         self._editor = LineEditor(_editing_keys(descriptor))
         try:  # `descriptor` may be read-only, and O_NONBLOCK on it would affect the shell
             flags = os.O_WRONLY | _os.O_NOCTTY | _os.O_NONBLOCK
-            self._screen = os.open(_os.ttyname(descriptor), flags)
+            self._echo_descriptor = os.open(_os.ttyname(descriptor), flags)
         except OSError:  # after `su`, the device belongs to another user
-            self._screen = os.dup(descriptor)
+            self._echo_descriptor = os.dup(descriptor)
 
     def readable(self) -> bool:
         return True
@@ -125,7 +125,7 @@ class _Terminal(io.RawIOBase):
 
     def close(self) -> None:
         if not self.closed:
-            os.close(self._screen)
+            os.close(self._echo_descriptor)
         super().close()
 
     def readinto(self, buffer: Any) -> int:
@@ -135,10 +135,10 @@ class _Terminal(io.RawIOBase):
             if not data:  # the terminal is closed, and nobody has confirmed the unfinished line
                 break
             early, self._type_ahead_bytes = self._type_ahead_bytes, 0
-            if max(map(len, data[:early].split(b"\n"))) >= self._cut_bytes:
-                raise CutLineError(
+            if max(map(len, data[:early].split(b"\n"))) >= self._line_bytes_max:
+                raise TruncatedLineError(
                     "a long line was pasted before the command was ready, and the terminal keeps "
-                    f"only {self._cut_bytes} bytes of such a line; paste it later, or use "
+                    f"only {self._line_bytes_max} bytes of such a line; paste it later, or use "
                     "a file"
                 )
             editor.add_type_ahead(data[:early])
@@ -221,13 +221,15 @@ class _Terminal(io.RawIOBase):
         with contextlib.suppress(OSError):
             while data and self._shows_input:
                 seconds = 0 if self._is_echo_blocked else _ECHO_SECONDS_MAX
-                self._is_echo_blocked = not select.select([], [self._screen], [], seconds)[1]
+                self._is_echo_blocked = not select.select([], [self._echo_descriptor], [], seconds)[
+                    1
+                ]
                 if self._is_echo_blocked:
                     return
-                data = data[os.write(self._screen, data) :]
+                data = data[os.write(self._echo_descriptor, data) :]
 
 
-def _cut_line_bytes(descriptor: int) -> int:
+def _line_limit_bytes(descriptor: int) -> int:
     """Return the length from which the line mode may have cut a line, without its line end."""
     with contextlib.suppress(OSError):
         if _os.fpathconf(descriptor, "PC_MAX_CANON") == 255:  # Linux reports POSIX's minimum

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from ottla.core.errors import ConfigError
-from ottla.core.text.terminal_input import whole_lines
+from ottla.core.text.terminal_input import untruncated_input
 
 BYTES_MAX: Final = 64 * 1024 * 1024
 """Maximum size of a file, inclusive."""
@@ -34,7 +34,7 @@ def read_text_file(path: str | Path, fallback: str | None = None) -> str:
     `fallback` is the encoding that the file's format prescribes, for a file that is not Unicode.
     """
     try:
-        with open(path, "rb") as file, whole_lines(file) as stream:
+        with open(path, "rb") as file, untruncated_input(file) as stream:
             data = stream.read(BYTES_MAX + 1)
     except OSError as error:
         raise ConfigError(f"cannot read {path}: {error.strerror}") from None

@@ -25,23 +25,25 @@ def as_json(value: Any) -> dict[str, Any]:
 def from_json(kind: type[T], value: Any) -> T:
     """Build a value of the type `kind` from parsed JSON. Raises DecodeError."""
     try:
-        decoded: T = _decoded(kind, value)
+        decoded: T = _decode_value(kind, value)
     except (TypeError, UnicodeError) as error:
         raise DecodeError(f"not a valid {getattr(kind, '__name__', kind)}: {error}") from error
     return decoded
 
 
-def _decoded(kind: Any, value: Any) -> Any:
+def _decode_value(kind: Any, value: Any) -> Any:
     if isinstance(kind, UnionType):
         options = get_args(kind)
         if type(value) in options:
-            return _decoded(type(value), value)
-        return _decoded([option for option in options if option is not NoneType][-1], value)
+            return _decode_value(type(value), value)
+        return _decode_value([option for option in options if option is not NoneType][-1], value)
     if get_origin(kind) is tuple and isinstance(value, list):
-        return tuple(_decoded(get_args(kind)[0], item) for item in value)
+        return tuple(_decode_value(get_args(kind)[0], item) for item in value)
     if isinstance(kind, type) and is_dataclass(kind) and isinstance(value, dict):
         types = _types_of_fields(kind)
-        return kind(**{name: _decoded(types[name], value[name]) for name in types.keys() & value})
+        return kind(
+            **{name: _decode_value(types[name], value[name]) for name in types.keys() & value}
+        )
     if type(value) is not kind:
         raise TypeError(f"expected {kind.__name__}, not {type(value).__name__}")
     if isinstance(value, str):
@@ -52,7 +54,7 @@ def _decoded(kind: Any, value: Any) -> Any:
 _types_of_fields: Final = cache(get_type_hints)
 
 
-def without_defaults(value: Any) -> str:
+def encode_without_defaults(value: Any) -> str:
     """Return a dataclass as JSON, without fields that have their default. All fields need a
     default.
     """

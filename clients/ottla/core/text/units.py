@@ -15,7 +15,7 @@ _NUMBER: Final = r"\d+(?:\.\d+)?"
 _SIZE: Final = re.compile(rf"({_NUMBER})\s*([kmgt]?i?)(?:b|bytes?)?(?:/s)?", re.IGNORECASE)
 _DURATION: Final = re.compile(rf"({_NUMBER})\s*([a-zµ]+)\s*", re.IGNORECASE)
 _POWERS: Final = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4}
-_MS: Final = {
+_MS_PER_UNIT: Final = {
     **dict.fromkeys(("ms", "milliseconds", "millisecond"), 1),
     **dict.fromkeys(("s", "sec", "secs", "seconds", "second"), 1_000),
     **dict.fromkeys(("m", "min", "mins", "minutes", "minute"), 60_000),
@@ -23,11 +23,11 @@ _MS: Final = {
     **dict.fromkeys(("d", "day", "days"), 86_400_000),
     **dict.fromkeys(("w", "week", "weeks"), 604_800_000),
 }
-_GROUPED: Final = re.compile(r"(?<![\d.,])[1-9]\d{0,2}(?:,\d{3})+(?![\d,])")
+_THOUSANDS_SEPARATED: Final = re.compile(r"(?<![\d.,])[1-9]\d{0,2}(?:,\d{3})+(?![\d,])")
 _ISO_DURATION: Final = re.compile(r"P(\d+[WD])?(?:T((?:[\d.]+[HMS])+))?")
-_BASE_MS: Final = {"ms": 1, "seconds": 1_000, "minutes": 60_000, "hours": 3_600_000}
+_MS_PER_SETTING_UNIT: Final = {"ms": 1, "seconds": 1_000, "minutes": 60_000, "hours": 3_600_000}
 """The units with which names of settings end."""
-_SIZE_ENDINGS: Final = ("bytes", "byte_rate", "per.second", "throttled.rate", ".size")
+_SIZE_SUFFIXES: Final = ("bytes", "byte_rate", "per.second", "throttled.rate", ".size")
 _UNITS: Final = ("B", "kB", "MB", "GB", "TB")
 _UNLIMITED: Final = {
     **dict.fromkeys(("retention.ms", "retention.bytes"), "-1"),
@@ -60,7 +60,7 @@ def parse_size(text: str) -> int | None:
     if not re.search(
         "[kmg]i?b?(/s)?$|ti?b?(/s)?$", text, re.IGNORECASE
     ):  # 1,500 MB may mean 1.5 MB
-        text = _GROUPED.sub(lambda found: found[0].replace(",", ""), text)
+        text = _THOUSANDS_SEPARATED.sub(lambda found: found[0].replace(",", ""), text)
     match = _SIZE.fullmatch(text)
     if match is None or match[2].lower() == "i":
         return None
@@ -83,9 +83,9 @@ def parse_duration_ms(text: str) -> int | None:
     position, total = 0, Decimal(0)
     while position < len(text):
         match = _DURATION.match(text, position)
-        if match is None or match[2].lower() not in _MS:
+        if match is None or match[2].lower() not in _MS_PER_UNIT:
             return None
-        total += Decimal(match[1]) * _MS[match[2].lower()]
+        total += Decimal(match[1]) * _MS_PER_UNIT[match[2].lower()]
         position = match.end()
     return int(total) if position and total == int(total) else None
 
@@ -107,26 +107,26 @@ def setting_value(name: str, text: str) -> str:
     """
     if name in _UNLIMITED and text.strip().lower() == "unlimited":
         return _UNLIMITED[name]
-    if name.endswith(_SIZE_ENDINGS):
+    if name.endswith(_SIZE_SUFFIXES):
         size = parse_size(text)
         if size is None:
-            _refuse_amount(name, text, "whole bytes, or a size such as 500MB, 1.5GB or 2GiB")
+            _reject_bad_unit(name, text, "whole bytes, or a size such as 500MB, 1.5GB or 2GiB")
         return text if size is None else str(size)
-    unit_ms = _BASE_MS.get(re.split(r"[._]", name)[-1])
+    unit_ms = _MS_PER_SETTING_UNIT.get(re.split(r"[._]", name)[-1])
     if unit_ms is None:
         return text
-    if unit_ms == 1 and _GROUPED.fullmatch(text.strip()):
+    if unit_ms == 1 and _THOUSANDS_SEPARATED.fullmatch(text.strip()):
         return text.strip().replace(",", "")
     duration_ms = parse_duration_ms(text)
     if duration_ms is None:
-        _refuse_amount(name, text, "a time such as 500ms, 90s, 15min, 1.5h or 30d")
+        _reject_bad_unit(name, text, "a time such as 500ms, 90s, 15min, 1.5h or 30d")
         return text
     if duration_ms % unit_ms:
         raise ConfigError(f"{name} is in whole {name.rpartition('.')[2]}, not '{text}'")
     return str(duration_ms // unit_ms)
 
 
-def _refuse_amount(name: str, text: str, forms: str) -> None:
+def _reject_bad_unit(name: str, text: str, forms: str) -> None:
     """Raise ConfigError if `text`, which could not be parsed, is a number with a unit or
     a comma.
     """
@@ -138,7 +138,7 @@ def _refuse_amount(name: str, text: str, forms: str) -> None:
         return
     if "," in number:
         reason = "is ambiguous: a comma may separate decimals or thousands"
-    elif unit == "M" and not name.endswith(_SIZE_ENDINGS):
+    elif unit == "M" and not name.endswith(_SIZE_SUFFIXES):
         reason = "is ambiguous: M may mean minutes or months"
     else:
         reason = "has an unknown unit, or too many decimals"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, cast
 
-from ottla.core.health.standing import Standing
+from ottla.core.health.standing import IsolationStatus
 from ottla.core.reassignment.planner import Change
 from ottla.core.security.acls import Operation
 from ottla.protocol.calls import backup, lookups, mirror, mirror_switch, moves, scrub, user
@@ -64,7 +64,7 @@ CLOCK_CONFIRM: Final = Call(
 CONFIRMATION_SERVE_READS: Final = Call(
     "/confirmation/serve-reads",
     NoArguments,
-    Standing,
+    IsolationStatus,
     ALTER,
     changes=True,
     reads_from=Source.BROKER,

@@ -18,7 +18,7 @@ from ottla.core.addresses import Address
 REGISTRY: Final = "/registry/"
 URLS: Final = "schema.registry.url"
 LOGIN: Final = "schema.registry.login"
-_EVERYWHERE: Final = (None, "0.0.0.0", "::")
+_WILDCARD_HOSTS: Final = (None, "0.0.0.0", "::")
 
 
 def usable_url(urls: Iterable[str], broker_host: str, *, needs_login: bool) -> str | None:
@@ -30,7 +30,7 @@ def usable_url(urls: Iterable[str], broker_host: str, *, needs_login: bool) -> s
     for url in urls:
         try:
             parts = urlsplit(url)
-            if parts.hostname in _EVERYWHERE and parts.port:
+            if parts.hostname in _WILDCARD_HOSTS and parts.port:
                 parts = parts._replace(netloc=str(Address(broker_host, parts.port)))
         except ValueError:
             continue

@@ -46,7 +46,7 @@ def message_module(message: MessageSchema) -> str:
             if mode_versions(message, structure, flexible):
                 emit_reader(code, message, structure, flexible)
                 emit_writer(code, message, structure, flexible)
-    return "\n".join([*_head(message, code), *code.lines]) + "\n"
+    return "\n".join([*_module_header(message, code), *code.lines]) + "\n"
 
 
 def _definition_order(message: MessageSchema, structures: Iterable[Structure]) -> Iterator[str]:
@@ -62,7 +62,7 @@ def _definition_order(message: MessageSchema, structures: Iterable[Structure]) -
         yield structure.name
 
 
-def _head(message: MessageSchema, code: Code) -> list[str]:
+def _module_header(message: MessageSchema, code: Code) -> list[str]:
     body = "\n".join(code.lines)
     flexible = (
         "none is flexible"
@@ -70,7 +70,7 @@ def _head(message: MessageSchema, code: Code) -> list[str]:
         else f"flexible from {message.flexible_from}"
     )
     lines = [
-        f'"""{message.name}, versions {_span(message.versions)} ({flexible}).',
+        f'"""{message.name}, versions {_format_versions(message.versions)} ({flexible}).',
         "",
         *textwrap.wrap(
             f"Generated from {message.source} by ottla.protocol.generator; do not edit.", 100
@@ -89,17 +89,17 @@ def _head(message: MessageSchema, code: Code) -> list[str]:
     if "NIL_UUID" in body:
         lines.append("from ottla.core.identifiers import NIL_UUID")
     lines.append("from ottla.protocol.message import Buffer, Message, Pacer")
-    parts = [name for name in ("Part", "RecordsSource") if _uses(body, name)]
+    parts = [name for name in ("Part", "RecordsSource") if _uses_name(body, name)]
     if parts:
         lines.append(f"from ottla.protocol.parts import {', '.join(parts)}")
     lines.append("from ottla.protocol.wire import (")
-    lines += [f"    {name}," for name in _WIRE_NAMES if _uses(body, name)]
+    lines += [f"    {name}," for name in _WIRE_NAMES if _uses_name(body, name)]
     lines += [")", ""]
     lines += [f"{name} = {value}" for name, value in sorted(code.constants.items())]
     return [*lines, "", ""]
 
 
-def _uses(body: str, name: str) -> bool:
+def _uses_name(body: str, name: str) -> bool:
     return any(
         before + name + after in body
         for before in (" ", "(", "[", "{")
@@ -107,7 +107,7 @@ def _uses(body: str, name: str) -> bool:
     )
 
 
-def _span(versions: Versions) -> str:
+def _format_versions(versions: Versions) -> str:
     if versions.low == versions.high:
         return str(versions.low)
     return f"{versions.low}–{versions.high}"
@@ -157,7 +157,7 @@ def _emit_methods(code: Code, message: MessageSchema) -> None:
         f" -> tuple[{name}, int]:"
     ):
         with code.block("try:"):
-            for word, test, flexible in _modes(message):
+            for word, test, flexible in _version_branches(message):
                 reader = function_name("read", message.root, flexible)
                 with code.block(f"{word} {test}:"):
                     code.add(f"message, end = {reader}(data, offset, version, pacer)")
@@ -185,7 +185,7 @@ def _emit_methods(code: Code, message: MessageSchema) -> None:
 
 
 def _emit_dispatch(code: Code, message: MessageSchema, parts: str) -> None:
-    for word, test, flexible in _modes(message):
+    for word, test, flexible in _version_branches(message):
         writer = function_name("write", message.root, flexible)
         with code.block(f"{word} {test}:"):
             code.add(f"{writer}(out, self, version{parts}, pacer)")
@@ -193,7 +193,7 @@ def _emit_dispatch(code: Code, message: MessageSchema, parts: str) -> None:
         code.add(f'raise ValueError(f"{message.name} has no version {{version}}")')
 
 
-def _modes(message: MessageSchema) -> Iterable[tuple[str, str, bool]]:
+def _version_branches(message: MessageSchema) -> Iterable[tuple[str, str, bool]]:
     """Yield the branches over a message's versions, the flexible one first.
 
     Each is the keyword `if` or `elif`, the test of the version, and whether the branch is flexible.

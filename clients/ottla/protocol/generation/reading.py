@@ -49,29 +49,29 @@ class _Reader:
         self.flexible = flexible
         self.versions = mode_versions(message, structure, flexible)
         in_mode = [field for field in structure.fields if field.versions & self.versions]
-        self.tagged = [field for field in in_mode if field.tag is not None]
-        self.ordered = [field for field in in_mode if field.tag is None]
-        self.never = [field for field in structure.fields if field not in in_mode]
+        self.tagged_fields = [field for field in in_mode if field.tag is not None]
+        self.untagged_fields = [field for field in in_mode if field.tag is None]
+        self.absent_fields = [field for field in structure.fields if field not in in_mode]
 
     def emit(self) -> None:
         if self.structure is self.message.root:
-            self._message_reader()
+            self._emit_message_reader()
         else:
-            self._array_reader()
+            self._emit_array_reader()
         self.code.add()
         self.code.add()
 
-    def _message_reader(self) -> None:
+    def _emit_message_reader(self) -> None:
         name = function_name("read", self.structure, self.flexible)
         with self.code.block(
             f"def {name}(data: Buffer, position: int, version: int, pacer: Pacer | None)"
             f" -> tuple[{self.structure.name}, int]:"
         ):
             self._declare_locals()
-            self._body()
-            self.code.add(f"return {self._instance()}, position")
+            self._emit_body()
+            self.code.add(f"return {self._constructor_call()}, position")
 
-    def _array_reader(self) -> None:
+    def _emit_array_reader(self) -> None:
         code, structure = self.code, self.structure
         name = function_name("read", structure, self.flexible)
         size = size_min(self.message, structure, self.flexible)
@@ -89,62 +89,64 @@ class _Reader:
             with code.block(
                 "for _ in range(count) if pacer is None else pacer.reading(items, count):"
             ):
-                self._body()
-                code.add(f"items.append({self._instance()})")
+                self._emit_body()
+                code.add(f"items.append({self._constructor_call()})")
             code.add("return items, position")
 
     def _declare_locals(self) -> None:
-        for field in self.ordered + self.tagged:
+        for field in self.untagged_fields + self.tagged_fields:
             if not field.fixed:
                 self.code.add(f"{local_name(field)}: {python_type(field, response=False)}")
 
-    def _instance(self) -> str:
+    def _constructor_call(self) -> str:
         """Return the expression that creates the structure from the fields that were read."""
         arguments = ", ".join(
-            default_literal(field) if field in self.never else local_name(field)
+            default_literal(field) if field in self.absent_fields else local_name(field)
             for field in self.structure.arguments
         )
         return f"{self.structure.name}({arguments})"
 
-    def _body(self) -> None:
+    def _emit_body(self) -> None:
         fixed_fields: list[Field] = []
-        for field in self.ordered:
+        for field in self.untagged_fields:
             if field.fixed:
                 fixed_fields.append(field)
                 continue
             prefix_code = length_code(field, self.flexible)
             if fixed_fields:
-                self._run(fixed_fields, field, prefix_code)
+                self._emit_fixed_fields(fixed_fields, field, prefix_code)
                 prefix_code = ""
             fixed_fields = []
-            self._variable(field, prefix_code)
-        self._run(fixed_fields, None, "B" if self.flexible else "")
+            self._emit_variable_field(field, prefix_code)
+        self._emit_fixed_fields(fixed_fields, None, "B" if self.flexible else "")
         if self.flexible:
-            self._tags()
+            self._emit_tagged_fields()
 
-    def _run(self, fields: list[Field], behind: Field | None, code_behind: str) -> None:
+    def _emit_fixed_fields(
+        self, fields: list[Field], behind: Field | None, code_behind: str
+    ) -> None:
         """Emit code that unpacks `fields`, and the length prefix of the field that follows them."""
         target = "tags" if behind is None else "n"
         for head, run in branch_heads(runs_of(fields, behind, self.versions)):
             follows = code_behind if run.follows or behind is None else ""
             if head is None:
-                self._branch(run.present, run.absent, follows, target)
+                self._emit_version_branch(run.present, run.absent, follows, target)
                 continue
             with self.code.block(head):
-                self._branch(run.present, run.absent, follows, target)
+                self._emit_version_branch(run.present, run.absent, follows, target)
 
-    def _branch(
+    def _emit_version_branch(
         self,
         present: tuple[Field, ...],
         absent: tuple[Field, ...],
         code_behind: str,
         target: str,
     ) -> None:
-        self._unpack(list(present), code_behind, target)
+        self._emit_unpack(list(present), code_behind, target)
         for field in absent:
             self.code.add(f"{local_name(field)} = {default_literal(field)}")
 
-    def _unpack(self, fields: list[Field], code_behind: str, target: str) -> None:
+    def _emit_unpack(self, fields: list[Field], code_behind: str, target: str) -> None:
         code = self.code
         codes = [FIXED_CODES[field.type] for field in fields]
         names = [local_name(field) for field in fields]
@@ -163,7 +165,7 @@ class _Reader:
         code.add(f"{targets} = {code.unpacker(codes)}(data, position)")
         code.add(f"position += {size}")
 
-    def _variable(self, field: Field, announced: str) -> None:
+    def _emit_variable_field(self, field: Field, announced: str) -> None:
         """Emit code that reads a field of variable size.
 
         `announced` is the struct code of the field's length, or empty if no length is left to read.
@@ -171,17 +173,17 @@ class _Reader:
         condition = condition_of(field.versions, self.versions)
         with self.code.when(condition):
             if announced:
-                self._unpack([], announced, "n")
-            self._value(field, local_name(field))
+                self._emit_unpack([], announced, "n")
+            self._emit_value(field, local_name(field))
         if condition is not None:
             with self.code.block("else:"):
                 self.code.add(f"{local_name(field)} = {default_literal(field)}")
 
-    def _value(self, field: Field, name: str) -> None:
+    def _emit_value(self, field: Field, name: str) -> None:
         """Emit code that reads the content of a variable-size field, whose length is in `n`."""
         code = self.code
         if field.structure and not field.array:
-            self._single(field, name)
+            self._emit_nested_structure(field, name)
             return
         compact = self.flexible and field.flexible
         label = f"{self.structure.name}.{field.attribute}"
@@ -196,7 +198,7 @@ class _Reader:
                         code.add(f'raise null_fault("{label}")')
                 code.add(f"{name} = None")
             with code.block("else:"):
-                self._content(field, name, compact)
+                self._emit_content(field, name, compact)
         else:
             if compact:
                 with code.block("if not 0 < n < 128:"):
@@ -204,9 +206,9 @@ class _Reader:
             else:
                 with code.block("if n < 0:"):
                     code.add(f'raise null_fault("{label}")')
-            self._content(field, name, compact)
+            self._emit_content(field, name, compact)
 
-    def _content(self, field: Field, name: str, compact: bool) -> None:
+    def _emit_content(self, field: Field, name: str, compact: bool) -> None:
         code = self.code
         count = "n - 1" if compact else "n"
         if field.array:
@@ -229,7 +231,7 @@ class _Reader:
             code.add(f"{name} = memoryview(data)[position:end]")
         code.add("position = end")
 
-    def _single(self, field: Field, name: str) -> None:
+    def _emit_nested_structure(self, field: Field, name: str) -> None:
         code = self.code
         reader = function_name("read", field.type, self.flexible)
         call = f"({name},), position = {reader}(data, position, 1, version, pacer)"
@@ -241,13 +243,13 @@ class _Reader:
         with code.block("else:"):
             code.add(call)
 
-    def _tags(self) -> None:
+    def _emit_tagged_fields(self) -> None:
         code = self.code
-        if not self.tagged:
+        if not self.tagged_fields:
             with code.block("if tags:"):
                 code.add("position = skip_tags(data, position, tags, pacer)")
             return
-        for field in self.tagged:
+        for field in self.tagged_fields:
             code.add(f"{local_name(field)} = {default_literal(field)}")
         with code.block("if tags:"):
             with code.block("if tags > 127:"):
@@ -255,22 +257,22 @@ class _Reader:
             with code.block("for _ in range(tags) if pacer is None else pacer.tags(tags):"):
                 code.add("tag, position, tag_end = read_tag(data, position)")
                 word = "if"
-                for field in self.tagged:
+                for field in self.tagged_fields:
                     condition = condition_of(field.versions, self.versions)
                     test = f"tag == {field.tag}" + (f" and {condition}" if condition else "")
                     with code.block(f"{word} {test}:"):
-                        self._tagged_value(field)
+                        self._emit_tagged_value(field)
                     word = "elif"
                 with code.block("else:"):
                     code.add("position = tag_end")
                 with code.block("if position != tag_end:"):
                     code.add(f'raise tag_fault("{self.structure.name}", tag)')
 
-    def _tagged_value(self, field: Field) -> None:
+    def _emit_tagged_value(self, field: Field) -> None:
         if field.fixed:
-            self._unpack([field], "", "")
+            self._emit_unpack([field], "", "")
             return
         prefix_code = length_code(field, self.flexible)
         if prefix_code:
-            self._unpack([], prefix_code, "n")
-        self._value(field, local_name(field))
+            self._emit_unpack([], prefix_code, "n")
+        self._emit_value(field, local_name(field))

@@ -175,11 +175,11 @@ def parse_schemas(text: str, source: str) -> list[MessageSchema]:
         indent = len(content) - len(content.lstrip())
         try:
             if indent == 0 and words[0] == "struct":
-                structure = Structure(words[1], _versions(words[2], messages[-1].versions))
+                structure = Structure(words[1], _parse_versions(words[2], messages[-1].versions))
                 messages[-1].structures[words[1]] = structure
                 owners = [(2, structure)]
             elif indent == 0:
-                messages.append(_message(words, source))
+                messages.append(_parse_message(words, source))
                 owners = [(2, messages[-1].root)]
             else:
                 if indent > owners[-1][0]:
@@ -194,34 +194,34 @@ def parse_schemas(text: str, source: str) -> list[MessageSchema]:
                     owners.pop()
                 if indent != owners[-1][0]:
                     raise ValueError("this indentation belongs to no structure")
-                last = _field(words, messages[-1].versions)
+                last = _parse_field(words, messages[-1].versions)
                 owners[-1][1].fields.append(last)
         except (ValueError, IndexError, KeyError) as error:
             raise SchemaError(f"{source}, line {number}: {error}") from error
     for message in messages:
-        _settle(message)
+        _resolve_structure_versions(message)
     return messages
 
 
-def _message(words: list[str], source: str) -> MessageSchema:
+def _parse_message(words: list[str], source: str) -> MessageSchema:
     kind, name, *rest = words
     if kind not in ("request", "response", "header", "data"):
         raise ValueError(f"{kind!r} starts no message")
     options = dict(word.split("=", 1) for word in rest)
-    versions = _versions(options["versions"], None)
+    versions = _parse_versions(options["versions"], None)
     flexible = options["flexible"]
     return MessageSchema(
         kind=cast(Kind, kind),
         name=name,
         key=int(options["key"]) if "key" in options else None,
         versions=versions,
-        flexible_from=None if flexible == "none" else _versions(flexible, versions).low,
+        flexible_from=None if flexible == "none" else _parse_versions(flexible, versions).low,
         structures={name: Structure(name, versions)},
         source=source,
     )
 
 
-def _versions(text: str, all_versions: Versions | None) -> Versions:
+def _parse_versions(text: str, all_versions: Versions | None) -> Versions:
     if text.endswith("+"):
         if all_versions is None:
             raise ValueError("a message's versions need an end")
@@ -230,9 +230,9 @@ def _versions(text: str, all_versions: Versions | None) -> Versions:
     return Versions(int(low), int(high or low))
 
 
-def _field(words: list[str], all_versions: Versions) -> Field:
+def _parse_field(words: list[str], all_versions: Versions) -> Field:
     name, type_name, versions_text, *attributes = words
-    versions = _versions(versions_text, all_versions)
+    versions = _parse_versions(versions_text, all_versions)
     options: dict[str, str] = {}
     for attribute in attributes:
         key, _, value = attribute.partition("=")
@@ -246,7 +246,7 @@ def _field(words: list[str], all_versions: Versions) -> Field:
     if null is None:
         nullable = Versions(1, 0)
     else:
-        nullable = _versions(null, all_versions) & versions if null else versions
+        nullable = _parse_versions(null, all_versions) & versions if null else versions
     return Field(
         name=name,
         type=type_name.removeprefix("[]"),
@@ -262,7 +262,7 @@ def _field(words: list[str], all_versions: Versions) -> Field:
     )
 
 
-def _settle(message: MessageSchema) -> None:
+def _resolve_structure_versions(message: MessageSchema) -> None:
     """Set each structure's versions to the range that covers all its uses, and check
     the message.
     """

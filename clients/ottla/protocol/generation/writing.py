@@ -50,11 +50,11 @@ class _Writer:
         self.flexible = flexible
         self.versions = mode_versions(message, structure, flexible)
         in_mode = [field for field in structure.fields if field.versions & self.versions]
-        self.tagged = sorted(
+        self.tagged_fields = sorted(
             (field for field in in_mode if field.tag is not None), key=lambda field: field.tag or 0
         )
-        self.ordered = [field for field in in_mode if field.tag is None]
-        self.never = [field for field in structure.fields if field not in in_mode]
+        self.untagged_fields = [field for field in in_mode if field.tag is None]
+        self.absent_fields = [field for field in structure.fields if field not in in_mode]
 
     def emit(self) -> None:
         code, structure = self.code, self.structure
@@ -67,58 +67,60 @@ class _Writer:
             " -> None:"
         ):
             if is_message:
-                self._fields()
+                self._emit_fields()
             else:
                 with code.block("for item in items if pacer is None else pacer.writing(items):"):
-                    self._fields()
+                    self._emit_fields()
         code.add()
         code.add()
 
-    def _fields(self) -> None:
+    def _emit_fields(self) -> None:
         before = len(self.code.lines)
-        for field in self.never:
-            self._refuse(field)
-        self._body()
+        for field in self.absent_fields:
+            self._emit_absent_check(field)
+        self._emit_body()
         if len(self.code.lines) == before:  # these versions have no field
             self.code.add("pass")
 
-    def _body(self) -> None:
+    def _emit_body(self) -> None:
         fixed_fields: list[Field] = []
-        for field in self.ordered:
+        for field in self.untagged_fields:
             if field.fixed:
                 fixed_fields.append(field)
                 continue
-            self._run(fixed_fields, [])
+            self._emit_fixed_fields(fixed_fields, [])
             fixed_fields = []
             condition = condition_of(field.versions, self.versions)
             with self.code.when(condition):
-                self._value(field, f"item.{field.attribute}", "out")
+                self._emit_value(field, f"item.{field.attribute}", "out")
             if condition is not None and not field.ignorable:
-                with self.code.block(f"elif {_is_set(field)}:"):
-                    self.code.add(f'raise absent_fault("{self._label(field)}", version)')
-        self._run(fixed_fields, ["x"] if self.flexible and not self.tagged else [])
-        if self.tagged:
-            self._tags()
+                with self.code.block(f"elif {_is_set_expression(field)}:"):
+                    self.code.add(f'raise absent_fault("{self._field_label(field)}", version)')
+        self._emit_fixed_fields(
+            fixed_fields, ["x"] if self.flexible and not self.tagged_fields else []
+        )
+        if self.tagged_fields:
+            self._emit_tagged_fields()
 
-    def _run(self, fields: list[Field], tail: list[str]) -> None:
+    def _emit_fixed_fields(self, fields: list[Field], tail: list[str]) -> None:
         for head, run in branch_heads(runs_of(fields, None, self.versions)):
             if head is None:
-                self._branch(run.present, run.absent, tail)
+                self._emit_version_branch(run.present, run.absent, tail)
                 continue
             before = len(self.code.lines)
             with self.code.block(head):
-                self._branch(run.present, run.absent, tail)
+                self._emit_version_branch(run.present, run.absent, tail)
                 if len(self.code.lines) == before + 1 and head != "else:":
                     self.code.add("pass")
             if len(self.code.lines) == before + 1:
                 self.code.lines.pop()
 
-    def _branch(
+    def _emit_version_branch(
         self, present: tuple[Field, ...], absent: tuple[Field, ...], tail: list[str]
     ) -> None:
         code = self.code
         for field in absent:
-            self._refuse(field)
+            self._emit_absent_check(field)
         codes = [FIXED_CODES[field.type] for field in present] + tail
         if not codes:
             return
@@ -128,26 +130,26 @@ class _Writer:
         values = ", ".join(f"item.{field.attribute}" for field in present)
         code.add(f"out += {code.packer(codes)}({values})")
 
-    def _refuse(self, field: Field) -> None:
+    def _emit_absent_check(self, field: Field) -> None:
         """Emit code that raises if a field that these versions lack would be lost."""
         if field.ignorable:
             return
-        with self.code.block(f"if {_is_set(field)}:"):
-            self.code.add(f'raise absent_fault("{self._label(field)}", version)')
+        with self.code.block(f"if {_is_set_expression(field)}:"):
+            self.code.add(f'raise absent_fault("{self._field_label(field)}", version)')
 
-    def _label(self, field: Field) -> str:
+    def _field_label(self, field: Field) -> str:
         return f"{self.structure.name}.{field.attribute}"
 
-    def _value(self, field: Field, source: str, out: str) -> None:
+    def _emit_value(self, field: Field, source: str, out: str) -> None:
         """Emit code that writes the length and the content of a field of variable size."""
         code = self.code
         compact = self.flexible and field.flexible
         if field.structure and not field.array:
-            self._single(field, source, out)
+            self._emit_nested_structure(field, source, out)
             return
         known_set = field.tag is not None and default_literal(field) == "None"
         if not field.nullable or known_set:
-            self._content(field, source, out, compact)
+            self._emit_content(field, source, out, compact)
             return
         local = f"values_{field.attribute}"
         code.add(f"{local} = {source}")
@@ -155,12 +157,12 @@ class _Writer:
             strict = condition_of(field.nullable, field.versions & self.versions)
             if strict is not None:
                 with code.block(f"if not ({strict}):"):
-                    code.add(f'raise null_value_fault("{self._label(field)}", version)')
-            self._null(field, out, compact)
+                    code.add(f'raise null_value_fault("{self._field_label(field)}", version)')
+            self._emit_null(field, out, compact)
         with code.block("else:"):
-            self._content(field, local, out, compact)
+            self._emit_content(field, local, out, compact)
 
-    def _null(self, field: Field, out: str, compact: bool) -> None:
+    def _emit_null(self, field: Field, out: str, compact: bool) -> None:
         if compact:
             self.code.add(f"{out}.append(0)")
         elif field.type == "string" and not field.array:
@@ -168,7 +170,7 @@ class _Writer:
         else:
             self.code.add(f'{out} += b"\\xff\\xff\\xff\\xff"')
 
-    def _content(self, field: Field, local: str, out: str, compact: bool) -> None:
+    def _emit_content(self, field: Field, local: str, out: str, compact: bool) -> None:
         code = self.code
         if field.type == "records":
             writer = "write_compact_records" if compact else "write_records"
@@ -179,7 +181,7 @@ class _Writer:
         if field.type == "string" and not field.array:
             code.add(f"raw = {local}.encode()")
             content = "raw"
-        self._length(field, f"len({content})", out, compact)
+        self._emit_length(field, f"len({content})", out, compact)
         if not field.array:
             code.add(f"{out} += {content}")
             return
@@ -198,7 +200,7 @@ class _Writer:
                 pacer = ", pacer" if field.type in ("string", "uuid") else ""
                 code.add(f"write_{shape}_array({out}, {content}{pacer})")
 
-    def _length(self, field: Field, length: str, out: str, compact: bool) -> None:
+    def _emit_length(self, field: Field, length: str, out: str, compact: bool) -> None:
         code = self.code
         if not compact:
             packer = code.packer(["h" if field.type == "string" and not field.array else "i"])
@@ -210,7 +212,7 @@ class _Writer:
         with code.block("else:"):
             code.add(f"write_uvarint({out}, n)")
 
-    def _single(self, field: Field, source: str, out: str) -> None:
+    def _emit_nested_structure(self, field: Field, source: str, out: str) -> None:
         code = self.code
         writer = function_name("write", field.type, self.flexible)
         nested = self.message.structures[field.type]
@@ -224,46 +226,46 @@ class _Writer:
             code.add(f"{out}.append(1)")
             code.add(f"{writer}({out}, ({source},), version{parts}, pacer)")
 
-    def _tags(self) -> None:
+    def _emit_tagged_fields(self) -> None:
         code = self.code
-        for field in self.tagged:
+        for field in self.tagged_fields:
             condition = condition_of(field.versions, self.versions)
             if condition is not None and not field.ignorable:
-                with code.block(f"if not ({condition}) and {_is_set(field)}:"):
-                    code.add(f'raise absent_fault("{self._label(field)}", version)')
-        if len(self.tagged) == 1:
-            with code.block(f"if {self._tag_test(self.tagged[0])}:"):
+                with code.block(f"if not ({condition}) and {_is_set_expression(field)}:"):
+                    code.add(f'raise absent_fault("{self._field_label(field)}", version)')
+        if len(self.tagged_fields) == 1:
+            with code.block(f"if {self._tag_condition(self.tagged_fields[0])}:"):
                 code.add("out.append(1)")
-                self._tagged_value(self.tagged[0])
+                self._emit_tagged_value(self.tagged_fields[0])
             with code.block("else:"):
                 code.add("out.append(0)")
             return
         code.add("tags = 0")
-        for field in self.tagged:
-            with code.block(f"if {self._tag_test(field)}:"):
+        for field in self.tagged_fields:
+            with code.block(f"if {self._tag_condition(field)}:"):
                 code.add("tags += 1")
         code.add("out.append(tags)")
         with code.block("if tags:"):
-            for field in self.tagged:
-                with code.block(f"if {self._tag_test(field)}:"):
-                    self._tagged_value(field)
+            for field in self.tagged_fields:
+                with code.block(f"if {self._tag_condition(field)}:"):
+                    self._emit_tagged_value(field)
 
-    def _tagged_value(self, field: Field) -> None:
+    def _emit_tagged_value(self, field: Field) -> None:
         code = self.code
         if field.fixed:
             packer = code.packer([FIXED_CODES[field.type]])
             code.add(f"write_tagged(out, {field.tag}, {packer}(item.{field.attribute}))")
             return
         code.add("content = bytearray()")
-        self._value(field, f"item.{field.attribute}", "content")
+        self._emit_value(field, f"item.{field.attribute}", "content")
         code.add(f"write_tagged(out, {field.tag}, content)")
 
-    def _tag_test(self, field: Field) -> str:
+    def _tag_condition(self, field: Field) -> str:
         condition = condition_of(field.versions, self.versions)
-        return (f"{condition} and " if condition else "") + _is_set(field)
+        return (f"{condition} and " if condition else "") + _is_set_expression(field)
 
 
-def _is_set(field: Field) -> str:
+def _is_set_expression(field: Field) -> str:
     """Return the expression that tests whether a field differs from its default."""
     value = f"item.{field.attribute}"
     default = default_literal(field)

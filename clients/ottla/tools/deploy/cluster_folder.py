@@ -312,7 +312,7 @@ class ClusterFolder:
         ]:
             authority = self._authority.authority(NODE_AUTHORITY)
             assert authority is not None
-            key = self._authority.key_or_new(name).public_key()
+            key = self._authority.load_or_create_key(name).public_key()
             valid = timedelta(days=plan.certificate_days)
             extended = node_certificate([*names, *missing], key, authority, self._now, valid)
             self._authority.store(name, extended, authority.certificate)

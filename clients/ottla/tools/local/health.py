@@ -41,7 +41,7 @@ from ottla.core.health.definitions import is_voter_absent, lagging_replicas
 from ottla.core.health.host import HOST_SETTING, HostReport
 from ottla.core.health.load import LOAD_SETTING, BrokerLoad
 from ottla.core.health.steps import Action, manual_step, printable
-from ottla.core.health.unseen import Reason, Unseen
+from ottla.core.health.unseen import Reason, UncheckedPart
 from ottla.core.identifiers import uuid_text
 from ottla.core.reassignment.throttles import LISTS, RATES
 from ottla.protocol.extensions.hidden import Listing
@@ -332,7 +332,7 @@ def observe_for_doctor(
         voters=quorum.voters,
         voter_hosts=quorum.hosts,
         unread=() if quorum.hosts else ("the controllers",),
-        unseen=[Unseen("the controllers", quorum.unseen)] if quorum.unseen else [],
+        unseen=[UncheckedPart("the controllers", quorum.unseen)] if quorum.unseen else [],
     )
     with Admin(source, timeout_seconds=DIAL_SECONDS_MAX, security=security) as admin:
         facts = _with_topics(_with_fenced_brokers(facts, admin, security), admin)
@@ -399,12 +399,12 @@ def _responding_brokers(facts: ClusterFacts) -> dict[int, str]:
 
 
 @contextlib.contextmanager
-def _record_if_unseen(subject: str, unseen: list[Unseen]) -> Iterator[None]:
+def _record_if_unseen(subject: str, unseen: list[UncheckedPart]) -> Iterator[None]:
     """If a request fails, end the block and note its subject in `unseen`."""
     try:
         yield
     except OttlaError as error:
-        unseen.append(Unseen(subject, why_unseen(error)))
+        unseen.append(UncheckedPart(subject, why_unseen(error)))
 
 
 def _with_fenced_brokers(
@@ -451,7 +451,7 @@ def _with_topics(facts: ClusterFacts, admin: Admin) -> ClusterFacts:
     with _record_if_unseen("the partitions", unseen):
         topics = admin.list_topics(internal=True)
         if _has_hidden_topics(admin, {topic.name for topic in topics}, _responding_brokers(facts)):
-            unseen.append(Unseen(SOME_TOPICS, Reason.RIGHTS))
+            unseen.append(UncheckedPart(SOME_TOPICS, Reason.RIGHTS))
     with _record_if_unseen("the reassignments", unseen):
         current = admin.list_reassignments()
         moves += current
@@ -463,7 +463,7 @@ def _with_topics(facts: ClusterFacts, admin: Admin) -> ClusterFacts:
         missing = {topic.name for topic in topics} - settings.keys()
         if missing and missing & {topic.name for topic in admin.list_topics(internal=True)}:
             # The missing topics still exist, so the user lacks a right.
-            unseen.append(Unseen(SOME_TOPICS, Reason.RIGHTS))
+            unseen.append(UncheckedPart(SOME_TOPICS, Reason.RIGHTS))
     with contextlib.suppress(OttlaError):
         has_quotas = bool(admin.describe_quotas(QuotaEntity({})))
     with contextlib.suppress(OttlaError):  # Apache Kafka before 3.8 lacks the request.
@@ -581,7 +581,7 @@ def _with_report(
     facts: ClusterFacts, node_id: int, report: Sequence[ReportedProblem] | Reason
 ) -> ClusterFacts:
     if isinstance(report, Reason):
-        unseen = Unseen(f"the problems of node {node_id}", report)
+        unseen = UncheckedPart(f"the problems of node {node_id}", report)
         return replace(facts, unseen=[*facts.unseen, unseen])
     return replace(facts, problems=[*facts.problems, *report])
 

@@ -21,7 +21,7 @@ from ottla.client.options import ClientOptions
 from ottla.client.security import Security
 from ottla.core.errors import OttlaError
 from ottla.core.health.problems import Problem, ProblemKind, ReportedProblem
-from ottla.core.health.standing import Standing
+from ottla.core.health.standing import IsolationStatus
 from ottla.core.health.steps import Action, manual_step, steps_as_json, steps_from_json
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.metadata_request import MetadataRequest
@@ -99,7 +99,7 @@ def check_others_are_down(address: str, bootstrap: str, security: Security | Non
         )
 
 
-def _read_isolation_status(address: str, security: Security | None) -> Standing | None:
+def _read_isolation_status(address: str, security: Security | None) -> IsolationStatus | None:
     (parsed,) = parse_bootstrap(address)
     options = ClientOptions.make(SECONDS_MAX, security=security)
     with contextlib.suppress(OttlaError), connected(parsed, options) as (_, status):

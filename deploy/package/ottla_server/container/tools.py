@@ -21,7 +21,7 @@ from ottla.client.errors import ClientError
 from ottla.client.model import TopicDescription
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.identifiers import random_uuid, uuid_text
-from ottla.core.text.terminal_input import whole_lines
+from ottla.core.text.terminal_input import untruncated_input
 from ottla_server.container.options import ToolParser, connect
 
 
@@ -185,7 +185,7 @@ def _run_console_producer(arguments: Sequence[str]) -> None:
         parser.error("--property can only set parse.key, and a key.separator that is not empty")
     connect(options).close()
     with (
-        whole_lines(sys.stdin.buffer) as stream,
+        untruncated_input(sys.stdin.buffer) as stream,
         Producer(options.bootstrap_server, security=options.security) as producer,
     ):
         for number, line in enumerate(stream, 1):

@@ -237,7 +237,7 @@ async def test_two_survivors_of_five_are_isolated_only_if_they_share_no_partitio
         broker.peers = dict.fromkeys(broker.peers, "silent") | {other: "responds"}
         await lose_patience()
         assert broker.confirmation.is_isolated == is_isolated
-        assert not broker.confirmation.standing.is_metadata_current
+        assert not broker.confirmation.current_verdict.is_metadata_current
 
 
 @on_virtual_time
@@ -246,7 +246,7 @@ async def test_the_consent_at_one_of_two_survivors_allows_reads_and_no_writes():
         confirmation, broker.peers[2] = broker.confirmation, "silent"
         await lose_patience()
         assert confirmation.is_refusing
-        assert confirmation.standing.waits_for_silent_replica(broker.state)
+        assert confirmation.current_verdict.waits_for_silent_replica(broker.state)
         confirmation.declare_silent_brokers_dead()
         assert (confirmation.is_refusing, [*confirmation.serving_reasons()]) == (False, [])
         assert (await broker.served())[0] == ALL

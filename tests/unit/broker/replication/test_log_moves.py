@@ -12,7 +12,7 @@ from broker.replication.throttle import UNLIMITED
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.damage import log_damage as damage
 from storage.manager.moving import promote_copy
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from tests.support.broker.damaged_replica import DamagedBatchOf
 from tests.support.broker.partitions import lose_start
 from tests.support.broker.two_disks import KEY, ONE, TWO, Broker, moved_broker
@@ -108,7 +108,7 @@ def test_an_empty_log_that_begins_late_is_moved() -> None:
 
 def test_a_log_that_is_not_sound_moves_only_after_it_is_compared() -> None:
     broker = moved_broker()
-    broker.log.facts.standing = LogTrust.UNPROVEN
+    broker.log.facts.trust = LogTrust.UNPROVEN
     broker.request()
     asyncio.run(broker.moves._maybe_move(*broker.manager.moving.pending.all()))
     assert broker.where() == ONE

@@ -9,7 +9,7 @@ from broker.replication.leader.record_deletion import delete_before
 from broker.replication.state.progress import PartitionView
 from broker.replication.stream.truncation import SET_ASIDE, Diverging, decide_truncation
 from ottla.core.errors import ProtocolError
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from tests.support.archive.tiered_broker import TieredBroker, write
 from tests.support.broker.partitions import fill, lose_start
 from tests.support.in_loop import in_loop
@@ -143,13 +143,13 @@ async def test_a_mirror_learns_only_the_start_that_its_source_can_prove() -> Non
         (LogTrust.UNPROVEN, 4, False),
     ],
 )
-def test_a_doubtful_log_is_compared_before_it_joins_the_isr(standing, leader_start, stays) -> None:
+def test_a_doubtful_log_is_compared_before_it_joins_the_isr(trust, leader_start, stays) -> None:
     pair = apart(shared=6)
     pair.leader.log.advance_log_start(leader_start)
     lose_start(pair.partition.log, 4)
-    pair.partition.log.facts.standing = standing
+    pair.partition.log.facts.trust = trust
     follow(pair)
-    assert pair.partition.log.facts.standing is (LogTrust.SOUND if stays else standing)
+    assert pair.partition.log.facts.trust is (LogTrust.SOUND if stays else trust)
     assert bool(pair.leader_host.proposals) == stays
     assert (span(pair), pair.host.unproven) == ((4, 6), [] if stays else [pair.partition])
 
@@ -158,16 +158,16 @@ def test_a_log_is_not_copied_anew_from_a_leader_that_lacks_the_same_start() -> N
     pair = apart(shared=6)
     for replica in (pair.leader, pair.partition):
         lose_start(replica.log, 4)
-    pair.partition.log.facts.standing = LogTrust.START_UNPROVEN
+    pair.partition.log.facts.trust = LogTrust.START_UNPROVEN
     follow(pair)
-    assert (pair.partition.log.facts.standing, pair.host.unproven) == (LogTrust.SOUND, [])
+    assert (pair.partition.log.facts.trust, pair.host.unproven) == (LogTrust.SOUND, [])
 
 
 def test_an_unproven_log_serves_no_consumer_until_it_is_elected() -> None:
     pair = apart(shared=2)
-    pair.partition.log.facts.standing = LogTrust.UNPROVEN
+    pair.partition.log.facts.trust = LogTrust.UNPROVEN
     with pytest.raises(ProtocolError, match="NOT_LEADER_OR_FOLLOWER"):
         pair.partition.serving.check_leader(-1, may_follow=True)
     pair.both_lead(2, 1)
     pair.partition.serving.check_leader(-1)
-    assert pair.partition.log.facts.standing is LogTrust.SOUND
+    assert pair.partition.log.facts.trust is LogTrust.SOUND

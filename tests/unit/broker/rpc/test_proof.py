@@ -66,8 +66,10 @@ def test_only_a_new_cluster_requires_names_unless_the_setting_says_otherwise() -
 
     def created(level: int) -> ClusterState:
         state = ClusterState()
-        command = pb.TakeOffice(controller_id=1, cluster_id="c", level_of_new_cluster=level)
-        for record in decide(state, 1, pb.Command(controller_epoch=1, take_office=command)).records:
+        command = pb.ActivateController(controller_id=1, cluster_id="c", level_of_new_cluster=level)
+        for record in decide(
+            state, 1, pb.Command(controller_epoch=1, activate_controller=command)
+        ).records:
             state.replay(record)
         return state
 

@@ -33,10 +33,10 @@ class Voter:
         self.journal.add(NO_OP, 1, 1)
         self.journal.sync()
         self.restart()
-        first = pb.TakeOffice(
+        first = pb.ActivateController(
             controller_id=1, cluster_id=CLUSTER, level_of_new_cluster=Level.LATEST
         )
-        self.do(take_office=first)
+        self.do(activate_controller=first)
 
     def restart(self):
         self.vfs.power_cut()

@@ -12,9 +12,9 @@ from ottla.core.health.problems import (
 )
 from ottla.core.health.steps import (
     Action,
-    alternatives,
     command_step,
     manual_step,
+    split_alternatives,
     steps_as_json,
     steps_from_json,
 )
@@ -29,7 +29,7 @@ def test_a_remedy_names_its_steps_in_order_and_each_alternative_with_its_conditi
     assert problem.remedy == (
         "stop node 3, then mount /data; if it is lost, run 'ottla broker remove 3'"
     )
-    assert alternatives(problem.steps) == [[STOP, MOUNT], [REMOVE]]
+    assert split_alternatives(problem.steps) == [[STOP, MOUNT], [REMOVE]]
 
 
 def test_steps_survive_json_and_fields_of_a_later_release():

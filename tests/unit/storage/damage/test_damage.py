@@ -12,7 +12,7 @@ from storage.damage.log_damage import READER_WAIT_MS, NotRepaired
 from storage.errors import DamagedBatch, DiskFull
 from storage.log.expiry import delete_old_segments
 from storage.lookups import run_lookup
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.repair.ranges import repair
 from storage.segments import segment
 from storage.segments.checked_batches import BatchWalker
@@ -141,7 +141,7 @@ def test_batches_within_a_value_are_not_taken_for_the_logs(is_torn):
         overwrite(disk, disk.path(0), SIZE, bytes(61))
     log = disk.process_crash()
     assert [*served(log)] == ([0] if is_torn else [0, 2, 3, 4])
-    assert log.facts.standing is LogTrust.SOUND
+    assert log.facts.trust is LogTrust.SOUND
 
 
 def test_the_search_for_the_next_batch_is_linear(monkeypatch):
@@ -245,7 +245,7 @@ def test_an_end_without_offsets_is_cut_off_only_if_there_is_room_for_it():
     with pytest.raises(DiskFull):
         disk.open()
     log = disk.process_crash()
-    assert (log.log_end_offset, log.facts.standing) == (3, LogTrust.SHORTENED)
+    assert (log.log_end_offset, log.facts.trust) == (3, LogTrust.SHORTENED)
     assert [(one.size, one.is_torn) for one in log.cut_files] == [(SIZE, False)]
 
 

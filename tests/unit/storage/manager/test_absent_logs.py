@@ -12,7 +12,7 @@ from storage.directories.used_logs import UsedLogs
 from storage.errors import LogDamaged
 from storage.log.log import Log
 from storage.manager.absent_logs import UNRECORDED_OFFSETS_MAX
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.vfs import OpenMode
 from tests.support.broker.partitions import TOPIC_ID, make_logs
 from tests.support.storage.disk import fill
@@ -232,7 +232,7 @@ def test_a_replica_that_returns_inherits_nothing_from_the_removed_log(is_killed_
     broker.open(is_new=is_killed_before, is_replicated=True)
     broker.restart("kill")
     log = broker.open(is_replicated=True)
-    assert (log.facts.standing, log.recovery_point) == (LogTrust.SOUND, 0)
+    assert (log.facts.trust, log.recovery_point) == (LogTrust.SOUND, 0)
     assert not log.rewrites.clean_offset
     assert broker.logs.checkpoints.high_watermark(log.key) is None
 

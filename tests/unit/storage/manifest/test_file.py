@@ -14,7 +14,7 @@ from storage.manifest import manifest as format_
 from storage.manifest.deletions import DeletionState, PendingDeletions, RemovedDeletions
 from storage.manifest.file import SLOT_BYTES_MIN, ManifestFile
 from storage.manifest.manifest import Manifest, decode, encode
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.segments.entries import (
     DAMAGED_INDEX_CHECKSUM,
     SegmentContent,
@@ -31,7 +31,7 @@ FULL = Manifest(
     start_offset=12,
     deleted_below=11,
     resets=2,
-    standing=LogTrust.SHORTENED,
+    trust=LogTrust.SHORTENED,
     is_refilling=True,
     gap_offset=25,
     replay_offset=0,

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.vfs import read_file, replace_file
 from tests.support.storage.damage import ranges
 from tests.support.storage.disk import FOLDER, SMALL, Disk, append, batch
@@ -64,7 +64,7 @@ def test_segments_of_the_first_pass_of_a_copy_are_set_aside(count, keeps_times):
     }
     put(disk, stale, 1_000 if keeps_times else disk.clock.timestamp_ms())
     log = start(disk)
-    assert (log.log_end_offset, ranges(log), log.facts.standing) == (count, [], LogTrust.SOUND)
+    assert (log.log_end_offset, ranges(log), log.facts.trust) == (count, [], LogTrust.SOUND)
     assert replaced(disk) == sorted(one for path, one in stale.items() if path.endswith(".log"))
     write(disk, log, 9)
     assert disk.restart().log_end_offset == count + 9

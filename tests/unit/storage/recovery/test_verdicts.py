@@ -12,7 +12,7 @@ from storage.errors import DamagedBatch, LogDamaged
 from storage.log.expiry import delete_old_segments
 from storage.manager.manager import LogManager
 from storage.manifest.marker_files import is_marker
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.recovery.survey import RecoveryContext, take_survey
 from storage.recovery.verdict import Verdict, judge
 from storage.segments.checking import SliceCheck
@@ -79,7 +79,7 @@ def test_removed_segments_are_missing_with_their_exact_offsets(removed, loses_ch
     assert ranges(log) == [(base, base + 5) for base in removed]
     assert (log.log_start_offset, log.deleted_below, log.log_end_offset) == (0, 0, 18)
     is_sound = 0 not in removed and not loses_checkpoints  # they have the leader epochs
-    assert log.facts.standing is (LogTrust.SOUND if is_sound else LogTrust.SHORTENED)
+    assert log.facts.trust is (LogTrust.SOUND if is_sound else LogTrust.SHORTENED)
     repair_from(log, batches)
     log.facts.note_compared()
     log = disk.restart()
@@ -194,7 +194,7 @@ def test_the_copy_in_the_checkpoints_stands_for_a_lost_manifest(fault):
     else:
         replace_file(disk.vfs, MANIFEST, older if fault == "older" else b"")
     log = start(disk)
-    assert (served(log), log.deleted_below, log.facts.standing) == (batches, 7, LogTrust.SHORTENED)
+    assert (served(log), log.deleted_below, log.facts.trust) == (batches, 7, LogTrust.SHORTENED)
     log.facts.note_compared()
     disk.manager.close()
     lose_checkpoints(disk)
@@ -213,7 +213,7 @@ def test_without_its_manifest_and_its_checkpoints_a_log_proves_nothing_until_it_
     for _ in range(3):
         log = start(disk)
         assert (log.log_start_offset, log.deleted_below) == (10, 0)
-        assert log.facts.standing is LogTrust.UNPROVEN
+        assert log.facts.trust is LogTrust.UNPROVEN
         disk.keep_house(6_000)
 
 
@@ -225,7 +225,7 @@ def test_a_restart_does_not_turn_a_young_logs_missing_start_into_a_deletion(mani
     for _ in range(3):
         log = start(disk)
         assert (log.log_start_offset, log.deleted_below) == (5, 0)
-        assert log.facts.standing >= LogTrust.START_UNPROVEN
+        assert log.facts.trust >= LogTrust.START_UNPROVEN
         disk.keep_house(6_000)
 
 

@@ -10,7 +10,7 @@ from ottla.core.errors import ProtocolError
 from storage.config import LogConfig
 from storage.log.expiry import delete_old_segments
 from storage.manager.housekeeping import IDLE_FILE_CLOSE_MS
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from storage.repair.ranges import give_up, repair
 from storage.vfs import OpenMode
 from tests.support.storage.compaction import COMPACTED, compact
@@ -57,11 +57,11 @@ def test_the_log_stops_and_the_next_start_finds_all_records(noticed):
 def test_a_log_notices_that_its_first_segments_were_removed(is_clean):
     disk = Disk()
     fill(disk.open(), 50)
-    assert disk.restart().facts.standing is LogTrust.SOUND
+    assert disk.restart().facts.trust is LogTrust.SOUND
     if is_clean:
         disk.manager.close()
     disk.vfs.unlink(disk.path(0))
-    assert disk.process_crash().facts.standing is not LogTrust.SOUND
+    assert disk.process_crash().facts.trust is not LogTrust.SOUND
 
 
 def start_as_replica(disk):
@@ -176,10 +176,10 @@ def test_retention_on_a_full_disk_is_distinguished_from_a_removal(is_unlinked):
         log.checkpointer.unlink_removed(disk.clock.now_ms())
     for _ in range(2):
         log = start_as_replica(disk)
-        assert (log.log_start_offset, log.facts.standing) == (20, LogTrust.SOUND)
+        assert (log.log_start_offset, log.facts.trust) == (20, LogTrust.SOUND)
     disk.vfs.unlink(disk.path(20))
     log = start_as_replica(disk)
-    assert (log.log_start_offset, log.facts.standing) == (20, LogTrust.SHORTENED)
+    assert (log.log_start_offset, log.facts.trust) == (20, LogTrust.SHORTENED)
 
 
 @pytest.mark.parametrize("start_offset", [0, 20], ids=["compaction", "retention"])
@@ -192,7 +192,7 @@ def test_leftovers_of_a_crash_do_not_make_a_removal_look_deliberate(start_offset
     assert "0.log.deleted" in disk.files()
     disk.vfs.unlink(disk.path(start_offset))
     log = start_as_replica(disk)
-    assert (log.log_start_offset, log.facts.standing) == (start_offset, LogTrust.SHORTENED)
+    assert (log.log_start_offset, log.facts.trust) == (start_offset, LogTrust.SHORTENED)
 
 
 def test_a_file_that_is_put_back_under_a_running_broker_is_not_given_up():
@@ -213,7 +213,7 @@ def test_a_replica_keeps_the_rest_if_a_removed_first_segment_was_never_synced():
     fill(disk.restart(), 49)
     disk.vfs.unlink(disk.path(0))
     log = start_as_replica(disk)
-    assert log.facts.standing is not LogTrust.SOUND
+    assert log.facts.trust is not LogTrust.SOUND
     assert (log.deleted_below, log.log_end_offset) == (0, 50)
 
 
@@ -228,4 +228,4 @@ def test_segments_that_retention_deleted_just_before_a_kill_are_not_missed(is_un
         log.checkpointer.unlink_removed(disk.clock.now_ms())
         assert not log.checkpointer.has_removed_files
     for _ in range(2):
-        assert disk.process_crash().facts.standing is LogTrust.SOUND
+        assert disk.process_crash().facts.trust is LogTrust.SOUND

@@ -11,7 +11,7 @@ from ottla.core.health.definitions import PartitionState
 from ottla.core.health.host import HostReport
 from ottla.core.health.load import BrokerLoad
 from ottla.core.health.problems import ProblemKind, ReportedProblem
-from ottla.core.health.unseen import Unseen
+from ottla.core.health.unseen import UncheckedPart
 from ottla.tools.local.findings import Finding
 from ottla.tools.local.reachability import DialFailure, is_loopback
 
@@ -98,7 +98,7 @@ class ClusterFacts:
     """
     fenced_brokers: Mapping[int, str] = field(default_factory=dict)
     """The address of each broker that is registered and fenced."""
-    unseen: Sequence[Unseen] = ()
+    unseen: Sequence[UncheckedPart] = ()
     """What the diagnosis needs and the cluster has not shown."""
     voters: Mapping[int, str] = field(default_factory=dict)
     """The directory id of each voter, by node id. An unknown directory id is empty."""

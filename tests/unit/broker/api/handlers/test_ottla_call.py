@@ -12,7 +12,7 @@ from broker.api.network.needs import ConfirmationNeed, need_of
 from broker.api.security.access import CLUSTER_NAME, Operation
 from broker.http.site.read_only import is_read_only_request
 from ottla.core.errors import ErrorCode
-from ottla.core.text.typed_json import without_defaults
+from ottla.core.text.typed_json import encode_without_defaults
 from ottla.protocol.api import ApiKey
 from ottla.protocol.calls import table
 from ottla.protocol.calls.call import PROBE, SOFTWARE_NAME, CallPendingError
@@ -39,7 +39,7 @@ def serve_all_with(monkeypatch, handle):
 
 
 def audit_entries(call, arguments, code=0):
-    request = OttlaCallRequest(call.name, False, without_defaults(arguments).encode())
+    request = OttlaCallRequest(call.name, False, encode_without_defaults(arguments).encode())
     return [*changed_resources(CHANGE_SPECS[KEY], request, OttlaCallResponse(error_code=code), 0)]
 
 

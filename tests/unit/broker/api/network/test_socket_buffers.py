@@ -40,7 +40,7 @@ class Transport:
 
 @pytest.fixture
 def clock(monkeypatch):
-    monkeypatch.setattr(socket_buffers, "let_buffers_grow", Transport.grow)
+    monkeypatch.setattr(socket_buffers, "enable_buffer_autotuning", Transport.grow)
     monkeypatch.setattr(socket_buffers, "queued_bytes", lambda one: one.queued)
     return ManualClock()
 
@@ -87,7 +87,7 @@ def test_the_sizes_of_the_settings_count_against_the_limit(clock):
 
 
 def test_an_older_kernel_gets_a_large_fixed_size(clock, monkeypatch):
-    monkeypatch.setattr(socket_buffers, "let_buffers_grow", lambda _: False)
+    monkeypatch.setattr(socket_buffers, "enable_buffer_autotuning", lambda _: False)
     buffers = two_large(clock)
     first, *_ = (Transport(buffers) for _ in range(3))
     buffers.note_need(first)

@@ -55,7 +55,7 @@ def vfs() -> MemoryVfs:
 @pytest.fixture
 def cluster() -> Cluster:
     cluster = Cluster(1)
-    cluster.do(5, take_office=pb.TakeOffice(controller_id=2, cluster_id=CLUSTER))
+    cluster.do(5, activate_controller=pb.ActivateController(controller_id=2, cluster_id=CLUSTER))
     cluster.topic("t", (1,))
     return cluster
 
@@ -88,7 +88,10 @@ def test_older_metadata_replaces_no_copy(
 ) -> None:
     Broker(vfs).write(cluster)
     other = Cluster()
-    other.do(controller_epoch, take_office=pb.TakeOffice(controller_id=2, cluster_id=CLUSTER))
+    other.do(
+        controller_epoch,
+        activate_controller=pb.ActivateController(controller_id=2, cluster_id=CLUSTER),
+    )
     other.index = offset
     Broker(vfs).write(other)
     assert stored(vfs) == cluster.state
@@ -97,7 +100,7 @@ def test_older_metadata_replaces_no_copy(
 def test_a_copy_with_topics_that_the_quorum_lacks_is_kept(vfs: MemoryVfs, cluster: Cluster) -> None:
     Broker(vfs).write(cluster)
     emptier = Cluster(1)
-    emptier.do(9, take_office=pb.TakeOffice(controller_id=2, cluster_id=CLUSTER))
+    emptier.do(9, activate_controller=pb.ActivateController(controller_id=2, cluster_id=CLUSTER))
     for emptier.index in (100, 200):
         Broker(vfs).write(emptier)
     assert (stored(vfs), stored(vfs, name=PREVIOUS_NAME)) == (emptier.state, cluster.state)

@@ -149,7 +149,7 @@ def test_the_newest_metadata_counts(newer: str) -> None:
 def test_a_quorum_that_never_knew_the_brokers_does_not_count() -> None:
     cluster, topic_id = with_topic((1,), configs={"retention.ms": "5"})
     formatted = Cluster()
-    formatted.do(50, take_office=pb.TakeOffice(controller_id=2, cluster_id=CLUSTER))
+    formatted.do(50, activate_controller=pb.ActivateController(controller_id=2, cluster_id=CLUSTER))
     plan = plan_of(inventory(1, [found(topic_id)], copy_of(cluster)), voters=[voter_of(formatted)])
 
     assert plan.state.configs[TOPIC, "t"] == {"retention.ms": "5"}
@@ -159,7 +159,7 @@ def test_a_quorum_that_never_knew_the_brokers_does_not_count() -> None:
 def test_a_topic_that_only_an_older_copy_knows_keeps_its_settings() -> None:
     cluster, topic_id = with_topic((1,), configs={"cleanup.policy": "compact"})
     lagging = Cluster(3)
-    lagging.do(9, take_office=pb.TakeOffice(controller_id=2, cluster_id=CLUSTER))
+    lagging.do(9, activate_controller=pb.ActivateController(controller_id=2, cluster_id=CLUSTER))
     plan = plan_of(inventory(1, [found(topic_id)], copy_of(lagging), copy_of(cluster)))
     assert plan.state.configs[TOPIC, "t"] == {"cleanup.policy": "compact"}
 
@@ -316,7 +316,7 @@ def test_inputs_that_contradict_each_other_are_refused(
 def test_a_new_quorum_that_only_an_empty_broker_joined_does_not_count() -> None:
     cluster, topic_id = with_topic((2,))
     formatted = Cluster(1)
-    formatted.do(50, take_office=pb.TakeOffice(controller_id=2, cluster_id=CLUSTER))
+    formatted.do(50, activate_controller=pb.ActivateController(controller_id=2, cluster_id=CLUSTER))
     plan = plan_of(
         inventory(1, [], copy_of(formatted)), inventory(2, [found(topic_id)], copy_of(cluster))
     )

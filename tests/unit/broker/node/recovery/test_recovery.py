@@ -40,7 +40,7 @@ def survivor(seed: int = 0) -> NodeFolders:
     topic = pb.NewTopic(name="t", topic_id=TOPIC_ID, partition_count=1, replication_factor=1)
     commands = [
         pb.Command(
-            take_office=pb.TakeOffice(
+            activate_controller=pb.ActivateController(
                 controller_id=2, cluster_id=CLUSTER, level_of_new_cluster=Level.LATEST
             )
         ),
@@ -120,7 +120,7 @@ def test_a_repeated_recovery_uses_a_newer_copy_that_the_first_one_lacked() -> No
     first = recover(node)
     recover(node)
     later = Cluster(1)
-    later.do(TERM, take_office=pb.TakeOffice(controller_id=2, cluster_id=CLUSTER))
+    later.do(TERM, activate_controller=pb.ActivateController(controller_id=2, cluster_id=CLUSTER))
     later.index = 100
     later.topic("later", (1,))
     log_directory(memory(node), "/log")

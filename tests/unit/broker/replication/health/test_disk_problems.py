@@ -11,7 +11,7 @@ from broker.replication.health.replica_health import disk_problems
 from controller.metadata.state import TOPIC, ClusterState
 from ottla.core.configs.topic_configs import DELETION_PROTECTION
 from ottla.core.health.problems import Problem, ProblemKind
-from ottla.core.health.steps import Action, alternatives
+from ottla.core.health.steps import Action, split_alternatives
 from storage.config import LogConfig
 from storage.directories.headroom import Headroom
 from storage.log.log import Log
@@ -83,7 +83,7 @@ class Broker:
 
 def plans(problem: Problem) -> list[list[str]]:
     """Return the commands of each alternative after the first one."""
-    found = alternatives(problem.steps)[1:]
+    found = split_alternatives(problem.steps)[1:]
     for step in problem.steps:
         assert step.loses_records == any(word.startswith("delete") for word in step.command)
     return [[" ".join(step.command[1:]) for step in plan] for plan in found]

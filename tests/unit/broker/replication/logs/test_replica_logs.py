@@ -18,7 +18,7 @@ from ottla.core.health.problems import ProblemKind
 from storage.checkpoints.cache import MemoryStore
 from storage.config import LogConfig
 from storage.log.log import Log
-from storage.manifest.standing import LogTrust
+from storage.manifest.trust import LogTrust
 from tests.support.broker.partitions import TOPIC_ID, make_logs, settled
 from tests.support.storage.disk import fill
 from tests.support.storage.memory_vfs import MemoryVfs
@@ -205,11 +205,11 @@ def test_a_damaged_replica_is_made_again_once_another_leads(
 @pytest.mark.parametrize("leader_id", [2, None])
 @pytest.mark.parametrize("standing", [*LogTrust][1:])
 def test_a_log_that_is_not_sound_leaves_the_isr_once_and_keeps_its_records(
-    standing: LogTrust, leader_id: int | None
+    trust: LogTrust, leader_id: int | None
 ) -> None:
     host = FakeReplicaHost()
     log = host.logs.open_log("t", 0, TOPIC_ID, LogConfig())
-    log.facts.standing = standing
+    log.facts.trust = trust
 
     async def story() -> None:
         host.replicas.queue(KEY)
@@ -218,7 +218,7 @@ def test_a_log_that_is_not_sound_leaves_the_isr_once_and_keeps_its_records(
         host.tell(leader_id=leader_id)
         await wait_idle(host, 2)
         assert (host.taken, host.replicas.failed, host.asides()) == ([None, log], {}, [])
-        assert log.facts.standing is standing
+        assert log.facts.trust is trust
 
     play(host, story)
 
@@ -243,7 +243,7 @@ def test_the_only_replica_uses_a_log_that_is_not_sound() -> None:
     host = FakeReplicaHost()
     host.info = PartitionMetadata(TOPIC_ID, 0, (1,), (1,), 1, 3, 7)
     log = host.logs.open_log("t", 0, TOPIC_ID, LogConfig())
-    log.facts.standing = LogTrust.UNPROVEN
+    log.facts.trust = LogTrust.UNPROVEN
 
     async def story() -> None:
         host.replicas.queue(KEY)
@@ -256,7 +256,7 @@ def test_the_only_replica_uses_a_log_that_is_not_sound() -> None:
 def test_a_replica_that_is_already_listed_as_offline_waits_for_no_further_metadata() -> None:
     host = FakeReplicaHost()
     log = host.logs.open_log("t", 0, TOPIC_ID, LogConfig())
-    log.facts.standing = LogTrust.UNPROVEN
+    log.facts.trust = LogTrust.UNPROVEN
     host.tell(leader_id=2)
 
     async def story() -> None:
@@ -273,7 +273,7 @@ def test_a_replica_that_is_already_listed_as_offline_waits_for_no_further_metada
 def test_an_unproven_log_is_not_set_aside_while_it_could_be_elected() -> None:
     host = FakeReplicaHost()
     log = host.logs.open_log("t", 0, TOPIC_ID, LogConfig())
-    log.facts.standing = LogTrust.UNPROVEN
+    log.facts.trust = LogTrust.UNPROVEN
 
     async def story() -> None:
         host.tell(leader_id=2, offline=False)

@@ -20,8 +20,8 @@ def test_a_node_has_an_id_and_names(text: str, node_id: int, names: tuple[str, .
 
 
 def test_a_certificate_names_the_node_as_the_quorum_knows_it() -> None:
-    assert parse_node("broker-1,10.0.0.5").in_certificate == ("broker-1", "10.0.0.5", "node-1")
-    assert parse_node("node-1").in_certificate == ("node-1",)
+    assert parse_node("broker-1,10.0.0.5").certificate_names == ("broker-1", "10.0.0.5", "node-1")
+    assert parse_node("node-1").certificate_names == ("node-1",)
 
 
 @pytest.mark.parametrize(
