@@ -5,7 +5,7 @@ up. An append therefore costs only one subtraction and one comparison:
 
 free_space.left -= size
     if free_space.left < 0:
-        free_space.look_again(size)
+        free_space.recheck(size)
 
 The reserve is space for writes that must not fail: indexes, checkpoints, marks, and pages that
 the kernel has not yet written. A full disk is not a failure of the directory. Appends are refused

@@ -2,7 +2,7 @@
 
 Work goes to a thread in *rounds*. A round has every log that changed while the round before ran,
 so the cost of waking a thread is shared by all appends of that time. A round begins at the end of a
-turn of the loop, a few turns later under load (GATHER_TURNS), or at once for a lone append
+turn of the loop, a few turns later under load (GATHER_LOOP_TURNS), or at once for a lone append
 (`write_if_alone`).
 
     thread       runs
@@ -57,7 +57,7 @@ GATHER_MS: Final = 4
 """The longest time for which a round gathers small appends.
 
 While many small appends arrive together, a round waits for further turns of the loop until a turn
-adds nothing, within GATHER_TURNS and this time. The loop never sleeps for that. A round and its
+adds nothing, within GATHER_LOOP_TURNS and this time. The loop never sleeps for that. A round and its
 replication cost several times as much as an append.
 """
 ROUNDS_UNTIL_UNCROWDED: Final = 4

@@ -102,7 +102,7 @@ class BlockChecksums:
         return bisect_right(cells, value, key=self._cells.__getitem__) - 1
 
     def _boundary(self, number: int) -> BlockBoundary:
-        return BlockBoundary._create_runner(
+        return BlockBoundary._make(
             self._cells[number * _CELLS_PER_BOUNDARY : (number + 1) * _CELLS_PER_BOUNDARY]
         )
 

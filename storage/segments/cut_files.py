@@ -5,7 +5,7 @@
     TIMESTAMP-OFFSET.given-up   a range that the operator gave up
     TIMESTAMP-OFFSET.replaced   a file that was not the segment that its name claimed
 
-The files are in the log's folder. Those of the newest EVENTS_MAX timestamps of each kind stay.
+The files are in the log's folder. Those of the newest CUT_EVENTS_KEPT timestamps of each kind stay.
 Only the operator removes the last two kinds.
 """
 

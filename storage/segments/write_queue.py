@@ -306,7 +306,7 @@ class WriteQueue:
             self._run(bytes_max)
 
     def run_inline_if_short(self) -> None:
-        """Run steps up to BRIEF_BYTES_MAX if the queue `can_run_inline`.
+        """Run steps up to INLINE_WRITE_BYTES_MAX if the queue `can_run_inline`.
 
         This waits for no other thread.
         """

@@ -168,7 +168,7 @@ class Journal:
             self._report_loss()
 
     async def flush(self) -> None:
-        """Wait until all entries are written, for at most CLOSE_SECONDS."""
+        """Wait until all entries are written, for at most CLOSE_TIMEOUT_SECONDS."""
         self._flush_repeats()
         self._end_period()
         with suppress(TimeoutError):

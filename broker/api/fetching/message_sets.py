@@ -10,7 +10,7 @@ broker, as kafka-python and Sarama often are.
 
 Versions 0 and 1 get format 0, versions 2 and 3 get format 1. The formats have no control records,
 no headers, and here no compression. Each record takes CPU time. A response therefore
-contains only about BYTES_MAX, or one larger record.
+contains only about MESSAGE_SET_BYTES_MAX, or one larger record.
 """
 
 from __future__ import annotations

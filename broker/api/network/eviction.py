@@ -21,7 +21,7 @@ class EvictionPolicy(Generic[T]):
 
     The user of a new connection is not known yet. New connections therefore displace the owner with
     the most connections only while there are few guests, and then each other. A client without a
-    password can thus evict at most GUESTS_ASSURED connections of users.
+    password can thus evict at most GUARANTEED_GUESTS connections of users.
     """
 
     def __init__(self) -> None:

@@ -56,7 +56,7 @@ class DelegationTokens:
     async def find(self, token_id: str, mechanism: ScramMechanism) -> TokenCredential | None:
         """Return the credential that a client with this token has to prove.
 
-        Returns None if the token does not exist or has expired. Raises CannotCheck if too many
+        Returns None if the token does not exist or has expired. Raises AuthenticationUnavailable if too many
         passwords wait.
         """
         token = self._cache.state.delegation_tokens.get(token_id)

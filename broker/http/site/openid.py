@@ -64,7 +64,7 @@ class LoginAttempt:
 class Provider:
     """The OpenID provider.
 
-    Methods raise CannotCheck if the provider cannot be used, and AuthenticationFailed if the login
+    Methods raise AuthenticationUnavailable if the provider cannot be used, and AuthenticationFailed if the login
     is refused.
     """
 
@@ -250,7 +250,7 @@ class _Response:
 
 
 def _parse_json(url: str, response: _Response, *, may_refuse: bool = False) -> dict[str, Any]:
-    """Return the JSON object in a successful response, or raise CannotCheck.
+    """Return the JSON object in a successful response, or raise AuthenticationUnavailable.
 
     With `may_refuse`, the response may be an OAuth error, which ends the login.
     """

@@ -37,7 +37,7 @@ from storage.segments.indexes import RELATIVE_OFFSET_MAX
 
 APPEND_BYTES_MAX: Final = 1 << 20
 APPEND_BATCHES_MAX: Final = 512
-"""This limit and PIECE_BYTES bound the work in one turn of the event loop. A batch that
+"""This limit and APPEND_BYTES_MAX bound the work in one turn of the event loop. A batch that
 `_add_batches_fast` does not handle counts twice.
 """
 BATCH_BYTES_MAX: Final = 100 << 20

@@ -106,7 +106,7 @@ class PartitionComparison:
 async def compare_records(
     source: Source, ranges: Sequence[PartitionComparison], bytes_per_second: int, clock: Clock
 ) -> list[RecordComparison]:
-    """Compare the ranges with the source for about STEP_MS. Raises ProtocolError."""
+    """Compare the ranges with the source for about CALL_DURATION_MS. Raises ProtocolError."""
     by_key = {record_range.key: record_range for record_range in ranges}
     starts = await source.offsets(by_key, OffsetSpec.EARLIEST)
     ends = await source.offsets(by_key)

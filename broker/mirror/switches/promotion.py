@@ -1,6 +1,6 @@
 """The planned switch: opens copies for writes only if they equal an idle source.
 
-1. Sample the source twice, QUIET_MS apart.
+1. Sample the source twice, SAMPLE_INTERVAL_MS apart.
 2. Wait until each copy has committed exactly the source's records.
 3. Copy the settings, the rights and the offsets of groups a last time.
 4. Stop the copying, and check both sides again: a part of a transaction may have just arrived.

@@ -67,7 +67,7 @@ class PendingFetch:
         self._began_ms = loaded.clock.now_ms()
         self.rank = 0
         self._open_partitions: dict[SharePartition, SessionPartition] = {}
-        self._unconfirmed: set[SharePartition] = set()  # see GATHERING_MS_MAX
+        self._unconfirmed: set[SharePartition] = set()  # see CONFIRMATION_WAIT_MS_MAX
         self._sizes: dict[SharePartition, int] = {}
         self._min_bytes = min(request.min_bytes, budget.size)
         self._confirmation_wait_ms = self._extra_wait_ms = 0

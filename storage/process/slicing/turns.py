@@ -26,7 +26,7 @@ RESUMED_PER_TURN_MAX: Final = 4
 """How many pieces of short work, and of long work, continue in one turn."""
 SHORT_WORK_MS: Final = 20
 """Work is short until it has had this much time. Short work takes turns with all other short work.
-Long work waits until fewer than RESUMED_MAX others have begun, which limits its memory."""
+Long work waits until fewer than RESUMED_PER_TURN_MAX others have begun, which limits its memory."""
 
 on_paused_work: Callable[[bool], None] | None = None
 """Called with True when work begins to wait for a slice, and with False when none waits."""

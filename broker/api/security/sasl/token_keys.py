@@ -54,7 +54,7 @@ class TokenKeys:
     async def find(self, key_id: str | None, *, anew: bool = False) -> tuple[TokenKey, ...]:
         """Return the keys with this id, or all keys if `key_id` is None.
 
-        Raises CannotCheck if no key set has been read yet. Pass `anew` if the known keys did not
+        Raises AuthenticationUnavailable if no key set has been read yet. Pass `anew` if the known keys did not
         fit, because a provider may replace a key and keep its id.
         """
         keys = self._keys

@@ -53,7 +53,7 @@ class TruncatedLineError(ConfigError):
 def untruncated_input(stream: BinaryIO, *, is_secret: bool = False) -> Iterator[io.BufferedReader]:
     """Yield a stream that reads long lines whole if `stream` is a terminal, or else `stream`.
 
-    Reading raises CutLineError for type-ahead that may be incomplete. A secret is not shown, and
+    Reading raises TruncatedLineError for type-ahead that may be incomplete. A secret is not shown, and
     its type-ahead is discarded, since the terminal has shown it.
     """
     if not (termios and stream.isatty()):
@@ -65,7 +65,7 @@ def untruncated_input(stream: BinaryIO, *, is_secret: bool = False) -> Iterator[
 
 
 def read_standard_input(bytes_max: int = -1) -> bytes:
-    """Read standard input to its end, or up to `bytes_max`. Raises CutLineError."""
+    """Read standard input to its end, or up to `bytes_max`. Raises TruncatedLineError."""
     with untruncated_input(sys.stdin.buffer) as stream:
         return stream.read(bytes_max)
 
