@@ -1,7 +1,7 @@
 """The state of a request from its dispatch until its response is encoded.
 
 An `Exchange` is one request. Similar requests of one connection share a `Route`, and all requests
-of one API share a `ApiEntry`.
+of one API share an `ApiEntry`.
 """
 
 from __future__ import annotations
@@ -27,8 +27,6 @@ from storage.process.measures import DurationHistogram
 
 if TYPE_CHECKING:
     from broker.api.handlers.fetch_reader import Reader
-    from broker.api.network.direct_fetch import DirectFetch
-    from broker.api.network.direct_produce import DirectProduce
 
 CLIENT_ID_LENGTH_POSITION: Final = 8
 _CLASSIC_RESPONSE_HEADER: Final = Struct(">ii")
@@ -106,8 +104,10 @@ class Route:
             _FLEXIBLE_RESPONSE_HEADER if is_flexible else _CLASSIC_RESPONSE_HEADER
         )
         """Packs the size and the correlation id. It is classic for an unsupported version."""
-        self.direct: type[DirectProduce | DirectFetch] | None = None
-        """The kind of exchange that serves the usual request without the generated codec."""
+        self.direct: Callable[[Route, int], Any] | None = None
+        """The class that serves the usual request without the generated codec: `DirectProduce` or
+        `DirectFetch`. Their modules import this one, so the annotation cannot name them.
+        """
         self.has_quota = False
         """Whether the size or the time of a request counts against a quota."""
         self.is_logged = False
