@@ -35,7 +35,7 @@ def with_ballast(vfs: Vfs, directory: str, work: Callable[[], T], *, is_routine:
     """Call `work`. While the disk is full, remove a piece of the ballast and call `work` again.
 
     `work` must be safe to repeat, so it must not sync data that it does not write again. Work that
-    `is_routine_marker` recurs on a full disk, so it leaves half of the pieces for the steps that free
+    `is_routine` recurs on a full disk, so it leaves half of the pieces for the steps that free
     space.
     """
     numbers = _removable_pieces(vfs, directory, is_routine=is_routine)

@@ -53,7 +53,7 @@ _has_client_left: ContextVar[Callable[[], bool]] = ContextVar("has_client_left",
 
 @dataclass(frozen=True, slots=True)
 class CommandOutcome:
-    """The controller's response. If `duplicate_names`, an earlier attempt may have applied the command."""
+    """The controller's response. If `repeated`, an earlier attempt may have applied the command."""
 
     response: pb.ExecuteResponse
     repeated: bool
@@ -72,7 +72,7 @@ class CommandSender:
 
     If the response is lost, the command is sent again. Every kind of command is safe to repeat:
     commands compare epochs before they change anything, and carry ids that the caller chose or
-    absolute numbers. `CommandOutcome.duplicate_names` says that an earlier attempt may have succeeded. The
+    absolute numbers. `CommandOutcome.repeated` says that an earlier attempt may have succeeded. The
     caller then treats the errors "already exists" and "does not exist" as success.
 
     `ControllerClient` calls `set_controller` when it finds or loses one."""

@@ -208,7 +208,7 @@ def json_response(status: int, value: Mapping[str, Any]) -> HttpResponse:
 class ProblemLog:
     """Remembers when each kind of problem was logged last.
 
-    Nodes start one after the other, so a missing quorum is no error before `has_joined_cluster` is true."""
+    Nodes start one after the other, so a missing quorum is no error before `has_formed` is true."""
 
     def __init__(self, has_formed: Callable[[], bool] = lambda: True) -> None:
         self._has_formed = has_formed

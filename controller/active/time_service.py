@@ -21,7 +21,7 @@ INTERVAL_MS: Final = 1_000
 
 
 class TimeService:
-    """Decides the cluster's time at regular intervals. `other_voter_clocks` is
+    """Decides the cluster's time at regular intervals. `other_clocks` is
     `QuorumAdmin.other_voter_clocks`.
     """
 

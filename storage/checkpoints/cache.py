@@ -168,9 +168,9 @@ class Checkpoints:
         identity from the marks.
         """
         self._uncommitted: dict[bytes, bytes | None] = {}
-        self._ensure_committer: dict[bytes, bytes | None] = {}
+        self._committing: dict[bytes, bytes | None] = {}
         self._snapshot_keys: dict[bytes, set[bytes]] = {}
-        """The keys of the snapshots in `_uncommitted` and `_ensure_committer`, by their prefix ("p" and the
+        """The keys of the snapshots in `_uncommitted` and `_committing`, by their prefix ("p" and the
         log).
 
         Without this index, each log would search the changes of all logs.
@@ -289,7 +289,7 @@ class Checkpoints:
         with self._lock:
             return any(
                 noted.get(name, b"") is None
-                for noted in (self._uncommitted, self._ensure_committer)
+                for noted in (self._uncommitted, self._committing)
                 if noted
                 for name in names
             )
@@ -346,7 +346,7 @@ class Checkpoints:
                     self._rebuild_snapshot_index()
                 return
             with self._lock:
-                changes = self._ensure_committer = self._uncommitted
+                changes = self._committing = self._uncommitted
                 self._uncommitted = {}
             try:
                 if changes:
@@ -363,7 +363,7 @@ class Checkpoints:
                 self._abandon(error)
             finally:
                 with self._lock:
-                    self._ensure_committer = {}
+                    self._committing = {}
                     self._rebuild_snapshot_index()
 
     def try_commit(self) -> bool:
@@ -409,14 +409,14 @@ class Checkpoints:
 
     def _read(self, key: bytes) -> bytes | None:
         with self._lock:
-            for noted in (self._uncommitted, self._ensure_committer):
+            for noted in (self._uncommitted, self._committing):
                 if key in noted:
                     return noted[key]
         return None if self._is_store_abandoned else self._store.read(key)
 
     def _read_prefix(self, prefix: bytes) -> dict[bytes, bytes]:
         with self._lock:
-            noted = {**self._ensure_committer, **self._uncommitted}
+            noted = {**self._committing, **self._uncommitted}
         return self._merge_with_stored(prefix, noted)
 
     def _read_snapshots(self, key: LogKey) -> dict[bytes, bytes]:
@@ -425,7 +425,7 @@ class Checkpoints:
             noted = {
                 name: self._uncommitted[name]
                 if name in self._uncommitted
-                else self._ensure_committer[name]
+                else self._committing[name]
                 for name in self._snapshot_keys.get(prefix, ())
             }
         return self._merge_with_stored(prefix, noted)

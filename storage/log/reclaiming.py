@@ -63,7 +63,7 @@ def plan_rewrite(
 ) -> RewritePlan | None:
     """Return how to shorten the oldest segment, or None if that is impossible or frees too little.
 
-    The copy uses at most three quarters of the free space and the ballast's `spare_ballast_bytes`, and is
+    The copy uses at most three quarters of the free space and the ballast's `spare_bytes`, and is
     at most four times as large as what it frees. Raises OSError if the disk fails, and DecodeError
     if the segment is damaged.
     """

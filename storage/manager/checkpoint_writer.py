@@ -27,7 +27,7 @@ class CheckpointWriter:
         self._logs = logs
         self._checkpoints = checkpoints
         self._executor = ThreadPoolExecutor(1, "checkpoints")
-        self._ensure_committer: asyncio.Future[bool] | None = None
+        self._committing: asyncio.Future[bool] | None = None
         self._last_error = ""  # of the last failed commit, so that it is logged once
 
     def note(self, log: Log) -> None:
@@ -65,8 +65,8 @@ class CheckpointWriter:
 
         Nothing waits for it, because the checkpoints may be on another disk, which hangs.
         """
-        if not self._ensure_committer or self._ensure_committer.done():
-            self._ensure_committer = self.commit_in_thread()
+        if not self._committing or self._committing.done():
+            self._committing = self.commit_in_thread()
 
     def run(self, work: Callable[[], T]) -> asyncio.Future[T]:
         """Call `work` in the thread, in order with the commits."""

@@ -35,7 +35,7 @@ class LogOpener:
     """Decides which folder holds a partition's log, and loads the log from it.
 
     It owns the directories that operators have chosen for logs that do not exist yet. `lock` guards
-    the names of folders. `rename_with_ending` durably adds an ending to the name of a log's folder, and
+    the names of folders. `rename_away` durably adds an ending to the name of a log's folder, and
     returns the new path.
     """
 

@@ -85,7 +85,7 @@ class MemoryBudget:
         self._caches: list[WeakMethod[Callable[[], object]]] = []
 
     def bytes_for(self, use: BufferKind, at_most: int = UNLIMITED) -> int:
-        """Return the memory limit for one kind of buffer, which never exceeds `count_check`."""
+        """Return the memory limit for one kind of buffer, which never exceeds `at_most`."""
         return min(at_most, self.limit_bytes // DIVISORS[use])
 
     def count_for(self, use: BufferKind, bytes_each: int, at_most: int = UNLIMITED) -> int:

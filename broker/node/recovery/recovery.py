@@ -165,7 +165,7 @@ def _check_owner(vfs: Vfs, folder: str, cluster_id: str, node_id: int) -> None:
 def execute(
     plan: Plan, nodes: Sequence[NodeFolders], source: random.Random | None = None
 ) -> list[str]:
-    """Make the controllers among the `lock_stopped_nodes` nodes the new quorum, each with a new directory id.
+    """Make the controllers among the stopped nodes the new quorum, each with a new directory id.
     Returns the folders in which their earlier files are kept. Can be repeated after a crash."""
     source = source or random.SystemRandom()
     controllers = [(node, node.metadata_dir) for node in nodes if node.metadata_dir is not None]
