@@ -90,11 +90,8 @@ class Acceptor:
 
     async def close(self) -> None:
         """Accept no more connections, and end unfinished handshakes."""
-        tasks = [*self._accept_tasks, *self._pending_handshakes]
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            await asyncio.wait(tasks)
+        await _cancel_all(self._accept_tasks)
+        await _cancel_all([*self._pending_handshakes])
 
     async def _accept(self, listening: socket.socket) -> None:
         loop = asyncio.get_running_loop()
@@ -144,6 +141,14 @@ class Acceptor:
         except OSError as error:
             # Controllers connect and disconnect to see whether a broker's process lives.
             logger.debug("%s did not finish the TLS handshake: %s", address, error)
+
+
+async def _cancel_all(tasks: list[asyncio.Task[None]]) -> None:
+    if tasks:
+        await asyncio.sleep(0)  # a task that is cancelled before it begins leaves its socket open
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
 
 
 def _wake(waiting: asyncio.Future[None]) -> None:
