@@ -6,8 +6,8 @@
     tags       nothing                  after each structure; 0 if there are none
 
 A reader receives a position, and returns the value and the position after it. It raises one of
-`FALLBACK_ERRORS` for a null, a malformed value, or a value beyond the limits of the direct codecs. The
-generated codec then decodes the request.
+`FALLBACK_ERRORS` for a null, a malformed value, or a value beyond the limits of the direct codecs.
+The generated codec then decodes the request.
 """
 
 from __future__ import annotations

@@ -44,7 +44,9 @@ WAIT_MS_MAX: Final = 120_000
 DEFAULT_DECISION_TIMEOUT_MS: Final = 10_000
 """How long a command with a timeout of 0 waits. This outlasts a failover of the controller."""
 _GRACE_MS: Final = 1_000
-"""The extra time that `await_controller` waits, so that the controller can report an error per partition."""
+"""The extra time that `await_controller` waits, so that the controller can report an error per
+partition.
+"""
 
 Result = TypeVar("Result")
 

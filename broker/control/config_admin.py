@@ -180,7 +180,8 @@ class FeatureAdmin:
                 raise ProtocolError(
                     ErrorCode.INVALID_UPDATE_VERSION,
                     f"{name} cannot be set to {requested_levels[name]}. It is 0 below "
-                    f"{METADATA_VERSION_FEATURE} 26 and {DEPENDENT_FEATURES[name]} from then on{remedy}",
+                    f"{METADATA_VERSION_FEATURE} 26 and {DEPENDENT_FEATURES[name]} from then "
+                    f"on{remedy}",
                 )
 
 

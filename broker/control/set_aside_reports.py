@@ -25,8 +25,8 @@ class SetAsideReports:
     """Builds the report of the set-aside folders that the controller does not know yet.
 
     The controller must know a folder before the replica that replaces it is in sync, since that
-    replica may then leave (SAFETY.md, rule 60). The result of `pending_report` is therefore sent with the
-    report that the replica works again. A starting broker is not ready while a folder is
+    replica may then leave (SAFETY.md, rule 60). The result of `pending_report` is therefore sent
+    with the report that the replica works again. A starting broker is not ready while a folder is
     unreported.
     """
 

@@ -1,8 +1,8 @@
 """Two ways to divide a limit, so that one client cannot lock the others out. Pure.
 
-`ItemsByOwner` is for things that can be taken away, such as connections and sessions. `FairShareBudget` is for
-things that their owner has to return, such as threads and bytes. With both, a client that is alone
-can use the whole limit.
+`ItemsByOwner` is for things that can be taken away, such as connections and sessions.
+`FairShareBudget` is for things that their owner has to return, such as threads and bytes. With
+both, a client that is alone can use the whole limit.
 """
 
 from __future__ import annotations

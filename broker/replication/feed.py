@@ -1,7 +1,8 @@
 """The newest batches of a partition, for followers and consumers that keep up.
 
-They need no index look-up or file read. `TailCache` keeps batches until they are sent to the followers.
-`RecentBatches` keeps small batches for consumers, for one second. Both share one memory limit.
+They need no index look-up or file read. `TailCache` keeps batches until they are sent to the
+followers. `RecentBatches` keeps small batches for consumers, for one second. Both share one memory
+limit.
 
 Followers do not fetch. A follower *subscribes* to a partition, and the leader then pushes batches
 to it over a *stream*: a connection that many partitions share.

@@ -272,7 +272,10 @@ class LogMoves:
         truncations, removed = log.truncations, log.deletions.removed
 
         def check() -> None:
-            """Raise _CopyAbandoned if the copy is stale or unwanted. Call this after every await."""
+            """Raise _CopyAbandoned if the copy is stale or unwanted.
+
+            Call this after every await.
+            """
             if (
                 self._target_of(key) is not directory
                 or self._find(key) is not partition

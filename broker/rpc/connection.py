@@ -7,8 +7,8 @@ the frames of the calls that continue. A `FrameReader` divides the received byte
 
 On a slow line, a message can be in transit for longer than any time-out. The connection reports its
 progress to the streams (`Http2Stream.on_transit`). The listening end also reports it to the caller,
-with a *receipt*: a ping that has the payload `_RECEIPT_PING_PAYLOAD`. Other frames are no progress, because a
-proxy sends them also for a node that is dead.
+with a *receipt*: a ping that has the payload `_RECEIPT_PING_PAYLOAD`. Other frames are no progress,
+because a proxy sends them also for a node that is dead.
 """
 
 from __future__ import annotations

@@ -54,10 +54,12 @@ def read_schema_ids(data: Buffer, count: int, part: str, step: WorkCallback) -> 
 def _leading_ids(
     data: Buffer, count: int, is_key: bool, step: WorkCallback
 ) -> set[SchemaId] | None:
-    """Return the ids at the start of the keys or values, several times as fast as `iter_schema_frames`.
+    """Return the ids at the start of the keys or values, several times as fast as
+    `iter_schema_frames`.
 
-    Returns None if a record needs `iter_schema_frames`, for example because its id is not at the start, or is
-    a GUID. The loop runs for each record, so it decodes short zig-zag varints without a call:
+    Returns None if a record needs `iter_schema_frames`, for example because its id is not at the
+    start, or is a GUID. The loop runs for each record, so it decodes short zig-zag varints without
+    a call:
 
         0x01                      null
         byte < 0x80               byte >> 1

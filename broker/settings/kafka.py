@@ -49,7 +49,9 @@ _STORES_REASON: Final = (
 _TUNING_REASON: Final = "Ottla has no such threads, buffers or intervals to tune"
 
 _NOT_NEEDED: Final = {
-    r"controller\.listener\.names|inter\.broker\.listener\.name|early\.start\.listeners": _NODE_LISTENERS_REASON,
+    r"controller\.listener\.names|inter\.broker\.listener\.name|early\.start\.listeners": (
+        _NODE_LISTENERS_REASON
+    ),
     r"security\.inter\.broker\.protocol|control\.plane\.listener\.name": _NODE_LISTENERS_REASON,
     r"sasl\.mechanism\.(inter\.broker|controller)\.protocol": _NODE_LISTENERS_REASON,
     r"(listener\.name\..*)?ssl\.protocol": "ssl.enabled.protocols names the versions of TLS",
@@ -61,10 +63,14 @@ _NOT_NEEDED: Final = {
     r"socket\.(listen|connection)\..*|replica\.(fetch|socket)\..*": _TUNING_REASON,
     r"queued\.max\.requests|.*\.purgatory\..*|.*\.checkpoint\.interval\.ms": _TUNING_REASON,
     r"log\.cleaner\.io\..*|.*\.load\.buffer\.size": _TUNING_REASON,
-    r"(offsets\.topic|transaction\.state\.log)\.(segment\.bytes|compression\.codec)": _TUNING_REASON,
+    r"(offsets\.topic|transaction\.state\.log)\.(segment\.bytes|compression\.codec)": (
+        _TUNING_REASON
+    ),
     r"(request|offsets\.commit|controller\.socket)\.timeout\.ms": _TUNING_REASON,
     r"controlled\.shutdown\.(enable|max\.retries|retry\..*)": "a stopping broker always hands over",
-    r"metadata\.(log|max)\..*\.(ms|bytes|snapshots)|controller\.quorum\..*\.(ms|bytes)": _TUNING_REASON,
+    r"metadata\.(log|max)\..*\.(ms|bytes|snapshots)|controller\.quorum\..*\.(ms|bytes)": (
+        _TUNING_REASON
+    ),
     r"share\.coordinator\.(append|cached|cold|load)\..*|group\..*\.offload\.enable": _TUNING_REASON,
     r"(kafka\.)?metrics?\..*|auto\.include\.jmx\.reporter": (
         "http.listener serves metrics for Prometheus"

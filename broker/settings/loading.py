@@ -132,8 +132,9 @@ def load(
     for spec in known.values():
         if spec.required and spec.name not in given_values:
             raise ConfigError(
-                f"{file_name}: setting '{spec.name}' is missing ({_first_sentence(spec.documentation)}); "
-                f"add it to the file or set {environment_name(spec.name)}"
+                f"{file_name}: setting '{spec.name}' is missing "
+                f"({_first_sentence(spec.documentation)}); add it to the file or set "
+                f"{environment_name(spec.name)}"
             )
     unknown = tuple(
         variable

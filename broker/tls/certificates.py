@@ -279,7 +279,9 @@ def verification_failure(serving: ssl.SSLContext, authority: str, host: str | No
 
 
 def is_wrong_name(fault: str) -> bool:
-    """Return whether a text from `verification_failure` reports that the certificate does not cover the host."""
+    """Return whether a text from `verification_failure` reports that the certificate does not cover
+    the host.
+    """
     return " mismatch, certificate is not valid for " in fault
 
 

@@ -65,7 +65,10 @@ class Exchange:
         self._has_begun = False
         self._has_failed = False
         self._captured_responses: list[Response] | None = None
-        """The list that captures the response during `post_internally`. It is None at all other times."""
+        """The list that captures the response during `post_internally`.
+
+        It is None at all other times.
+        """
 
     def close(self) -> None:
         """Free the request's records. A client that is kept for later still refers to `self`."""
@@ -195,7 +198,8 @@ class Router(Generic[T]):
 
 
 class ConcurrencyLimit:
-    """Limits concurrent requests: `size` for one user, and 1.5 times `size` for all (`FairShareBudget`).
+    """Limits concurrent requests: `size` for one user, and 1.5 times `size` for all
+    (`FairShareBudget`).
 
     A request beyond the limit is refused with status 503.
     """

@@ -10,9 +10,9 @@ that it may remove the topic's folders (SAFETY.md, rule 24).
 An undeletable topic keeps its settings and its partitions, and brokers keep its folders. Its
 partitions do not change, so their ISR and ELR name the replicas that have all committed records.
 
-The cluster remembers the latest `DELETED_TOPICS_KEPT` deleted topics. It remembers an older one while it is
-undeletable, or while a broker that had a replica is fenced. `DELETED_TOPICS_MAX` bounds them all. A
-broker reports the folders of a forgotten topic as unknown, and leaves them alone.
+The cluster remembers the latest `DELETED_TOPICS_KEPT` deleted topics. It remembers an older one
+while it is undeletable, or while a broker that had a replica is fenced. `DELETED_TOPICS_MAX` bounds
+them all. A broker reports the folders of a forgotten topic as unknown, and leaves them alone.
 """
 
 from __future__ import annotations

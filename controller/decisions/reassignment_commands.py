@@ -203,8 +203,8 @@ def _check_committed_records_kept(before: PartitionMetadata, replicas: tuple[int
         raise ProtocolError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
             f"committed records may be on {format_ids(holders)} alone, which the current "
-            f"reassignment added and {format_ids(replicas)} leaves out: wait until it has ended, or "
-            "keep these replicas",
+            f"reassignment added and {format_ids(replicas)} leaves out: wait until it has ended, "
+            "or keep these replicas",
         )
 
 

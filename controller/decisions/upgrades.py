@@ -45,9 +45,9 @@ class Software:
         """
         if level > self.level_max:
             return (
-                f"this node runs Ottla {self.version}, which supports {METADATA_VERSION_FEATURE} up to "
-                f"{self.level_max}, but the cluster has finalized {level}: start this node with "
-                "the release that the other nodes run"
+                f"this node runs Ottla {self.version}, which supports {METADATA_VERSION_FEATURE} "
+                f"up to {self.level_max}, but the cluster has finalized {level}: start this node "
+                "with the release that the other nodes run"
             )
         if level < self.level_min:
             return (
@@ -94,9 +94,9 @@ def finalize_fault(
         )
     if silent - behind.keys():
         faults.append(
-            f"nodes {format_ids(sorted(silent - behind.keys()))} are stopped or out of reach: start "
-            "them with this release, or remove those that are gone for good with 'ottla broker "
-            "unregister' and 'ottla quorum remove-voter'"
+            f"nodes {format_ids(sorted(silent - behind.keys()))} are stopped or out of reach: "
+            "start them with this release, or remove those that are gone for good with 'ottla "
+            "broker unregister' and 'ottla quorum remove-voter'"
         )
     return (
         f"{METADATA_VERSION_FEATURE} cannot be {level} yet; {'; '.join(faults)}" if faults else None

@@ -12,10 +12,10 @@ releases decide differently.
 
 **How a release adds a level.** Raise `Level.LATEST` by one; Kafka's tools name each number. Give
 each new feature a name in `Level`. Wherever a decision changes, or a new record, field, internal
-topic or message between nodes is written, compare `finalized_level(state)` with that name and keep the old
-way below it. Add the decisions of the level before to tests/unit/controller/test_first_release.py.
-Give `voter.mark` a later version (quorum/bootstrap.py): it keeps earlier releases out before they
-change anything on the disk.
+topic or message between nodes is written, compare `finalized_level(state)` with that name and keep
+the old way below it. Add the decisions of the level before to
+tests/unit/controller/test_first_release.py. Give `voter.mark` a later version
+(quorum/bootstrap.py): it keeps earlier releases out before they change anything on the disk.
 """
 
 from __future__ import annotations
@@ -106,8 +106,8 @@ def level_fault(state: ClusterState, level: int, subject: str) -> str | None:
     if finalized_level(state) >= level:
         return None
     return (
-        f"{subject} {METADATA_VERSION_FEATURE} {level}, and the cluster has {finalized_level(state)}: run 'ottla "
-        "upgrade finalize' first"
+        f"{subject} {METADATA_VERSION_FEATURE} {level}, and the cluster has "
+        f"{finalized_level(state)}: run 'ottla upgrade finalize' first"
     )
 
 

@@ -207,7 +207,8 @@ class Healing:
             current.command.filled_broker_ids.extend(sorted(filled))
         else:
             self._delays.add(
-                f"{brokers_text(self._brokers_to_fill)} will be filled once all replicas are in sync"
+                f"{brokers_text(self._brokers_to_fill)} will be filled once all replicas are in "
+                "sync"
             )
 
     # ---- conditions

@@ -2,9 +2,9 @@
 
 An empty directory proves nothing (SAFETY.md, rule 21): the disk may be dead, or only not mounted.
 If a broker registers without one of its directories, or with an older copy of one, each of its
-partitions remembers all directories that the broker had (`PartitionMetadata.former_directories`). From level
-30 on, a replica is exempt if the broker had reported its log in a directory that is still there.
-The partition forgets the directories when:
+partitions remembers all directories that the broker had (`PartitionMetadata.former_directories`).
+From level 30 on, a replica is exempt if the broker had reported its log in a directory that is
+still there. The partition forgets the directories when:
 
     the replica is in sync again          it has copied the log from a leader
     all of them are back                  the disk is mounted

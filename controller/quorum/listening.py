@@ -320,8 +320,8 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         level_max = Software.of(hello.software).level_max
         if level_max < self._events.level:
             return (
-                f"node {hello.sender_id} supports {METADATA_VERSION_FEATURE} up to {level_max}, but "
-                f"the cluster has finalized {self._events.level}: start node {hello.sender_id} "
+                f"node {hello.sender_id} supports {METADATA_VERSION_FEATURE} up to {level_max}, "
+                f"but the cluster has finalized {self._events.level}: start node {hello.sender_id} "
                 "with the release that the other nodes run"
             )
         if self._tls is not None:

@@ -276,7 +276,9 @@ class RaftMetadataLog:
         return await asyncio.to_thread(self._voter.peers.voter_states)
 
     def other_voter_clocks(self) -> dict[int, int | None]:
-        """Return the wall time of each other voter, as `QuorumAdmin.other_voter_clocks` specifies."""
+        """Return the wall time of each other voter, as `QuorumAdmin.other_voter_clocks`
+        specifies.
+        """
         return self._voter.peers.other_voter_clocks()
 
     def voter_software(self) -> dict[int, Software | None]:

@@ -462,8 +462,10 @@ TOPICS: Final = Dashboard(
             "Records kept",
             [
                 (
-                    f"max by (topic, partition) (ottla_partition_log_end_offset{{{_TOPIC_FILTER}}}) - "
-                    f"max by (topic, partition) (ottla_partition_log_start_offset{{{_TOPIC_FILTER}}})",
+                    "max by (topic, partition) "
+                    f"(ottla_partition_log_end_offset{{{_TOPIC_FILTER}}}) - "
+                    "max by (topic, partition) "
+                    f"(ottla_partition_log_start_offset{{{_TOPIC_FILTER}}})",
                     "{{topic}}-{{partition}}",
                 )
             ],
@@ -472,7 +474,8 @@ TOPICS: Final = Dashboard(
             "Lag of the slowest replica",
             [
                 (
-                    f"max by (topic, partition) (ottla_partition_replica_lag_records{{{_TOPIC_FILTER}}})",
+                    "max by (topic, partition) "
+                    f"(ottla_partition_replica_lag_records{{{_TOPIC_FILTER}}})",
                     "{{topic}}-{{partition}}",
                 )
             ],
@@ -513,7 +516,8 @@ GROUPS: Final = Dashboard(
             "Partitions that the lag leaves out",
             [
                 (
-                    f"max by (group, topic) (ottla_group_lag_unknown_partitions{{{_GROUP_FILTER}}})",
+                    "max by (group, topic) "
+                    f"(ottla_group_lag_unknown_partitions{{{_GROUP_FILTER}}})",
                     "{{group}} {{topic}}",
                 )
             ],

@@ -170,8 +170,8 @@ class Checkpoints:
         self._uncommitted: dict[bytes, bytes | None] = {}
         self._committing: dict[bytes, bytes | None] = {}
         self._snapshot_keys: dict[bytes, set[bytes]] = {}
-        """The keys of the snapshots in `_uncommitted` and `_committing`, by their prefix ("p" and the
-        log).
+        """The keys of the snapshots in `_uncommitted` and `_committing`, by their prefix ("p" and
+        the log).
 
         Without this index, each log would search the changes of all logs.
         """

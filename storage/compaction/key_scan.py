@@ -1,8 +1,8 @@
 """Finds the keys in chunks of checked batches, without an object for each batch. Pure.
 
-The loop over the records only recognizes usual ones. Any other batch is left to `read_record_spans`, so
-that the scan and the filter always agree on which batches are readable. The loop decodes varints
-of one or two bytes itself, since a call for each would double its time.
+The loop over the records only recognizes usual ones. Any other batch is left to
+`read_record_spans`, so that the scan and the filter always agree on which batches are readable. The
+loop decodes varints of one or two bytes itself, since a call for each would double its time.
 """
 
 from __future__ import annotations

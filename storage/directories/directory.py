@@ -40,8 +40,8 @@ class LogDirectory:
     A disk fault takes the directory offline until the process restarts. A full disk only prevents
     appends (`free_space`).
 
-    Each append reads `appendable` and `is_full_or_stuck`, so they are fields. Every change of their causes
-    computes them again, in any thread, under `health_lock`.
+    Each append reads `appendable` and `is_full_or_stuck`, so they are fields. Every change of their
+    causes computes them again, in any thread, under `health_lock`.
     """
 
     __slots__ = (

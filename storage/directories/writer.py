@@ -57,8 +57,8 @@ GATHER_MS: Final = 4
 """The longest time for which a round gathers small appends.
 
 While many small appends arrive together, a round waits for further turns of the loop until a turn
-adds nothing, within GATHER_LOOP_TURNS and this time. The loop never sleeps for that. A round and its
-replication cost several times as much as an append.
+adds nothing, within GATHER_LOOP_TURNS and this time. The loop never sleeps for that. A round and
+its replication cost several times as much as an append.
 """
 ROUNDS_UNTIL_UNCROWDED: Final = 4
 _SEMAPHORE_INCREMENT: Final = (1).to_bytes(8, sys.byteorder)

@@ -96,8 +96,8 @@ class LogHealth:
     def raise_read_error(self, error: DecodeError | OSError) -> NoReturn:
         """Raise the error that the caller receives after a failed read.
 
-        An OSError is handled as in `raise_disk_error`. A DecodeError means that the data is damaged,
-        and that the replica must be copied from its leader again.
+        An OSError is handled as in `raise_disk_error`. A DecodeError means that the data is
+        damaged, and that the replica must be copied from its leader again.
         """
         if isinstance(error, OSError):
             self.raise_disk_error(error)

@@ -110,8 +110,8 @@ kept.
 class Append:
     """The result of an append. Both offsets are inclusive. A duplicate has the original's offsets.
 
-    `batch` is what is written: the caller's batch, patched (see `retain_or_copy`), or a batch that was
-    rewritten for the topic's settings. It is empty for a duplicate.
+    `batch` is what is written: the caller's batch, patched (see `retain_or_copy`), or a batch that
+    was rewritten for the topic's settings. It is empty for a duplicate.
     """
 
     base_offset: int

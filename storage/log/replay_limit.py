@@ -87,7 +87,9 @@ class ReplayBacklog(Generic[LogT]):
         self._logs.pop(log, None)
 
     def candidates(self, work_max: int, timestamp_ms: int) -> dict[LogT, ReplayWork]:
-        """Return the input for `choose_logs_to_snapshot`, or an empty dictionary if that would choose no log."""
+        """Return the input for `choose_logs_to_snapshot`, or an empty dictionary if that would
+        choose no log.
+        """
         if self._is_stale:
             self._recompute_totals()
         age_ms = max(timestamp_ms - self._oldest_ms, self._newest_ms - timestamp_ms)

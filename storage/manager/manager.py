@@ -6,8 +6,8 @@ append. `opener` finds or creates the folder of each log (opener.py). While the 
 (housekeeping.py). `close` syncs everything and marks the directories clean.
 
 Threads. The event loop owns the manager and all logs in use. These also run in worker threads, and
-block: `open`, `open_log`, `set_log_aside`, `mark_running`, `disk_space` and `close`. What they share
-with the loop:
+block: `open`, `open_log`, `set_log_aside`, `mark_running`, `disk_space` and `close`. What they
+share with the loop:
 
     open logs, high watermarks, retired folders   open_logs.py, behind locks
     names of folders                              `_folders_lock`
@@ -452,7 +452,10 @@ class LogManager:
         return self._logs.hold(log)
 
     def set_hold_provider(self, hold: Callable[[Log], ArchiveHold]) -> None:
-        """Set the function that returns each log's `ArchiveHold`. Call this before a log is opened."""
+        """Set the function that returns each log's `ArchiveHold`.
+
+        Call this before a log is opened.
+        """
         self._logs.hold = hold
 
     def note_high_watermark(self, topic_id: Uuid, partition: int, value: int) -> None:

@@ -13,9 +13,9 @@ Before state 2, the copy is synced up to the log's end at that time, the log sta
 Records that arrive later are copied in the step to state 3.
 
 From state 3 on, the copy accepts appends. It counts none of them as synced until the new name of
-the old folder is synced (`Durability.extra_folder_to_sync`), because a power cut that undoes the renaming
-restores state 2. Only after that sync are the old folder's files deleted, and `moving` is deleted
-last.
+the old folder is synced (`Durability.extra_folder_to_sync`), because a power cut that undoes the
+renaming restores state 2. Only after that sync are the old folder's files deleted, and `moving` is
+deleted last.
 
 If a start finds a complete copy while another log directory is offline, that directory may still
 hold the log. The copy then stays closed.

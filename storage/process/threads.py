@@ -27,8 +27,8 @@ INLINE_READ_BYTES_MAX: Final = 128 * 1024
 """A larger read is made by a thread, even from the page cache."""
 INLINE_COMPRESSED_BYTES_MAX: Final = 16 * 1024
 INLINE_DECOMPRESSED_BYTES_MAX: Final = 128 * 1024
-"""Records within this limit and INLINE_COMPRESSED_BYTES_MAX are decompressed on the event loop, which is
-cheaper than a thread.
+"""Records within this limit and INLINE_COMPRESSED_BYTES_MAX are decompressed on the event loop,
+which is cheaper than a thread.
 """
 CONCURRENT_DECOMPRESSIONS_MAX: Final = 4
 """How many larger batches are decompressed in memory at a time. The others wait."""

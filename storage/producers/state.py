@@ -18,7 +18,8 @@ A snapshot, big endian::
 
 The HTTP API derives a producer id from each idempotency key, so there can be one for every request.
 These ids begin at DERIVED_ID_MIN. A mirror copies years of producers in minutes, with ids from
-MIRRORED_ID_MIN on. Of both kinds, a log remembers only the DERIVED_PRODUCERS_MAX that appended last.
+MIRRORED_ID_MIN on. Of both kinds, a log remembers only the DERIVED_PRODUCERS_MAX that appended
+last.
 
 Departure from Kafka: a producer expires by the time at which this broker last saw it, and not by
 the timestamps of its records. Those may be old when a producer replays old data.

@@ -1,8 +1,9 @@
 """Reads that never wait for the disk, and copies that spare the page cache.
 
 The event loop must not wait for the disk, but a look-up in a log reads indexes and batch headers in
-many places. `run_from_page_cache` runs such a look-up, and ends it with `NotCached` at the first read that
-would wait. A thread then loads those bytes, and the look-up starts again (storage/lookups.py).
+many places. `run_from_page_cache` runs such a look-up, and ends it with `NotCached` at the first
+read that would wait. A thread then loads those bytes, and the look-up starts again
+(storage/lookups.py).
 
 If the system has no such reads, everything counts as cached.
 """

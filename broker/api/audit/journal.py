@@ -92,9 +92,9 @@ ProtocolError if it wrote none.
 class Journal:
     """The queue of lines for one destination.
 
-    The line of a change is written at once, unless it continues a series (`EventSeries`). Refusals and
-    failures are counted for a second (`RepeatCounter`). Lines that cannot be written wait, up to
-    `WAITING_BYTES_MAX`. Further entries are lost: a metric counts them, and a log line says how
+    The line of a change is written at once, unless it continues a series (`EventSeries`). Refusals
+    and failures are counted for a second (`RepeatCounter`). Lines that cannot be written wait, up
+    to `WAITING_BYTES_MAX`. Further entries are lost: a metric counts them, and a log line says how
     many there were.
     """
 

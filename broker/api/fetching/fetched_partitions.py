@@ -7,8 +7,8 @@ Each partition of a session is in one of two states:
     changed   Every fetch reads it: it is new, its replica has reported a change, the client has
               sent another offset, or its last read found records, a backlog or an error.
 
-A read makes a partition idle, without a pause in between (`note_read`, `mark_idle_except`). So does a
-request for the end offset of the last read, if the replica has reported nothing since (`move`). A
+A read makes a partition idle, without a pause in between (`note_read`, `mark_idle_except`). So does
+a request for the end offset of the last read, if the replica has reported nothing since (`move`). A
 response never does, so a response that is throttled, cancelled or lost cannot hide records.
 """
 

@@ -139,7 +139,9 @@ class FrameBuffer:
         return content.startswith(self.view[start : min(start + len(content), self._end)])
 
     def grow(self, total: int) -> None:
-        """Move the frame in progress to a buffer of `total` bytes, the result of `required_buffer_bytes`."""
+        """Move the frame in progress to a buffer of `total` bytes, the result of
+        `required_buffer_bytes`.
+        """
         rest = self.view[self._start : self._end]
         buffer = single_use_buffer(total)
         buffer[: len(rest)] = rest

@@ -297,7 +297,8 @@ class ResponseWriter:
         return self._chunk_bytes // 2
 
     async def _read_checked(self, check: SliceCheck) -> memoryview:
-        """Read and check a piece in a thread, with at most CONCURRENT_READS_MAX such reads at a time.
+        """Read and check a piece in a thread, with at most CONCURRENT_READS_MAX such reads at a
+        time.
 
         During a long turn, the threads would otherwise read a batch for every connection.
         """

@@ -56,8 +56,8 @@ class DelegationTokens:
     async def find(self, token_id: str, mechanism: ScramMechanism) -> TokenCredential | None:
         """Return the credential that a client with this token has to prove.
 
-        Returns None if the token does not exist or has expired. Raises AuthenticationUnavailable if too many
-        passwords wait.
+        Returns None if the token does not exist or has expired. Raises AuthenticationUnavailable if
+        too many passwords wait.
         """
         token = self._cache.state.delegation_tokens.get(token_id)
         if token is None or token.expired(self._clock.timestamp_ms()):

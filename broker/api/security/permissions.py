@@ -1,8 +1,9 @@
 """Applies the authorizer's decisions to a request.
 
 Nearly every request is allowed as a whole. `access_checks` prepares once, for each API and version,
-which fields name resources and which operation they need. `is_fully_authorized` runs for every request, and
-only looks the names up. If it returns False, `split_by_permission` removes the refused parts.
+which fields name resources and which operation they need. `is_fully_authorized` runs for every
+request, and only looks the names up. If it returns False, `split_by_permission` removes the refused
+parts.
 
 A refused topic, group or transactional id takes its part of the request with it. If the whole
 request belongs to the refused resource, such as a commit to a group, nothing is left. Resources

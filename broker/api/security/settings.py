@@ -83,8 +83,8 @@ class DelegationTokenSettings:
         """Return warnings about dangerous settings."""
         if self.secret_key and len(self.secret_key) < SECRET_KEY_CHARACTERS_MIN:
             return [
-                f"delegation.token.secret.key has fewer than {SECRET_KEY_CHARACTERS_MIN} characters: a client "
-                "with a delegation token could guess it, and derive the passwords of others; use a "
-                "random key, as from 'openssl rand -base64 32'"
+                f"delegation.token.secret.key has fewer than {SECRET_KEY_CHARACTERS_MIN} "
+                "characters: a client with a delegation token could guess it, and derive the "
+                "passwords of others; use a random key, as from 'openssl rand -base64 32'"
             ]
         return []

@@ -105,8 +105,8 @@ class ManifestRepair:
         if lost:
             sentences.append(
                 "These topics are deleted or not backed up, and lose their last backup with those "
-                f"points: {join_many_names(sorted(lost.values()))}. Before the repair, 'ottla restore "
-                "--topic NAME --allow-partial' with that point saves what is left."
+                f"points: {join_many_names(sorted(lost.values()))}. Before the repair, 'ottla "
+                "restore --topic NAME --allow-partial' with that point saves what is left."
             )
         if any(point.manifest_key not in self._topics for point in dropped):
             sentences.append("Some of those points cannot be read, and may have deleted topics.")

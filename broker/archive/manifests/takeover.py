@@ -146,7 +146,8 @@ async def plan_inheritance(
             ]
     if unknown:
         result.sentences.append(
-            f"Earlier records have expired or are lost, so these begin later: {join_names(unknown)}."
+            "Earlier records have expired or are lost, so these begin later: "
+            f"{join_names(unknown)}."
         )
     result.sentences += _describe_left_behind(state, cut, result.topics, unproven)
     for latest in [*manifests.values()][:1]:
@@ -166,8 +167,8 @@ def _describe_left_behind(
     sentences, others = [], state.topics.keys() - {topic.topic_id for topic in inherited}
     if unproven:
         sentences.append(
-            f"The archive has records of {join_names(unproven)} that may be another cluster's. They "
-            "are neither served nor deleted."
+            f"The archive has records of {join_names(unproven)} that may be another cluster's. "
+            "They are neither served nor deleted."
         )
     waiting = [
         f"{state.topics[topic_id].name}-{index}"

@@ -68,7 +68,8 @@ class Uploader:
     """Serves one upload at a time, with at most four objects in memory.
 
     `new_key` returns a new key for the objects of a generation. `check_store` raises ArchiveError
-    unless this broker sees the same archive as the coordinator. `refill` is `Refills.begin_late_refill`.
+    unless this broker sees the same archive as the coordinator. `refill` is
+    `Refills.begin_late_refill`.
     """
 
     def __init__(

@@ -323,7 +323,10 @@ class GroupMachine:
     def move_offsets(
         self, turn: Turn[Record], just_deleted: Mapping[Uuid, str] | None = None
     ) -> None:
-        """Move the offsets of topics that were deleted, undeleted or purged. See `plan_offset_moves`."""
+        """Move the offsets of topics that were deleted, undeleted or purged.
+
+        See `plan_offset_moves`.
+        """
         moves = plan_offset_moves(self.offsets, self.pending, self._context.topics(), just_deleted)
         turn.records += moves.records
         if just_deleted is None or self._move_state is _OffsetMoveState.DONE:

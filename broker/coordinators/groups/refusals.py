@@ -38,7 +38,9 @@ _MEMBERSHIP_ENDING_ERRORS: Final = frozenset(
 
 
 def with_leadership_proof(decide: Decide) -> Decide:
-    """Wrap `decide`, so that an error that ends a membership waits until `LEADERSHIP_PROOF` is committed."""
+    """Wrap `decide`, so that an error that ends a membership waits until `LEADERSHIP_PROOF` is
+    committed.
+    """
 
     def run(machine: GroupMachine, ticket: Ticket, turn: Turn[Any]) -> None:
         try:

@@ -195,7 +195,8 @@ class Admissions:
         """Append a transactional batch at once, or after the coordinator has responded.
 
         `batch` is borrowed for the call. `sequence` is the first sequence in it. The errors are
-        those of `Partition.append` and `producer_error_code`. They are raised, or set in the future.
+        those of `Partition.append` and `producer_error_code`. They are raised, or set in the
+        future.
         """
         key = (partition.topic_id, partition.index, origin.producer_id)
         self._check_order_after_refusal(key, partition, origin, sequence)

@@ -46,7 +46,10 @@ _FATAL_PRODUCER_ERRORS: Final = frozenset(
 
 @contextmanager
 def _with_leadership_proof(turn: Turn[Record]) -> Iterator[None]:
-    """Append `LEADERSHIP_PROOF` if the result is fatal for the producer; see `TransactionMachine`."""
+    """Append `LEADERSHIP_PROOF` if the result is fatal for the producer.
+
+    See `TransactionMachine`.
+    """
     try:
         yield
     except ProtocolError as error:

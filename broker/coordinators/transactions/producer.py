@@ -1,7 +1,8 @@
 """InitProducerId: which id and epoch a transactional producer gets (KIP-98, KIP-360).
 
     state       the request names no id      it names the stored   it names the previous ones and
-                (the producer has started)   id and epoch          may continue (`may_continue_from`)
+                (the producer has started)   id and epoch          may continue
+                                                                   (`may_continue_from`)
     none        a new id, epoch 0            the same              the same
     idle        the next epoch               the next epoch        the stored epoch
     ONGOING     CONCURRENT_TRANSACTIONS, and the transaction is    PRODUCER_FENCED

@@ -41,8 +41,8 @@ logger = logging.getLogger(__name__)
 COUNT_INTERVAL_MS: Final = 1_000
 _COUNT_INTERVAL_MS_MAX: Final = 10_000
 _GROWTH_PER_COUNT_MAX: Final = 50_000
-"""The assumed largest growth in `COUNT_INTERVAL_MS`. A broker counts less often while it cannot reach the
-limit meanwhile.
+"""The assumed largest growth in `COUNT_INTERVAL_MS`. A broker counts less often while it cannot
+reach the limit meanwhile.
 """
 _ENTRIES_PER_PAUSE_MS: Final = 50
 """Determines the pause after a search for idle entries that freed too little: 10 s for 500,000
@@ -107,8 +107,9 @@ class ProducerLimit:
             self.refused += 1
             raise ProtocolError(
                 ErrorCode.NOT_ENOUGH_REPLICAS,
-                f"the broker has too many active producers ({_LIMIT_SETTING} is {self.entries_max}), so "
-                "new ones must wait; reuse producers instead of creating one for each record",
+                f"the broker has too many active producers ({_LIMIT_SETTING} is "
+                f"{self.entries_max}), so new ones must wait; reuse producers instead of creating "
+                "one for each record",
             )
 
     def problems(self) -> Iterator[Problem]:

@@ -50,8 +50,8 @@ class Snapshot:
 class History:
     """The recent past of the cluster, from the pulses of all brokers.
 
-    A broker asks for pulses only while somebody looks at its console, and for `IDLE_TIMEOUT_SECONDS` after
-    that. Prometheus is the place for a longer history.
+    A broker asks for pulses only while somebody looks at its console, and for
+    `IDLE_TIMEOUT_SECONDS` after that. Prometheus is the place for a longer history.
     """
 
     def __init__(self, gateway: Gateway) -> None:

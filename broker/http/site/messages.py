@@ -246,7 +246,10 @@ class LogIn(Call[None]):
 
 
 class BeginSignOn(Call[str]):
-    """Returns the URL at which the user logs in. The provider sends the browser to `SIGN_ON_CALLBACK_PATH`."""
+    """Returns the URL at which the user logs in.
+
+    The provider sends the browser to `SIGN_ON_CALLBACK_PATH`.
+    """
 
     returns = str
     target: str

@@ -64,8 +64,8 @@ class LoginAttempt:
 class Provider:
     """The OpenID provider.
 
-    Methods raise AuthenticationUnavailable if the provider cannot be used, and AuthenticationFailed if the login
-    is refused.
+    Methods raise AuthenticationUnavailable if the provider cannot be used, and AuthenticationFailed
+    if the login is refused.
     """
 
     def __init__(self, settings: SignOnSettings, *, requires_verified_email: bool = False) -> None:

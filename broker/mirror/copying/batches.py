@@ -139,7 +139,8 @@ def convert_batches(
 def _add_batches_fast(
     piece: CopiedBatches, data: memoryview, source_end: int, leader_epoch: int
 ) -> int:
-    """Begin a piece with the batches that are intact, leave no gap and need no `_local_producer_id`.
+    """Begin a piece with the batches that are intact, leave no gap and need no
+    `_local_producer_id`.
 
     Returns their number. A small batch costs half as much here as with `_add_batch`.
     """

@@ -259,7 +259,8 @@ class Verifier:
         if extra := unpaired - hidden - forbidden:
             notes.append(
                 "These groups have offsets here that the link excludes, or that the source lacks: "
-                f"{join_names(sorted(extra))}. Delete a group here if it must not continue from them."
+                f"{join_names(sorted(extra))}. Delete a group here if it must not continue from "
+                "them."
             )
         return Comparison(
             equal_group_offsets=equal,

@@ -71,7 +71,10 @@ _RETRY_MS: Final = 200
 
 
 class Promotion:
-    """One attempt at a promotion. If `run` raises Refused or ProtocolError, `undo_promotion` must follow."""
+    """One attempt at a promotion.
+
+    If `run` raises Refused or ProtocolError, `undo_promotion` must follow.
+    """
 
     def __init__(
         self,
@@ -203,7 +206,8 @@ class Promotion:
         if not self._request.allows_members:
             refuse_if_any(
                 f"group '{group.name}' has members at the source that may still commit; stop "
-                f"{consumers_text(group)}, or add --allow-members if they have ended without leaving"
+                f"{consumers_text(group)}, or add --allow-members if they have ended without "
+                "leaving"
                 for group in groups
                 if self._link.selects_group(group.name) and not has_read_all(group, first)
             )
@@ -219,8 +223,8 @@ class Promotion:
         if not self._request.keeps_offsets:
             refuse_if_any(
                 f"group '{name}' has consumed here, and its offsets differ from the source's; "
-                f"run {delete_groups_command([name])} here to copy them, or add --keep-offsets if its "
-                "consumers have moved"
+                f"run {delete_groups_command([name])} here to copy them, or add --keep-offsets if "
+                "its consumers have moved"
                 for name in groups
             )
         return (

@@ -1,7 +1,7 @@
 """Copies the offsets of a source's groups to their coordinators in this cluster.
 
-A round sends the groups whose offsets have changed, and all groups every FULL_ROUND_INTERVAL_MS. A coordinator
-writes only what differs, and protects what its own clients have committed
+A round sends the groups whose offsets have changed, and all groups every FULL_ROUND_INTERVAL_MS. A
+coordinator writes only what differs, and protects what its own clients have committed
 (broker/coordinators/groups/mirrored_offsets.py).
 """
 

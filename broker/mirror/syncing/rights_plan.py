@@ -415,8 +415,8 @@ class _Planner:
             raise ProtocolError(
                 ErrorCode.POLICY_VIOLATION,
                 f"a link copies at most {ENTRIES_MAX:,} entries; use "
-                f"{option_command(self._link, '--no-rights')}, and copy them with 'ottla export' and "
-                "'ottla apply'",
+                f"{option_command(self._link, '--no-rights')}, and copy them with 'ottla export' "
+                "and 'ottla apply'",
             )
 
 

@@ -130,7 +130,10 @@ def _topic_risks(plan: Plan, topic: RecoveredTopic) -> Iterator[str]:
     if waiting:
         yield f"{_format_partitions(topic.name, waiting)}: no log is left, so there is no leader."
     if empty := [partition.index for partition in missing if partition.index not in waiting]:
-        yield f"{_format_partitions(topic.name, empty)}: no broker has a log, so there are no records."
+        yield (
+            f"{_format_partitions(topic.name, empty)}: "
+            "no broker has a log, so there are no records."
+        )
     if plan.state.unclean_election_allowed(topic.name):
         yield (
             f"{topic.name}: allows unclean elections, so the first replica that starts leads. "

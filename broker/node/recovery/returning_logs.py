@@ -31,7 +31,9 @@ _Partition = tuple[Uuid, int]
 def rename_logs_on_first_metadata(
     vfs: Vfs, directories: Sequence[LogDirectory], cache: MetadataCache, node_id: int
 ) -> None:
-    """Call `rename_recovered_logs` with the first metadata that has the registration of a broker."""
+    """Call `rename_recovered_logs` with the first metadata that has the registration of a
+    broker.
+    """
 
     def on_delta(_: MetadataDelta) -> None:
         if node_id in cache.state.brokers:

@@ -83,7 +83,8 @@ class ControllerAdvice:
             return
         self._folder_removed_problem = Problem.with_steps(
             ProblemKind.METADATA_REMOVED,
-            f"the files of {self._own_controller.folder} were removed, so this controller cannot start again",
+            f"the files of {self._own_controller.folder} were removed, so this controller cannot "
+            "start again",
             *remedies.replacement_steps(
                 self._own_controller, await quorum.query_other_controllers(), is_running=True
             ),

@@ -250,7 +250,8 @@ def _delete_topic_step(topic_logs: Sequence[Log], state: ClusterState, lacking: 
     # A broker erases the logs of deleted topics early only if it lacks bytes.
     options = ["--purge"] if lacking.inodes else []
     return command_step(
-        f"give up a whole topic with all its records ({_topic_size_text(topic_logs, state)}) with {{}}",
+        f"give up a whole topic with all its records ({_topic_size_text(topic_logs, state)}) "
+        "with {}",
         *("topic", "delete", topic_logs[0].topic, *options),
         loses_records=True,
     )

@@ -53,7 +53,9 @@ class FollowerProgress:
     arrived: bool = False
     """Whether the follower has caught up and left the catch-up stream, the separate connection for
     lagging followers outside the ISR. If so, the lag at which a throttled follower is moved back
-    there is `CAUGHT_UP_BYTES` instead of the smaller `THROTTLED_CAUGHT_UP_BYTES` (leader/subscription.py)."""
+    there is `CAUGHT_UP_BYTES` instead of the smaller `THROTTLED_CAUGHT_UP_BYTES`
+    (leader/subscription.py).
+    """
     asked: tuple[int, int] = (-1, -1)
     """(broker epoch, request number) of the follower's newest SUBSCRIBE."""
     disk: DiskDelay = NO_DELAY

@@ -73,8 +73,8 @@ class StateTopic(InternalTopic):
         if not is_internal_topic(state, self.name):
             raise ProtocolError(
                 ErrorCode.UNSUPPORTED_VERSION,
-                f"share groups need {METADATA_VERSION_FEATURE} 26, and the cluster has {finalized_level(state)}: "
-                "run 'ottla upgrade finalize' first",
+                f"share groups need {METADATA_VERSION_FEATURE} 26, and the cluster has "
+                f"{finalized_level(state)}: run 'ottla upgrade finalize' first",
             )
         topic = state.topic_named(self.name)
         if topic is not None and not topic.internal:

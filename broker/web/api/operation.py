@@ -39,7 +39,8 @@ class Operation:
     """The declaration of one operation of the HTTP API.
 
     `query`, `body` and `response` are msgspec types. If `body` is `bytes`, any content is accepted.
-    The handler returns a value of `response`, None for status 204, or an iterator for `EVENT_STREAM`.
+    The handler returns a value of `response`, None for status 204, or an iterator for
+    `EVENT_STREAM`.
     """
 
     name: str

@@ -114,7 +114,8 @@ def produce_one(call: Call[ProduceQuery, bytes]) -> Place:
         raise Problem(
             422,
             "the body looks like a request with records, as for Confluent's REST Proxy, and would "
-            f"be stored as one value; {_BATCH_USAGE_HINT}, or add raw=true to store this body as it is",
+            f"be stored as one value; {_BATCH_USAGE_HINT}, or add raw=true to store this body as "
+            "it is",
         )
     headers = []
     for text in query.header:

@@ -166,7 +166,9 @@ class _UnretriedLetters:
 
     @property
     def ahead(self) -> int:
-        """An upper bound on the retried letters within `ranges`, capped at `LETTERS_PER_RETRY_MAX`."""
+        """An upper bound on the retried letters within `ranges`, capped at
+        `LETTERS_PER_RETRY_MAX`.
+        """
         runs = (run for progress in self._progress.values() for run in progress.ahead)
         return min(sum(map(len, runs)), LETTERS_PER_RETRY_MAX)
 

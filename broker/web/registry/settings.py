@@ -122,7 +122,8 @@ def put_config(call: Call) -> HandlerResult:
     ):
         raise RegistryError(
             Code.INVALID_LEVEL,
-            f"Invalid compatibility level. Set 'compatibility' to one of {', '.join(COMPATIBILITY_LEVELS)}.",
+            "Invalid compatibility level. Set 'compatibility' to one of "
+            f"{', '.join(COMPATIBILITY_LEVELS)}.",
         )
     if (
         policy := given.get("compatibilityPolicy")

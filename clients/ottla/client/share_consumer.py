@@ -92,8 +92,8 @@ class ShareConsumer(ClientContext):
             raise ClientError(f"max_records must be at least 1, not {max_records}")
         if self._delivery is not None and self._delivery.unacknowledged:
             raise ClientError(
-                f"{len(self._delivery.unacknowledged)} records of the last poll() are not acknowledged; "
-                "call accept(), release() or reject() for each"
+                f"{len(self._delivery.unacknowledged)} records of the last poll() are not "
+                "acknowledged; call accept(), release() or reject() for each"
             )
         self.commit()
         deadline_ms = self._cluster.now_ms() + round(timeout_seconds * 1000)

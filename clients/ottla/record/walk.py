@@ -20,8 +20,9 @@ would delay the event loop.
 """
 _INT64_MIN = -(2**63)
 _INT64_MAX = 2**63 - 1
-# A zig-zag varint of up to two bytes is _VARINT_FIRST_BYTE_VALUE[first] + second * _VARINT_SECOND_BYTE_FACTOR[first]. These look-ups are
-# faster than shifts.
+# A zig-zag varint of up to two bytes is
+# _VARINT_FIRST_BYTE_VALUE[first] + second * _VARINT_SECOND_BYTE_FACTOR[first].
+# These look-ups are faster than shifts.
 _VARINT_FIRST_BYTE_VALUE = tuple(((byte & 0x7F) >> 1) ^ -(byte & 1) for byte in range(256))
 _VARINT_SECOND_BYTE_FACTOR = tuple(-64 if byte & 1 else 64 for byte in range(256))
 

@@ -250,7 +250,8 @@ class _Comparison:
             return [
                 Incompatibility(
                     "",
-                    f"the writer's schema allows {_describe_types(types)}{_describe_discriminators(self._discriminators(writer))}, "
+                    f"the writer's schema allows {_describe_types(types)}"
+                    f"{_describe_discriminators(self._discriminators(writer))}, "
                     "but no alternative of the reader's schema does",
                     "keep that alternative",
                     "SUM_TYPE_NARROWED",
@@ -528,7 +529,8 @@ def _describe_types(types: set[str]) -> str:
 def _narrowed_type_problem(written: set[str], lost: set[str], allowed: set[str]) -> Incompatibility:
     return Incompatibility(
         "",
-        f"the writer's schema allows {_describe_types(written)}, but the reader's schema {_describe_types(allowed)}",
+        f"the writer's schema allows {_describe_types(written)}, but the reader's schema "
+        f"{_describe_types(allowed)}",
         f"allow {_describe_types(written | allowed)}, or use a new property",
         "TYPE_CHANGED" if lost == written else "TYPE_NARROWED",
         f"allow only {_describe_types(allowed)}, or use a new property",

@@ -202,7 +202,8 @@ def _preprocess(text: str, path: tuple[str, ...]) -> tuple[str, list[str]]:
                 depth += 1
                 if depth > BRACKET_DEPTH_MAX:
                     raise InvalidSchema(
-                        f"{_error_prefix(path)}brackets are nested more than {BRACKET_DEPTH_MAX} deep"
+                        f"{_error_prefix(path)}brackets are nested more than {BRACKET_DEPTH_MAX} "
+                        "deep"
                     )
     pieces.append(text[copied:])
     # Confluent's registry knows these options without an import.

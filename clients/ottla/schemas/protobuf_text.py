@@ -200,7 +200,8 @@ class _Printer:
             self._reserved_lines(ranges, _ENUM_NUMBER_MAX, enum.reserved_name),
             self._option_statements(enum.options),
             [
-                f"{value.name} = {value.number}{_bracket_options(self._format_options(value.options))};"
+                f"{value.name} = {value.number}"
+                f"{_bracket_options(self._format_options(value.options))};"
                 for value in values
             ],
         )

@@ -322,7 +322,10 @@ class Helpers(ABC):
         self.__fingerprints = None
 
     def __has_changed(self) -> bool:
-        """Return whether `__test_start` may be outdated. If so, the caller must update `__test_start`."""
+        """Return whether `__test_start` may be outdated.
+
+        If so, the caller must update `__test_start`.
+        """
         before, self.__fingerprints = self.__fingerprints, self._control.call_all("fingerprint")
         return before != self.__fingerprints
 

@@ -133,7 +133,10 @@ class KeyDeriver:
     async def salted(
         self, mechanism: ScramMechanism, password: str, salt: bytes, iterations: int, host: str = ""
     ) -> bytes:
-        """Return the salted password (RFC 5802). Raises AuthenticationUnavailable if the queue is full."""
+        """Return the salted password (RFC 5802).
+
+        Raises AuthenticationUnavailable if the queue is full.
+        """
         if not self._waiting.allows(host):
             raise AuthenticationUnavailable(f"{self._waiting.total} passwords wait already")
         self._waiting.add(host)

@@ -62,7 +62,8 @@ class Exchange(Protocol):
     async def step(self, token: bytes) -> Challenge | Proof:
         """Check the client's next token.
 
-        Raises AuthenticationFailed or AuthenticationUnavailable. After either error, it is not called again.
+        Raises AuthenticationFailed or AuthenticationUnavailable. After either error, it is not
+        called again.
         """
         ...
 

@@ -81,16 +81,16 @@ def check_oauth_settings(
     if settings.allow_unsecured:
         if is_open:
             raise ConfigError(
-                f"{_UNSECURED_SETTING}: other machines can reach listener {listener}, and each of them "
-                "could be any user; remove this setting"
+                f"{_UNSECURED_SETTING}: other machines can reach listener {listener}, and each of "
+                "them could be any user; remove this setting"
             )
         warnings.append(
             f"listener {listener} believes every token: whoever reaches it can be any user"
         )
     elif not settings.keys_source:
         raise ConfigError(
-            f"listener {listener} offers OAUTHBEARER: set {_JWKS_URL_SETTING} to the address of the public "
-            "keys of your identity provider"
+            f"listener {listener} offers OAUTHBEARER: set {_JWKS_URL_SETTING} to the address of "
+            "the public keys of your identity provider"
         )
     issuers = issuers_of(settings) if reads_files else [settings]
     for issuer in issuers:
@@ -175,7 +175,7 @@ def _check_keys(source: str, authority: str | None) -> list[str]:
         )
     if url.scheme == "http" and not is_loopback(url.hostname):
         return [
-            f"{_JWKS_URL_SETTING}: {source} is not encrypted: whoever can change the keys on the way can be "
-            "any user; use https"
+            f"{_JWKS_URL_SETTING}: {source} is not encrypted: whoever can change the keys on the "
+            "way can be any user; use https"
         ]
     return []

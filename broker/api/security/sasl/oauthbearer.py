@@ -49,7 +49,8 @@ class BearerTokenValidator:
     async def check(self, text: str) -> Proof:
         """Validate a token, and return the identity that it proves.
 
-        Raises AuthenticationFailed, AuthenticationUnavailable, or an error from the conversion of a claim.
+        Raises AuthenticationFailed, AuthenticationUnavailable, or an error from the conversion of a
+        claim.
         """
         token = parse_token(text)
         if token.algorithm == "none" and self.settings.allow_unsecured:

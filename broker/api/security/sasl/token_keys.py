@@ -27,8 +27,9 @@ class TokenKeys:
     """The current key set of one source.
 
     The set is read at the start, then after `refresh_ms`, and earlier if no known key has signed a
-    token, but not more often than every `REFRESH_INTERVAL_MS_MIN`. Reading runs on a thread (key_sets.py). If
-    it fails, the previous keys stay in use, and the next attempts follow with growing pauses.
+    token, but not more often than every `REFRESH_INTERVAL_MS_MIN`. Reading runs on a thread
+    (key_sets.py). If it fails, the previous keys stay in use, and the next attempts follow with
+    growing pauses.
 
     `run` has to run for as long as the keys are used.
     """
@@ -54,8 +55,8 @@ class TokenKeys:
     async def find(self, key_id: str | None, *, anew: bool = False) -> tuple[TokenKey, ...]:
         """Return the keys with this id, or all keys if `key_id` is None.
 
-        Raises AuthenticationUnavailable if no key set has been read yet. Pass `anew` if the known keys did not
-        fit, because a provider may replace a key and keep its id.
+        Raises AuthenticationUnavailable if no key set has been read yet. Pass `anew` if the known
+        keys did not fit, because a provider may replace a key and keep its id.
         """
         keys = self._keys
         if anew or keys is None or key_id not in keys:

@@ -32,8 +32,8 @@ STATIC_LEAVE_EPOCH: Final = -2
 """A static member leaves temporarily. Its partitions stay reserved for it."""
 SMALL_GROUP_SIZE_MAX: Final = 500
 MEMBER_SIZE_IN_PARTITIONS: Final = 10
-"""The size of a member, in partitions. A group up to SMALL_GROUP_SIZE_MAX partitions is small, and never
-waits for its next assignment, because that takes only a few milliseconds.
+"""The size of a member, in partitions. A group up to SMALL_GROUP_SIZE_MAX partitions is small, and
+never waits for its next assignment, because that takes only a few milliseconds.
 """
 SHOWN_LENGTH_MAX: Final = 255
 """The most characters of a client's text that a message repeats."""

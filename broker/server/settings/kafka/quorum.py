@@ -152,7 +152,8 @@ def _set_controller_addresses(
     draft.values[_BOOTSTRAP] = ",".join(map(str, voters.values()))
     if len(voters) > 1:
         draft.notes.append(
-            f"the other controllers must also reach {_with_shifted_port(own_address)} (raft.listener)"
+            f"the other controllers must also reach {_with_shifted_port(own_address)} "
+            "(raft.listener)"
         )
 
 

@@ -7,7 +7,8 @@ names the others, so that the next owner of the partition does not repeat finish
 
 OFFSET repeats the committed offset: if a tool moves the offset, the metadata is void. All records
 below END (exclusive) are finished, except the one at OFFSET and those that STEPS reaches from it.
-A step is a number in base 32, whose last digit is from `_FINAL_DIGITS` and whose others are from `_CONTINUATION_DIGITS`.
+A step is a number in base 32, whose last digit is from `_FINAL_DIGITS` and whose others are from
+`_CONTINUATION_DIGITS`.
 
 The metadata begins with ``held:NAME:`` while a previous owner still runs a call (handover.py).
 """

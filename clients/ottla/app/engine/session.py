@@ -82,8 +82,8 @@ class Session:
             return problem
         if self._member is not None and (held := self._member.overdue_handovers(HANDOVER_SECONDS)):
             return (
-                f"the handover of {_format_partitions(held)} has waited over {HANDOVER_SECONDS:g} s for a call "
-                "in the previous owner"
+                f"the handover of {_format_partitions(held)} has waited over "
+                f"{HANDOVER_SECONDS:g} s for a call in the previous owner"
             )
         if self._buffer.writing_seconds < STUCK_SECONDS:
             return None

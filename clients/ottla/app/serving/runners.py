@@ -50,7 +50,9 @@ class Runners:
 
     @contextmanager
     def marking_handler_tasks(self) -> Iterator[None]:
-        """Mark the tasks that begin in this block, so that `is_inside_handler` is True in their calls."""
+        """Mark the tasks that begin in this block, so that `is_inside_handler` is True in their
+        calls.
+        """
         token = _current.set(self)
         try:
             yield

@@ -60,7 +60,8 @@ def authenticate(connection: Connection, security: Security) -> int:
     offered = _handshake(connection, mechanism)
     if offered.error_code == ErrorCode.UNSUPPORTED_SASL_MECHANISM:
         raise AuthenticationError(
-            f"{broker} does not accept {mechanism}; it accepts {_format_mechanisms(offered.mechanisms)}"
+            f"{broker} does not accept {mechanism}; it accepts "
+            f"{_format_mechanisms(offered.mechanisms)}"
         )
     if offered.error_code == ErrorCode.ILLEGAL_SASL_STATE:
         raise AuthenticationError(

@@ -182,7 +182,8 @@ def _place_replicas(layout: Layout, partition: PlannedPartition, wishes: Wishes)
             return
         elif best and all(layout.brokers[broker].is_absent for broker in best):
             raise PlacementError(
-                f"the brokers that may receive {place.topic}-{place.index} ({_id_list(best)}) are down",
+                f"the brokers that may receive {place.topic}-{place.index} ({_id_list(best)}) are "
+                "down",
                 manual_step(Action.START_NODE, "start one of them, or add a broker", node_ids=best),
             )
         elif best:

@@ -118,8 +118,8 @@ def operations_on(text: str, resource: ResourceType) -> Sequence[Operation]:
     for word in words:
         if word not in possible:
             raise ValueError(
-                f"'{word}' is no operation on a {_cli_name(resource).replace('-', ' ')}; choose from "
-                f"{', '.join(possible)}"
+                f"'{word}' is no operation on a {_cli_name(resource).replace('-', ' ')}; choose "
+                f"from {', '.join(possible)}"
             )
     return [possible[word] for word in dict.fromkeys(words)]
 

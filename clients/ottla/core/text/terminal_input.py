@@ -53,8 +53,8 @@ class TruncatedLineError(ConfigError):
 def untruncated_input(stream: BinaryIO, *, is_secret: bool = False) -> Iterator[io.BufferedReader]:
     """Yield a stream that reads long lines whole if `stream` is a terminal, or else `stream`.
 
-    Reading raises TruncatedLineError for type-ahead that may be incomplete. A secret is not shown, and
-    its type-ahead is discarded, since the terminal has shown it.
+    Reading raises TruncatedLineError for type-ahead that may be incomplete. A secret is not shown,
+    and its type-ahead is discarded, since the terminal has shown it.
     """
     if not (termios and stream.isatty()):
         yield cast(io.BufferedReader, stream)
