@@ -231,15 +231,14 @@ NAMES: Final = {
     "local.tally": {"Tally": "HitCounter"},
     "core.settings": {
         "setting_of": "run_time_setting",
-        **{
-            name: f"broker.settings.loading:{name}"
-            for name in ("Loaded", "Settings", "load", "with_texts")
-        },
+        "Loaded": "broker.settings.loading:LoadedSettings",
+        **{name: f"broker.settings.loading:{name}" for name in ("Settings", "load", "with_texts")},
         **{
             name: f"ottla.moved:{name}"
             for name in ("FindFault", "fields_and_specs", "settings_table", "specs")
         },
     },
+    "core.tasks": {"start_in": "start_in_group"},
 }
 """The names of old modules that their successors do not have: `name` or `other.module:name`."""
 
