@@ -362,7 +362,7 @@ class BrokerNode:
         )
         self.host.listener = self
         group.create_task(client.run(waits_for_id=self._waits_for_id))
-        await self._interruptible_wait(client.registered)
+        await self._until(client.registered)
         await asyncio.to_thread(logs.mark_running, client.broker_epoch or 0)
         group.create_task(logs.run_writers(lambda name: DiskWorker(self.disk, name)))
         logs.housekeeping.postpone_until_opened(replicas.opened)
@@ -375,9 +375,9 @@ class BrokerNode:
         self.add_log_work(group, logs)
         group.create_task(self.repair.run())
         group.create_task(replicas.run())
-        await self._interruptible_wait(replicas.opened)
+        await self._until(replicas.opened)
         ready.set()
-        await self._interruptible_wait(client.unfenced)
+        await self._until(client.unfenced)
         group.create_task(confirmation.run())
         self.serving = True
         await self._stop.wait()
@@ -409,7 +409,7 @@ class BrokerNode:
     def add_log_work(self, tasks: asyncio.TaskGroup, logs: LogManager) -> None:
         """A subclass starts further work on the logs here, once they may be written."""
 
-    async def _interruptible_wait(self, event: asyncio.Event) -> None:
+    async def _until(self, event: asyncio.Event) -> None:
         waits = [asyncio.ensure_future(event.wait()), asyncio.ensure_future(self._stop.wait())]
         try:
             await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)

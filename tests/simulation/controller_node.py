@@ -31,11 +31,11 @@ class WatchedCrossing(EventBridge):
         self, loop: asyncio.AbstractEventLoop, decided: Callable[[int, Sequence[Record]], None]
     ) -> None:
         super().__init__(loop)
-        self._acknowledged = decided
+        self._decided = decided
 
     def send(self, event: Event) -> None:
         if isinstance(event, Applied):
-            self._acknowledged(event.index, event.records)
+            self._decided(event.index, event.records)
         super().send(event)
 
 
@@ -67,7 +67,7 @@ class ControllerNode:
         self._quorum = quorum
         self.settings = settings
         self._chance = chance
-        self._acknowledged = decided
+        self._decided = decided
         self.software = software
         self.voter_type = Voter
         self.process: Process
@@ -84,7 +84,7 @@ class ControllerNode:
     def _start(self) -> None:
         process = self.process
         self._quorum.software[self.node_id] = self.software
-        crossing = WatchedCrossing(process.loop, self._acknowledged)
+        crossing = WatchedCrossing(process.loop, self._decided)
         voter = self.voter_type(self._quorum, self.node_id, process, StateMachine(crossing))
         before = getattr(self, "service", None)
         self.service = ControllerService(

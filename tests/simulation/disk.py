@@ -75,7 +75,7 @@ class Disk(MemoryVfs):
                 content[position] ^= 1 << bit
 
     def fill(self, spare_bytes: int) -> None:
-        """Let no more than `spare_ballast_bytes` be written."""
+        """Let no more than `spare_bytes` be written."""
         self.capacity = self.used_bytes() + spare_bytes
 
     def empty(self) -> None:

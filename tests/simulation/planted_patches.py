@@ -118,12 +118,12 @@ def high_watermark_below_min_isr() -> list[Patch]:
 
     def maybe_advance(self: PartitionMachine, effects: list[Any], now_ms: int) -> None:
         kept, self.min_insync_replicas = self.min_insync_replicas, 1
-        self._resolve_start_offsets()
+        self._refresh_cached_isr_state()
         try:
             real(self, effects, now_ms)
         finally:
             self.min_insync_replicas = kept
-            self._resolve_start_offsets()
+            self._refresh_cached_isr_state()
 
     return [(PartitionMachine, "_maybe_advance_high_watermark", maybe_advance)]
 

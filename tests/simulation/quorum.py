@@ -155,11 +155,9 @@ class Quorum:
             self._append(command)
         term = self.term
         # The no-op is committed and applied before anybody is told to lead.
-        self.loop.schedule(
-            0.002 + self.chance.random() * 0.05, self._exchange_as_leader, leader, term
-        )
+        self.loop.schedule(0.002 + self.chance.random() * 0.05, self._lead, leader, term)
 
-    def _exchange_as_leader(self, leader: Voter, term: int) -> None:
+    def _lead(self, leader: Voter, term: int) -> None:
         if self.term == term and leader.process.alive:
             leader.catch_up()
             leader.believe(leader.node_id, term)

@@ -294,7 +294,7 @@ class World:
             self.start_controller(node_id)
         for broker_id in self.brokers:
             self.start_broker(broker_id)
-        await self._interruptible_wait(all_live, 20, "the cluster does not start")
+        await self._until(all_live, 20, "the cluster does not start")
         host = self.network.add_host("admin")
         admin = Client(self.process(host), self.network, self.broker_hosts, self.random())
         self.admin = admin
@@ -343,7 +343,7 @@ class World:
         """A subclass waits for its own clients here."""
 
     async def wait_healthy(self) -> None:
-        await self._interruptible_wait(is_healthy, self.settings.recovery_s, "it does not recover")
+        await self._until(is_healthy, self.settings.recovery_s, "it does not recover")
 
     def new_client(self, name: str) -> Client:
         host = self.network.add_host(name)
@@ -436,9 +436,7 @@ class World:
             self.consumers.append(consumer)
             client.process.spawn(consumer.run())
 
-    async def _interruptible_wait(
-        self, condition: Callable[[World], bool], bound_s: float, what: str
-    ) -> None:
+    async def _until(self, condition: Callable[[World], bool], bound_s: float, what: str) -> None:
         deadline = self.loop.now + bound_s
         while not condition(self):
             if self.loop.now > deadline:
@@ -493,12 +491,12 @@ def observed(world: World) -> Iterator[None]:
             pausing_everywhere(pause),
             mock.patch.object(checked, "is_on", True),
             mock.patch.object(Partition, "on_high_watermark_moved", watched_move),
-            mock.patch.object(guard, "report", world._fail),
+            mock.patch.object(guard, "report_misplaced_pause", world._fail),
             mock.patch.object(storage.manager.opener, "Log", log),
             # Rounds end in the middle of a queue, and a slow disk has consequences in seconds.
             mock.patch.object(storage.directories.writer, "ROUND_BYTES_MAX", 400),
             mock.patch.multiple(
-                storage.segments.write_queue, JOINED_BYTES_MAX=400, BRIEF_BYTES_MAX=300
+                storage.segments.write_queue, JOINED_BYTES_MAX=400, INLINE_WRITE_BYTES_MAX=300
             ),
             mock.patch.object(checksums, "BLOCK_BYTES", SMALL_BLOCK_BYTES),
             mock.patch.object(partition_machine, "LEAVE_ISR_AFTER_MS", 500),

@@ -36,7 +36,7 @@ class Faults:
         self._site.kill(self._running_broker())
 
     def broker_is_gone(self) -> None:
-        self._fail_membership(self._running_broker())
+        self._lose(self._running_broker())
 
     def controller_crashes(self) -> None:
         for node_id in self._running_controllers()[:1]:
@@ -44,7 +44,7 @@ class Faults:
 
     def controller_is_gone(self) -> None:
         for node_id in self._running_controllers()[:1]:
-            self._fail_membership(node_id)
+            self._lose(node_id)
 
     def disk_is_replaced(self) -> None:
         site, broker_id = self._site, self._running_broker()
@@ -60,7 +60,7 @@ class Faults:
         self._end_last_in_sync_replica(self._site.kill)
 
     def last_in_sync_replica_is_gone(self) -> None:
-        self._end_last_in_sync_replica(self._fail_membership)
+        self._end_last_in_sync_replica(self._lose)
 
     def throttle_is_left(self) -> None:
         if not self._has_quorum():
@@ -75,7 +75,7 @@ class Faults:
         self._end_receiver(self._site.kill)
 
     def receiver_of_a_move_is_gone(self) -> None:
-        self._end_receiver(self._fail_membership)
+        self._end_receiver(self._lose)
 
     def _end_receiver(self, end: Callable[[int], None]) -> None:
         site = self._site
@@ -107,7 +107,7 @@ class Faults:
         if site.setup.unclean:
             site.accept_loss(*key)
 
-    def _fail_membership(self, node_id: int) -> None:
+    def _lose(self, node_id: int) -> None:
         """A node whose loss would leave no majority of the controllers only crashes."""
         site, voters = self._site, {*self._site.setup.controller_ids}
         if 2 * len(voters - site.gone - {node_id}) <= len(voters):

@@ -53,7 +53,7 @@ def _source_unchecked() -> list[Patch]:
         found = real(*arguments)  # a slice without offsets is read unchecked
         return found and LogSlice(found.file, found.position, found.size, 0, 0)
 
-    return [(log_source, "_find", find)]
+    return [(log_source, "_find_slice", find)]
 
 
 def _damaged_source_believed() -> list[Patch]:

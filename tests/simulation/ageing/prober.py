@@ -33,7 +33,7 @@ class _Commit:
     skipped_ms: int
     """Of the world. The offset may expire when further days pass."""
     acknowledged_s: float = math.inf
-    has_caught_up: bool = False
+    has_arrived: bool = False
 
 
 class GroupProber(Prober):
@@ -64,9 +64,9 @@ class GroupProber(Prober):
 
         def commit_once(coordinator: AgeingNode) -> Awaitable[list[ErrorCode]]:
             """If the network repeated the call, the offset could rightly move back."""
-            if commit.has_caught_up:
+            if commit.has_arrived:
                 raise ProtocolError(ErrorCode.NETWORK_EXCEPTION)
-            commit.has_caught_up = True
+            commit.has_arrived = True
             return coordinator.groups.commit(request)
 
         with suppress(ProtocolError):

@@ -176,7 +176,7 @@ class ArchiveOracle:
         self._keys[head.generation] = key
         self._named[key] = _Named(frozenset(backed_up), frozenset(backed_up | everything))
         before, self.manifest = self.manifest, manifest
-        self._check_against_checkpoint(before)
+        self._check_points(before)
         for place, ledger in self._ledger.partitions.items():
             if self._has_retention(place) and place not in self.lost:
                 ledger.deleted_to = max(ledger.deleted_to, self.partition(place).end_offset)
@@ -266,7 +266,7 @@ class ArchiveOracle:
                 if (entry in opened, entry in aborted) != (is_open, is_aborted):
                     raise _Wrong(f"{where}, and the wrong state of transaction {transaction}")
 
-    def _check_against_checkpoint(self, before: Manifest) -> None:
+    def _check_points(self, before: Manifest) -> None:
         manifest = self.manifest
         for point in manifest.points:
             if point.manifest_key != self._keys.get(point.generation):

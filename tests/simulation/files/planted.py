@@ -33,13 +33,13 @@ def _absent_transaction_files_prove() -> list[Patch]:
     def read(vfs: Any, path: str, checksum: Any, *rest: Any) -> Any:
         return real(vfs, path, checksum if vfs.exists(path) else NO_ABORTS, *rest)
 
-    return [(transaction_index, "_read", read)]
+    return [(transaction_index, "_read_and_verify", read)]
 
 
 def _foreign_segment_accepted() -> list[Patch]:
     """Neither a start nor a read compares a file with the manifest."""
     return [
-        (survey, "_match_source_partitions", lambda *_: survey.BatchMatch.SAME),
+        (survey, "_match_batch", lambda *_: survey.BatchMatch.SAME),
         (Segment, "first_batch", None),
     ]
 

@@ -199,7 +199,7 @@ class FileWorld(World):
         self.volumes = Volumes(victim.disk, older, foreign, victim.folders)
 
     async def wait(self, condition: Callable[[], object], what: str) -> None:
-        await self._interruptible_wait(lambda _: bool(condition()), self.settings.recovery_s, what)
+        await self._until(lambda _: bool(condition()), self.settings.recovery_s, what)
 
     def _victim_leads(self) -> bool:
         return self.victim.serving and all(

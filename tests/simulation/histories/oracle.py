@@ -87,7 +87,7 @@ class HistoryOracle:
         now_s = self._world.loop.now
         self._sent_s.setdefault(key, now_s)
         self._world.note(cluster.name, "sends %s %s", operation, key)
-        history_id = owner_of(key.removeprefix(layout.MEMBERS))
+        history_id = owner_of(key.removeprefix(layout.MEMBERS_PREFIX))
         if "/pins/" in key and operation == "delete":
             self._note_freed_pin(cluster, key.rpartition("/")[2])
         if "/pins/" in key or self.owns(cluster, history_id):
@@ -223,9 +223,9 @@ class HistoryOracle:
                 world.counts["histories: points listed"] += 1
             if point.name:
                 self._names[point.manifest_key] = point.name
-        self._check_against_checkpoint(history_id)
+        self._check_points(history_id)
 
-    def _check_against_checkpoint(self, history_id: str) -> None:
+    def _check_points(self, history_id: str) -> None:
         manifest = self._latest(history_id).manifest
         found = {p.manifest_key for p in (*manifest.points, *manifest.deletions.expired_points)}
         for key in self._promised():

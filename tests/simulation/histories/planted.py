@@ -49,7 +49,7 @@ def _pins_ignored() -> list[Patch]:
 
 def _deleted_at_expiry() -> list[Patch]:
     real = expiry.advance_expiry
-    return [(expiry, "advance", lambda *arguments, **_: real(*arguments, is_hurried=True))]
+    return [(expiry, "advance_expiry", lambda *arguments, **_: real(*arguments, is_hurried=True))]
 
 
 def _aged_by_the_wall_clock() -> list[Patch]:
@@ -59,7 +59,7 @@ def _aged_by_the_wall_clock() -> list[Patch]:
         manifest.expiry_timestamp_ms = 0  # it begins anew at the manifest's wall time
         real(manifest, *arguments, **options)
 
-    return [(expiry, "advance", advance)]
+    return [(expiry, "advance_expiry", advance)]
 
 
 def _newest_points_expire() -> list[Patch]:
@@ -67,7 +67,7 @@ def _newest_points_expire() -> list[Patch]:
 
 
 def _owners_delay_ignored() -> list[Patch]:
-    return [(retiring, "_policy", lambda _: Policy())]
+    return [(retiring, "_deletion_policy", lambda _: Policy())]
 
 
 def _planted(

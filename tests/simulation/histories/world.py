@@ -95,7 +95,7 @@ class HistoryWorld(ArchiveWorld):
             case "wait":
                 await asyncio.sleep(self.plan.delete_delay_ms / 1000)
             case _:
-                await cluster.run(self._retry_request(cluster, kind))
+                await cluster.run(self._insist(cluster, kind))
 
     def _add(self, plan: ArchivePlan, source: Snapshot | None) -> Cluster:
         self.clusters.append(cluster := Cluster(self, plan, source))
@@ -121,7 +121,7 @@ class HistoryWorld(ArchiveWorld):
                 await asyncio.sleep(0.1)
         held.set()
 
-    async def _retry_request(self, cluster: Cluster, kind: str) -> None:
+    async def _insist(self, cluster: Cluster, kind: str) -> None:
         deadline = self.loop.now + self.settings.recovery_s
         while not await command(self, cluster, kind):
             await self._pause(deadline, f"{cluster.name}: '{kind}' does not succeed")

@@ -104,7 +104,7 @@ class Demands:
             if self._chance.random() < restarted_share:
                 user.client.restart()
             if demand.is_due(survey):
-                attempts.append(user.client.process.spawn(self._retry_request(demand, user)))
+                attempts.append(user.client.process.spawn(self._insist(demand, user)))
             else:
                 self._world.counts["services that need not work"] += 1
         if failures := [failure for attempt in attempts if (failure := await attempt)]:
@@ -133,7 +133,7 @@ class Demands:
         self._has_consent = True
         await self.check(restarted_share=1.0)
 
-    async def _retry_request(self, demand: Demand, user: User) -> str:
+    async def _insist(self, demand: Demand, user: User) -> str:
         """Return why the service does not work, or nothing."""
         world = self._world
         failure = await retry(user, demand.attempt)

@@ -68,7 +68,7 @@ class Topology:
 
 
 def duties(topology: Topology, partition: Placement, *, has_consent: bool = False) -> Can:
-    """Return what the partition must do. With `has_operator_override`, an operator accepts stale reads."""
+    """Return what the partition must do. With `has_consent`, an operator accepts stale reads."""
     if topology.has_one_fault_of_three and len(partition.isr_before) >= 3:
         return Can.EVERYTHING  # rule 61, whoever is the active controller and the leader by now
     if topology.heard:

@@ -43,7 +43,7 @@ def _foreign_controller_is_fatal() -> list[Patch]:
 
     async def find(self: ControllerLocator, controller_epoch_min: int) -> Any:
         found = await real(self, controller_epoch_min)
-        if self._foreign:
+        if self._foreign_controllers:
             raise ConfigError("a controller belongs to another cluster")
         return found
 
@@ -58,12 +58,12 @@ def _unknown_logs_set_aside() -> list[Patch]:
     """Only a broker that joins the new quorum can do that, so nothing refuses it either."""
     real = folder_cleanup.folder_status_of
 
-    def fate_of(*arguments: Any) -> FolderStatus:
-        fate = real(*arguments)
-        return FolderStatus.MOVED if fate is FolderStatus.UNKNOWN else fate
+    def folder_status_of(*arguments: Any) -> FolderStatus:
+        status = real(*arguments)
+        return FolderStatus.MOVED if status is FolderStatus.UNKNOWN else status
 
     return [
-        (folder_cleanup, "folder_status_of", fate_of),
+        (folder_cleanup, "folder_status_of", folder_status_of),
         (service, "check_data_is_known", _nothing),
         *_backup_accepted(),
     ]

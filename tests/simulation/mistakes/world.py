@@ -179,7 +179,7 @@ class MistakeWorld(World):
         return True
 
     async def require(self, condition: Callable[[], bool], failure: str) -> None:
-        await self._interruptible_wait(lambda _: condition(), self.settings.recovery_s, failure)
+        await self._until(lambda _: condition(), self.settings.recovery_s, failure)
 
     @asynccontextmanager
     async def other_faults(self) -> AsyncIterator[None]:

@@ -102,7 +102,7 @@ class ShareNode(BrokerNode):
         self._services.shares = Shares(replicas, cache, states, self._letters, limits, clock)
         self._connections: dict[tuple[str, int], Session] = {}
         self._latest: dict[str, int] = {}
-        self._broker_versions: set[tuple[str, int]] = set()
+        self._served: set[tuple[str, int]] = set()
         tasks.create_task(self.coordinator.run())
         running = tasks.create_task(self._services.shares.run())
         running.add_done_callback(lambda _: states.close())
@@ -148,9 +148,9 @@ class ShareNode(BrokerNode):
         if response is None:
             return await self.serve("disconnect", (member_id, connection))
         if not response.error_code:
-            if (session.connection_id, session_epoch) in self._broker_versions:
+            if (session.connection_id, session_epoch) in self._served:
                 self.world.ledger.fail(f"{self.host.name} applies a request of {member_id} twice")
-            self._broker_versions.add((session.connection_id, session_epoch))
+            self._served.add((session.connection_id, session_epoch))
         try:
             for topic in response.responses if is_fetch else ():
                 for data in topic.partitions:

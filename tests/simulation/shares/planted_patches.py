@@ -41,7 +41,7 @@ def pause_before_the_append() -> list[Patch]:
 def steps_overlap() -> list[Patch]:
     """Other steps of the shard run between a decision and its append. No guard sees this pause."""
 
-    def carry_out(real: Any, *given: Any) -> Steps[None]:
+    def apply_turn(real: Any, *given: Any) -> Steps[None]:
         yield from [None] * 20
         yield from real(*given)
 
@@ -55,7 +55,7 @@ def steps_overlap() -> list[Patch]:
 
         detach(run)
 
-    return [*_around(Shard, "_carry_out", carry_out), (Shard, "_queue", queue)]
+    return [*_around(Shard, "_apply_turn", apply_turn), (Shard, "_queue", queue)]
 
 
 # ---- locks
@@ -100,21 +100,21 @@ def limit_changed(by: int) -> list[Patch]:
 
 
 def delivered_before_start_is_stored() -> list[Patch]:
-    async def machine_of(real: Any, self: SharePartition, state: ShareState) -> Any:
+    async def create_machine(real: Any, self: SharePartition, state: ShareState) -> Any:
         loaded = self.stored.machine = await real(self, state)
         self.stored.confirmed_round = self.stored.request_round()
         self.wake()
         return loaded
 
-    return _around(SharePartition, "machine_of", machine_of)
+    return _around(SharePartition, "create_machine", create_machine)
 
 
 def not_loaded(lost: DeliveryState) -> list[Patch]:
-    def machine_of(real: Any, self: SharePartition, state: ShareState) -> Any:
+    def create_machine(real: Any, self: SharePartition, state: ShareState) -> Any:
         kept = tuple(batch for batch in state.batches if batch.delivery_state is not lost)
         return real(self, replace(state, batches=kept))
 
-    return _around(SharePartition, "machine_of", machine_of)
+    return _around(SharePartition, "create_machine", create_machine)
 
 
 # ---- the stored state
