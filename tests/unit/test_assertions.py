@@ -21,13 +21,6 @@ ASSERTING_CALL = re.compile(
     r"pytest\.(raises|warns|fail)|AssertionError|check|expect|attempts|run_state_machine_as_test"
     r"|(?!subprocess\.|asyncio\.)(\w*\.)?_?((assert|check|expect|wait)_\w+|(\w+_)?until)"
 )
-ACCEPTED_IF_NOTHING_RAISES = {
-    "tests/unit/controller/quorum/test_listening.py": {
-        "test_a_voter_returns_after_a_copy_of_it_was_accepted",
-        "test_a_replaced_disk_counts_its_incarnations_anew",
-    },
-}
-"""In these tests, the fake gRPC context raises if the listener refuses a call."""
 
 
 def called_name(call: ast.Call) -> str:
@@ -82,7 +75,6 @@ def test_every_test_has_an_assertion() -> None:
     for path in matching("tests/**/test_*.py"):
         file = path.relative_to(ROOT).as_posix()
         names = without_assertion(path.read_text("utf-8"))
-        names -= ACCEPTED_IF_NOTHING_RAISES.get(file, set())
         found += [f"{file}::{name}" for name in sorted(names)]
     assert not found, (
         "These tests have no visible assertion. Assert the result or the state that each test "

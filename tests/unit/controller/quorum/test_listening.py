@@ -127,7 +127,8 @@ def test_a_voter_returns_after_a_copy_of_it_was_accepted() -> None:
         hello_message(1, 6, process=2),
         hello_message(2, 5, process=1),
     ):
-        server._accept(context := Context(hello))
+        call = server._accept(context := Context(hello))
+        assert server._incoming_calls[2] is call
         context.cancel()
 
 
@@ -140,8 +141,10 @@ def test_a_folder_from_before_the_last_start_is_refused() -> None:
 
 def test_a_replaced_disk_counts_its_incarnations_anew() -> None:
     server = raft_listener(Recorder())
-    server._accept(Context(hello_message(7, 7)))
-    server._accept(Context(hello_message(1, 1, directory_id=b"c" * 16)))
+    server._accept(old_disk := Context(hello_message(7, 7)))
+    call = server._accept(Context(hello_message(1, 1, directory_id=b"c" * 16)))
+    assert server._incoming_calls[2] is call
+    assert old_disk.cancelled
 
 
 def test_a_message_that_cannot_be_read_ends_the_call() -> None:
