@@ -269,7 +269,7 @@ PLANTED = {
     },
     "no wake-up for rights": (FetchSessionCache, "wake_all", lambda _: None),
     "rights stay resolved": (resolved, "invalidate", lambda: None),
-    "all readers are alike": (fetch_reader, "key_of", lambda *_: "anybody"),
+    "all readers are alike": (fetch_reader, "reader_key", lambda *_: "anybody"),
     "a backlog is idle": (
         fetch.Fetch,
         "_is_idle",

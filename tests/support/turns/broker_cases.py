@@ -89,7 +89,7 @@ async def request_beyond_the_limit(meter: Meter) -> None:
 @case(ApiKey.DESCRIBE_LOG_DIRS)
 async def sizes_of_all_logs(meter: Meter) -> None:
     cluster = LargeCluster()
-    directory = SimpleNamespace(path="/a", offline=False)
+    directory = SimpleNamespace(path="/a", offline=False, is_cordoned=False)
     logs = [
         SimpleNamespace(directory=directory, topic=topic_name(number), partition=0, size_bytes=1)
         for number in range(meter.size(PARTITIONS))
@@ -97,7 +97,7 @@ async def sizes_of_all_logs(meter: Meter) -> None:
     cast(Any, cluster.services.replicas).log_manager = SimpleNamespace(
         directories=[directory],
         logs=lambda: logs,
-        moving=SimpleNamespace(copies={}),
+        moving=SimpleNamespace(copies={}, pending=SimpleNamespace(all=list)),
         disk_space=lambda directory: (1, 1),
     )
     for named in (None, [DescribableLogDirTopic(log.topic, [0]) for log in logs]):

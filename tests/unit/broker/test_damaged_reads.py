@@ -92,7 +92,7 @@ async def test_damage_receives_no_new_checksum_in_an_old_format(version):
 async def test_the_tail_is_not_checked_and_a_waiting_fetch_checks_once(monkeypatch):
     broker, _, _ = filled()
     checks = []
-    monkeypatch.setattr(fetch, "checked", lambda found: checks.append(found) or found)
+    monkeypatch.setattr(fetch, "check_slice", lambda found: checks.append(found) or found)
     await broker.fetch(0)
     broker.host.clock.advance(FRESH_MS + 1)
     waiting = broker.begin_fetch(0, min_bytes=3_000)
@@ -107,7 +107,9 @@ async def test_a_slow_check_leaves_further_partitions_to_the_next_fetch(monkeypa
     broker, _, _ = filled(3)
     broker.host.clock.advance(FRESH_MS + 1)
     monkeypatch.setattr(fetch, "_CHECKED_BYTES_MIN", 1)
-    monkeypatch.setattr(fetch, "checked", lambda one: broker.fake_broker.clock.advance(200) or one)
+    monkeypatch.setattr(
+        fetch, "check_slice", lambda one: broker.fake_broker.clock.advance(200) or one
+    )
     partitions = (await settled(broker.begin_fetch(0, 0, 0))).responses[0].partitions
     assert [bool(sent(one)) for one in partitions] == [True, True, False]
 

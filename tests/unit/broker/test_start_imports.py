@@ -66,7 +66,7 @@ def test_nothing_is_left_to_load_when_an_upgrade_replaces_the_files() -> None:
         "import asyncio, sys, broker.api.handlers as h\n"
         "import broker.coordinators.groups.all_kinds as kinds, broker.shares.lazy as lazy\n"
         "kinds.register_kind(lazy.load_share_kind)\n"
-        "h.PRELOAD_DELAY_SECONDS = h.PAUSE_SECONDS = 0\n"
+        "h.PRELOAD_DELAY_SECONDS = h.PRELOAD_PAUSE_SECONDS = 0\n"
         "asyncio.run(h.preload_handlers())\n"
         "before = set(sys.modules)\n"
         "h.load_all()\n"

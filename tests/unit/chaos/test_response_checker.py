@@ -97,7 +97,7 @@ def test_commits_that_overlap_may_take_effect_in_either_order() -> None:
 
 
 @pytest.mark.parametrize(
-    ("refusals", "is_explained_by_damage"),
+    ("refusals", "is_excused"),
     [
         ([(2, 30.0), (3, 31.5)], True),
         ([(1, 30.0), (2, 30.0)], False),

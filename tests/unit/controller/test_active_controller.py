@@ -433,7 +433,7 @@ def test_only_a_ping_without_a_response_fences_before_the_lease_expires(
     run(test())
 
 
-@pytest.mark.parametrize("is_expired", [True, False])
+@pytest.mark.parametrize("is_silent", [True, False])
 def test_a_new_controller_fences_its_predecessor_early_if_that_is_silent(
     is_silent: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -163,7 +163,7 @@ def test_the_stop_hook_waits_only_while_that_can_help(
         return resolve("127.0.0.1", *rest)
 
     monkeypatch.setattr(socket, "getaddrinfo", look_up)
-    monkeypatch.setattr(stopping, "PAUSE_SECONDS", 0)
+    monkeypatch.setattr(stopping, "POLL_SECONDS", 0)
     with http.server.HTTPServer(("127.0.0.1", 0), Node) as node:
         threading.Thread(target=node.serve_forever, args=(0.01,), daemon=True).start()
         stopping.wait_to_stop(f"http://127.0.0.1:{node.server_port}", "a-broker-ready", seconds_max)

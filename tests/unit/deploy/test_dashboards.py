@@ -30,7 +30,7 @@ def known_names() -> set[str]:
     text = "".join(file.read_text("utf-8") for file in METRICS.glob("*.py"))
     names = set(re.findall(r'"(ottla_[a-z0-9_]+)"', text))
     names |= {family.name for family in ProcessMetricsReader().read()}
-    suffixes = ("", "_total", "_bucket", "_saturating_add", "_count")
+    suffixes = ("", "_total", "_bucket", "_sum", "_count")
     return {name + suffix for name in names for suffix in suffixes} | {"up"}
 
 

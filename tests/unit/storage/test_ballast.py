@@ -46,7 +46,7 @@ def test_a_write_takes_only_the_pieces_that_it_needs_and_they_return_with_ample_
 
 
 @pytest.mark.parametrize(
-    ("error", "is_routine_marker", "left"),
+    ("error", "is_routine", "left"),
     [
         (errno.ENOSPC, True, PIECES_MAX // 2),
         (errno.EDQUOT, False, 0),

@@ -95,7 +95,7 @@ async def running(*works):
 async def test_a_log_changes_its_directory_only_after_the_controller_knows_of_the_move(monkeypatch):
     monkeypatch.setattr(log_moves, "SWAP_RETRY_MS", 1)
     broker, replica = Broker(), SimpleNamespace(topic="t", index=0, flush_due=False)
-    replica.written, replica.use_log = lambda: None, lambda log: setattr(replica, "log", log)
+    replica.on_written, replica.use_log = lambda: None, lambda log: setattr(replica, "log", log)
     moves = log_moves.LogMoves(broker.logs, lambda _: replica, Throttle(UNLIMITED), ManualClock())
     async with running(broker.reports.run(), moves.run()):
         replica.log = replica.usable_log = broker.open(0)

@@ -113,7 +113,7 @@ def test_a_broker_that_has_met_its_cluster_outlasts_strangers_at_every_address()
 def test_a_long_search_is_a_problem_with_its_cause(
     active: bool, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(module, "WARN_SECONDS", 0)
+    monkeypatch.setattr(module, "SEARCH_WARNING_SECONDS", 0)
 
     async def test() -> None:
         old = FakeController(1, epoch=1, active=active)

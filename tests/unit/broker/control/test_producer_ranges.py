@@ -68,7 +68,7 @@ async def test_histories_that_part_share_no_producer_id(counter, level):
 
 @in_loop
 async def test_a_planted_fixed_jump_is_found(monkeypatch):
-    monkeypatch.setattr(producer_ranges, "draw", lambda counter, _: counter + 10**9)
+    monkeypatch.setattr(producer_ranges, "random_range_start", lambda counter, _: counter + 10**9)
     assert await shared_ids(0) > 0
 
 

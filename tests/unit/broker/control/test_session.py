@@ -169,7 +169,7 @@ def test_metadata_is_caught_up_once_the_first_change_is_whole() -> None:
 
 
 @pytest.mark.parametrize(
-    ("level", "has_distant_peer", "is_large"),
+    ("level", "is_far", "is_large"),
     [
         (Level.SUCCESSORS, False, True),
         (Level.SUCCESSORS, True, False),

@@ -45,7 +45,10 @@ def test_a_user_who_is_cut_off_gets_no_response_and_starts_no_request():
 
     def dispatch(*_):
         dispatched.append(True)
-        route, reply = SimpleNamespace(row=SimpleNamespace(is_command=False)), wait_for_records()
+        route, reply = (
+            SimpleNamespace(api_entry=SimpleNamespace(is_command=False)),
+            wait_for_records(),
+        )
         return SimpleNamespace(route=route, has_response=False, reply=reply, throttle_ms=0)
 
     dispatcher = SimpleNamespace(dispatch=dispatch, encode=lambda *_: None)

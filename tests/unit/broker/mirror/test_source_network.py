@@ -122,7 +122,7 @@ def connected(sockets):
 def line(monkeypatch):
     line = Line()
     monkeypatch.setattr(source_network, "monotonic", lambda: line.seconds)
-    monkeypatch.setattr(source_network, "_lines", {})
+    monkeypatch.setattr(source_network, "_traffic_by_link", {})
     monkeypatch.setattr(SocketNetwork, "connect", lambda *_: SocketTransport(line))
     return line
 

@@ -65,7 +65,7 @@ async def test_empty_batches_are_copied_only_if_no_source_has_the_records(tmp_pa
 @pytest.mark.parametrize("is_commit", [True, False])
 @in_loop
 async def test_a_lost_marker_keeps_its_outcome_on_a_new_replica(tmp_path, monkeypatch, is_commit):
-    monkeypatch.setattr(damage, "WAIT_MS", 0)
+    monkeypatch.setattr(damage, "READER_WAIT_MS", 0)
     async with brokers_of(tmp_path, (1,), batches=1) as brokers:
         records = [(None, b"value", (), 1_700_000_000_000)]
         batch = build_batch(

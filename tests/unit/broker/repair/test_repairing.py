@@ -187,7 +187,7 @@ async def test_a_wrong_header_does_not_turn_records_into_a_gap(tmp_path, field):
 
 @in_loop
 async def test_a_new_follower_joins_without_a_range_and_receives_it_later(tmp_path, monkeypatch):
-    monkeypatch.setattr(damage, "WAIT_MS", 0)
+    monkeypatch.setattr(damage, "READER_WAIT_MS", 0)
     async with brokers_of(tmp_path, (1, 2)) as brokers:
         brokers.absent.add(2)
         brokers.flip(1, 4)

@@ -29,7 +29,7 @@ MIN_ISR = {"min.insync.replicas": "2"}
 
 @pytest.fixture(autouse=True)
 def no_wait_for_repairs(monkeypatch):
-    monkeypatch.setattr(log_damage, "WAIT_MS", 0)
+    monkeypatch.setattr(log_damage, "READER_WAIT_MS", 0)
 
 
 def send(leader, sequence, acks=-1, *, timestamp_ms=1_700_000_000_000, count=1, producer_id=7):
@@ -105,7 +105,7 @@ async def test_a_producer_continues_without_gaps_or_duplicates(tmp_path, damaged
         assert not brokers.log(1).damage.ranges
 
 
-@pytest.mark.parametrize("has_distant_peer", [False, True], ids=["near", "on the catch-up stream"])
+@pytest.mark.parametrize("is_far", [False, True], ids=["near", "on the catch-up stream"])
 @in_loop
 async def test_an_eligible_replica_first_receives_the_records_before_the_damage(
     tmp_path, monkeypatch, is_far
@@ -189,7 +189,7 @@ async def test_a_truncation_without_damage_keeps_nothing(tmp_path):
 async def test_a_leader_resigns_only_if_an_eligible_replica_lacks_the_records(
     tmp_path, monkeypatch, isr, elr, position, wait_ms, action
 ):
-    monkeypatch.setattr(log_damage, "WAIT_MS", NEVER_MS)
+    monkeypatch.setattr(log_damage, "READER_WAIT_MS", NEVER_MS)
     monkeypatch.setattr(uncommitted_damage, "ELIGIBLE_WAIT_MS", wait_ms)
     async with brokers_of(tmp_path, (1, 2), batches=2) as brokers:
         leader, cluster = brokers.partition(1), brokers.cluster

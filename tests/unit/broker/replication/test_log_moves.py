@@ -358,7 +358,7 @@ def test_without_its_log_only_a_complete_copy_counts(is_complete: bool) -> None:
 @pytest.mark.parametrize("wait_ms", [0, 60_000])
 @in_loop
 async def test_a_damaged_log_moves_after_its_repair(field, wait_ms, monkeypatch) -> None:
-    monkeypatch.setattr(damage, "WAIT_MS", wait_ms)
+    monkeypatch.setattr(damage, "READER_WAIT_MS", wait_ms)
     broker = Broker()
     broker.open()
     broker.fill(20)

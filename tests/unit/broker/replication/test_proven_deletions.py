@@ -135,7 +135,7 @@ async def test_a_mirror_learns_only_the_start_that_its_source_can_prove() -> Non
 
 
 @pytest.mark.parametrize(
-    ("standing", "leader_start", "stays"),
+    ("trust", "leader_start", "stays"),
     [
         (LogTrust.SHORTENED, 0, True),
         (LogTrust.START_UNPROVEN, 3, False),

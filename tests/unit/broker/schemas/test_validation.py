@@ -270,11 +270,11 @@ def test_the_full_check_decodes_the_content_and_survives_its_process(registry, v
 @pytest.mark.slow
 @pytest.mark.process
 def test_a_check_that_takes_too_long_is_ended(validator, monkeypatch):
-    stall = "; import time; serve.__globals__.update(_faults=lambda *_: time.sleep(60))"
+    stall = "; import time; serve.__globals__.update(_validate_records=lambda *_: time.sleep(60))"
     monkeypatch.setattr(validation_worker, "BATCH_SECONDS_MAX", 1)
     monkeypatch.setattr(
         validation_worker,
-        "_START",
+        "_START_CODE",
         validation_worker._START_CODE.replace("; serve()", f"{stall}; serve()"),
     )
     error = refusal(validator, FULL, batch_of(GOOD))
@@ -303,7 +303,7 @@ def test_a_time_limit_of_the_format_is_no_verdict(registry, validator, monkeypat
     module = "ottla.schemas.json_schema_"
     start = f"; import {module}validation; {module}{limit} = -1; serve()"
     monkeypatch.setattr(
-        validation_worker, "_START", validation_worker._START_CODE.replace("; serve()", start)
+        validation_worker, "_START_CODE", validation_worker._START_CODE.replace("; serve()", start)
     )
     registry.register("orders-value", 2, Content("JSON", "{}"))
     assert refusal(validator, FULL, batch_of(frame(2, b"1"))).code is ErrorCode.NOT_ENOUGH_REPLICAS

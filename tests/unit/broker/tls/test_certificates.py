@@ -108,7 +108,7 @@ def test_a_new_certificate_that_cannot_be_used_yet_is_tried_again(
             raise OSError("too many open files")
         raise asyncio.CancelledError
 
-    monkeypatch.setattr(certificates, "LOOK_SECONDS", 0)
+    monkeypatch.setattr(certificates, "CHECK_INTERVAL_SECONDS", 0)
     with pytest.raises(asyncio.CancelledError):
         asyncio.run(files.renewed.run(use))
     assert used == ["b", "b"]

@@ -189,7 +189,7 @@ def test_a_removal_that_needs_a_silent_voter_is_refused_at_once_and_for_good(nod
 
 
 @pytest.mark.parametrize(
-    ("count", "silent", "node_id", "is_active_file_removed"),
+    ("count", "silent", "node_id", "is_removed"),
     [
         (3, {3}, 3, True),
         (4, {4}, 2, True),

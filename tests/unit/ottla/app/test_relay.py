@@ -55,7 +55,7 @@ def test_a_time_out_names_the_database(caplog):
 
 
 def test_the_consumer_of_the_relay_avoids_the_deadlock_of_librdkafka(monkeypatch):
-    for name in ("Consumer", "AdminClient", "_Producer", "_receipts"):
+    for name in ("Consumer", "AdminClient", "_Producer", "_fetch_receipts"):
         monkeypatch.setattr(publisher, name, MagicMock())
     publisher.Publisher(Connection("a", "localhost:1", {}), "a", None, threading.Event()).open()
     assert publisher.Consumer.call_args.args[0]["metadata.recovery.strategy"] == "none"

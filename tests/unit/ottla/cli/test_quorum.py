@@ -110,7 +110,7 @@ def test_a_dry_run_fails_if_the_voters_rule_the_change_out(ottla, calls, command
 
 
 @pytest.mark.parametrize(
-    ("is_terminal", "words", "typed", "is_active_file_removed", "is_warned"),
+    ("is_terminal", "words", "typed", "is_removed", "is_warned"),
     [
         (True, "1", b"n\n", False, True),
         (True, "1", b"y\n", True, True),

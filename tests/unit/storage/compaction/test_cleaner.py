@@ -146,7 +146,7 @@ def test_a_flawless_log_needs_no_walk(checksums, monkeypatch):
     monkeypatch.setattr(chunks, "CHUNK_BYTES", 500)
     monkeypatch.delattr(chunks.ChunkReader, "_walk")
     if checksums == "blocks":
-        monkeypatch.delattr(chunks.ChunkReader, "_check")
+        monkeypatch.delattr(chunks.ChunkReader, "_check_all_batches")
     for seed in range(5):
         log = RandomLog(random.Random(seed), 100)
         vfs, job = stored_job(log.batches, 30, checksums)

@@ -122,7 +122,7 @@ def test_ranges_survive_a_restart_and_leave_with_their_offsets():
 
 
 def test_the_nearest_of_too_many_ranges_are_joined(monkeypatch):
-    monkeypatch.setattr(segment, "RANGES_MAX", 2)
+    monkeypatch.setattr(segment, "DAMAGED_RANGES_MAX", 2)
     disk, log = filled(12, LogConfig())
     for offset in (1, 3, 9):
         flip(disk, disk.path(0), offset * SIZE + 100)

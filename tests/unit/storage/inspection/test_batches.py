@@ -24,7 +24,7 @@ def file_with(data: bytes) -> VfsFile:
 def test_every_batch_is_given_whole_and_checked(
     monkeypatch: pytest.MonkeyPatch, held: int, chunk: int
 ) -> None:
-    monkeypatch.setattr(batches, "HELD_BYTES_MAX", held)
+    monkeypatch.setattr(batches, "IN_MEMORY_BATCH_BYTES_MAX", held)
     monkeypatch.setattr(batches, "CHUNK_BYTES", chunk)
     seen = [
         (b.position, b.header.base_offset, b.crc_ok, b.data and bytes(b.data))
@@ -40,7 +40,7 @@ def test_every_batch_is_given_whole_and_checked(
 
 @pytest.mark.parametrize("held", [64 << 20, 100])
 def test_a_wrong_crc_is_told_and_passed_over(monkeypatch: pytest.MonkeyPatch, held: int) -> None:
-    monkeypatch.setattr(batches, "HELD_BYTES_MAX", held)
+    monkeypatch.setattr(batches, "IN_MEMORY_BATCH_BYTES_MAX", held)
     damaged = DATA[:100] + bytes([DATA[100] ^ 1]) + DATA[101:]
     seen = list(walk_batches(file_with(damaged), 0, len(damaged)))
     assert [b.crc_ok for b in seen] == [False, True, True]

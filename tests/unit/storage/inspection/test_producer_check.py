@@ -23,7 +23,7 @@ SNAPSHOT = state((10, 3), (11, 3), (12, 3))
 
 
 @pytest.mark.parametrize(
-    ("rebuilt", "has_no_problems", "is_sound_if_compacted"),
+    ("rebuilt", "is_sound", "is_sound_if_compacted"),
     [
         (state((10, 3), (11, 3), (12, 3)), True, True),
         (state((12, 3)), False, True),  # the first records of the transaction are gone

@@ -105,7 +105,7 @@ class Cluster:
 
 @pytest.fixture(autouse=True)
 def _without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "_READ_TIMEOUT_SECONDS", 0.001)
+    monkeypatch.setattr(module, "_POLL_SECONDS", 0.001)
     monkeypatch.setattr(module, "LEADER_WAIT_SECONDS", 0.02)
 
 

@@ -334,7 +334,7 @@ def test_the_removal_of_a_member_is_a_change_and_its_leaving_is_not(
 def test_the_end_of_a_token_names_the_token(fake_broker: FakeBroker, entries: Entries) -> None:
     make_willing(fake_broker)
     token = SimpleNamespace(token_id=TOKEN)
-    cast(Any, fake_broker.services).tokens = SimpleNamespace(with_hmac={b"hmac": token}.get)
+    cast(Any, fake_broker.services).tokens = SimpleNamespace(find_by_hmac={b"hmac": token}.get)
     spec = next(spec for spec in load_all() if spec.api_key is ApiKey.EXPIRE_DELEGATION_TOKEN)
     spec = dataclasses.replace(spec, handle=lambda *_: api_spec(spec.api_key).response_type())
     heard = Audit(cast(Any, entries)).wrap(spec, has_authorizer=False)

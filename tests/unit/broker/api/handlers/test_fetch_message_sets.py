@@ -114,8 +114,8 @@ def test_the_time_is_the_brokers_where_the_topic_says_so(
 def test_markers_are_passed_over_and_never_hold_a_client_back(
     fake_broker: FakeBroker, partition: Partition, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(message_sets, "BYTES_MAX", 1)
-    monkeypatch.setattr(fetch_reader, "BYTES_MAX", 1)
+    monkeypatch.setattr(message_sets, "MESSAGE_SET_BYTES_MAX", 1)
+    monkeypatch.setattr(fetch_reader, "MESSAGE_SET_BYTES_MAX", 1)
     write(partition, b"a", producer_id=7, producer_epoch=0, base_sequence=0, transactional=True)
     end_transaction(partition)
     assert fetched(fake_broker, 1, 3, wait=True) == (0, b"")

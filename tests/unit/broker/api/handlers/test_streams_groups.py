@@ -133,7 +133,7 @@ async def test_the_status_explains_a_failed_creation_and_only_created_topics_are
         charged: list[int] = []
         quotas = broker.services.quotas = SimpleNamespace(
             mutation_throttle_ms=lambda client: 9,
-            take_mutations=lambda client, count: charged.append(count),
+            charge_mutations=lambda client, count: charged.append(count),
         )
         [status] = (await broker.call(heartbeat, JOIN)).status
         assert "controller_mutation_rate" in status.status_detail

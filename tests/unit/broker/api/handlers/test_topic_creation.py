@@ -61,7 +61,7 @@ def test_a_failed_creation_is_told_and_does_not_stay(fake_broker: FakeBroker) ->
 def test_creations_at_once_are_bounded(
     fake_broker: FakeBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(topic_creation, "NAMES_MAX", 2)
+    monkeypatch.setattr(topic_creation, "CONCURRENT_CREATIONS_MAX", 2)
     fake_broker.controller.respond = created
 
     async def test() -> None:

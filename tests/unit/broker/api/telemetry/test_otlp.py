@@ -76,7 +76,7 @@ def test_points_are_bounded() -> None:
 
 
 def test_no_more_is_looked_at_than_the_bound(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(otlp, "LOOKS_MAX", 10)
+    monkeypatch.setattr(otlp, "MESSAGES_MAX", 10)
     metric = Metric(name="g")
     for number in range(1_000):
         metric.gauge.data_points.add(as_int=number)

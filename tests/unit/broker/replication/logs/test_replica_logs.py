@@ -203,7 +203,7 @@ def test_a_damaged_replica_is_made_again_once_another_leads(
 
 
 @pytest.mark.parametrize("leader_id", [2, None])
-@pytest.mark.parametrize("standing", [*LogTrust][1:])
+@pytest.mark.parametrize("trust", [*LogTrust][1:])
 def test_a_log_that_is_not_sound_leaves_the_isr_once_and_keeps_its_records(
     trust: LogTrust, leader_id: int | None
 ) -> None:

@@ -161,7 +161,7 @@ async def test_an_operation_waits_until_the_coordinator_knows_a_new_topic() -> N
 async def test_a_busy_log_is_pruned_and_idle_keys_survive(monkeypatch, turn_ms) -> None:
     monkeypatch.setattr("storage.process.slicing.turns.TURN_MS", turn_ms)
     monkeypatch.setattr(
-        share_coordinator, "CHECK_INTERVAL_MS", 0
+        share_coordinator, "PRUNE_CHECK_INTERVAL_MS", 0
     )  # so it also looks while a step pauses
     async with share_brokers(outdated_records_max=10) as brokers:
         states = brokers.one.states
