@@ -1,4 +1,14 @@
-"""Asks the controller and the other brokers whether this broker is current."""
+"""Asks the controller and the other brokers whether this broker has been replaced as a leader.
+
+A broker that was paused or disconnected may have lost its partitions without knowing it. A
+*confirmation* is the controller's promise, valid for a short time, that this has not happened.
+Requests that could return stale data wait for a confirmation.
+
+If the controller does not respond, the broker asks the other brokers. Their combined responses are
+a *verdict* (verdict.py), which determines for each partition what may still be served. Heartbeats
+and these questions are numbered. A waiting request's *ticket* is the last number used before the
+request arrived, so only a response to a higher number is recent enough for it.
+"""
 
 from __future__ import annotations
 
@@ -49,8 +59,8 @@ class Control(Protocol):
 class Confirmation:
     """Confirms that this broker has not been replaced, by running `ConfirmationMachine` on asyncio.
 
-    Below Level.CONFIRMATIONS, the broker is always confirmed. `now_ms` includes the time in which
-    the computer was suspended.
+    While `metadata.version` is below Level.CONFIRMATIONS, the broker is always confirmed. `now_ms`
+    includes the time in which the computer was suspended.
     """
 
     def __init__(
@@ -75,7 +85,9 @@ class Confirmation:
         """Whether even the requests that need no confirmation have to consult the latest verdict.
         """
         self.on_refusals: Callable[[], None] = lambda: None
-        """Called when `is_refusing`, or what the broker refuses, has changed."""
+        """Called when `is_refusing`, or the set of requests that the broker rejects, may have
+        changed.
+        """
         self.on_isolation: Callable[[], None] = lambda: None
         """Called when `is_isolated` has changed."""
         self._was_isolated_at_override = False
@@ -91,7 +103,8 @@ class Confirmation:
         self._machine = ConfirmationMachine(node_id)
         self._changed = Signal()
         self._ticket: int | None = None
-        """The latest ticket, until a controller confirms it."""
+        """The ticket of the newest waiting request, or None once the controller has confirmed it.
+        """
         self._has_asked_controller = False
         self._peer_query_tasks: dict[int, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
@@ -178,15 +191,19 @@ class Confirmation:
     def on_heartbeat(self) -> int:
         """Return the number of a heartbeat that is about to be sent, or 0 below
         Level.CONFIRMATIONS.
+
+        Level.CONFIRMATIONS is the first `metadata.version` that has confirmations.
         """
         if finalized_level(self._metadata.state) < Level.CONFIRMATIONS:
             return 0
         return self._machine.on_heartbeat(self._now_ms())
 
     def on_applied(self, response: pb.SessionResponse) -> None:
-        """Process the handover or confirmation in a response.
+        """Process the handover or confirmation in a response of the controller.
 
-        The metadata of this response and of all earlier responses must be applied.
+        A *handover* announces that this broker is about to lose a partition, which ends its
+        confirmation. The caller must first apply the metadata of this response and of all earlier
+        responses.
         """
         if response.handover_offset:
             self._machine.on_handover((response.controller_epoch, response.handover_offset))
@@ -233,7 +250,7 @@ class Confirmation:
             state.brokers, metadata.applied_offset, self._response_timeout_ms
         )
         self._was_isolated_at_override &= self._machine.has_operator_override
-        if verdict != self.current_verdict:  # a survey reads all partitions
+        if verdict != self.current_verdict:  # compared first, because `survey` is slow
             was_isolated, was_refusing = self.is_isolated, self.is_refusing
             self.current_verdict = verdict
             self.survey = VerdictSummary() if verdict is None else verdict.survey(state)
@@ -267,9 +284,10 @@ class Confirmation:
         return not self._machine.has_outcome(peer_id, self._ticket)
 
     async def _ask_until_outcome(self, peer_id: int) -> None:
-        """Ask one broker until it has an outcome for the latest ticket.
+        """Ask one broker until it responds, or is found dead, after the latest ticket was taken.
 
-        Only one question is sent at a time. It serves all requests that arrived before it.
+        Only one question is sent at a time. Its response serves all requests that arrived before
+        the question was sent.
         """
         while self._lacks_outcome(peer_id) and (peer := self._metadata.state.brokers.get(peer_id)):
             with contextlib.suppress(TimeoutError):

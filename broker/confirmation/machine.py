@@ -1,4 +1,11 @@
-"""Collects the confirmations of the controller and the other brokers. Pure."""
+"""Tracks whether other nodes have confirmed that this broker has not been replaced. Does no I/O.
+
+A *confirmation* is the controller's response to a heartbeat. It promises for a short time that no
+other broker takes over this broker's partitions. Without one, the broker sends *questions* to the
+other brokers. The *outcome* of a question is either that broker's report, or the finding that it is
+dead. A broker without an outcome after the timeout is *silent*: it may be running behind a network
+failure. A *verdict* (verdict.py) combines the outcomes.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +21,7 @@ TICK_MS: Final = 250
 FENCED_SILENCE_MS: Final = 2 * TICK_MS
 """How long requests wait for a fenced broker, which may have been switched off long ago."""
 HEARTBEATS_MAX: Final = 256
-"""How many heartbeats are remembered. The response to an older heartbeat does not count."""
+"""How many heartbeats are remembered. The response to an older heartbeat is ignored."""
 
 
 @dataclass(slots=True)
@@ -52,7 +59,11 @@ class ConfirmationMachine:
         self._node_id = node_id
         self._sent_heartbeats: deque[tuple[int, int]] = deque(maxlen=HEARTBEATS_MAX)
         self._handover = (0, 0)
-        """The controller epoch and the offset of the latest announced handover."""
+        """The controller epoch and the offset of the latest announced handover.
+
+        A *handover* is the controller's notice that this broker is about to lose a partition.
+        Confirmations from before it are ignored.
+        """
         self._peers: dict[int, _Peer] = {}
         self._declared_dead: set[int] = set()
         """The silent brokers that an operator has declared dead."""
@@ -133,8 +144,8 @@ class ConfirmationMachine:
         """Return the verdict from the latest responses, or None while the controller still has time
         to respond.
 
-        The responses may be older than a request, so they decide only what no successor could
-        contradict.
+        The responses may be older than a request, so this verdict is only used for operations that
+        are correct even if a new leader exists, such as reading committed records.
         """
         if self.unconfirmed_ms < patience_ms:
             return None
@@ -155,10 +166,11 @@ class ConfirmationMachine:
         *,
         is_read: bool,
     ) -> Verdict | None:
-        """Return the responses that confirm the ticket. Returns None if the request has to wait.
+        """Return the verdict for a request with this ticket, or None if the request has to wait.
 
-        A verdict that refuses something is returned only after the controller's time to respond is
-        over.
+        Only responses to questions that were sent after the request arrived are used. A verdict
+        that could reject the request is returned only after the controller has been silent for
+        `patience_ms`, because the controller may still confirm the broker.
         """
         others = brokers.keys() - {self._node_id}
         outcomes = {
@@ -188,7 +200,9 @@ class ConfirmationMachine:
         ]
         if any(report.is_fenced and report.offset >= offset for report in reports):
             return True
-        # Fenced brokers may be gone for good. If nobody responds, they may also have returned.
+        # A silent broker that is fenced may be gone for good, so it is normally ignored. If no
+        # broker responds at all, fenced brokers are included, since they may have rejoined
+        # unnoticed.
         counted = silent & self._unfenced_peer_ids(brokers) if reports else silent
         return len(counted - self._declared_dead) > len(reports)
 

@@ -1,4 +1,9 @@
-"""Builds and decodes one broker's report on the role of another (proto/links.proto)."""
+"""Builds and decodes one broker's report on the role of another (proto/links.proto).
+
+A broker that cannot reach a controller asks the other brokers whether it has been replaced. Each
+*report* states whether the asking broker is fenced. If the responder has newer metadata, the report
+also lists the partitions that the asking broker leads.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,11 @@
-"""Decides for each partition whether another replica could have succeeded this leader. Pure."""
+"""Decides for each partition whether another replica could have replaced this broker as leader.
+
+A broker that cannot reach a controller asks the other brokers what their metadata says about it. A
+*verdict* combines their responses. Each other broker has sent a *report*, or is *dead* (it refuses
+connections or has no metadata), or is *silent* (it does not respond, and may be leading behind a
+network failure). A *successor* is a replica that a controller may have elected meanwhile. This
+module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -47,10 +54,15 @@ class Verdict:
     dead: frozenset[int] = frozenset()
     """The brokers that refuse connections, or have no metadata."""
     silent: frozenset[int] = frozenset()
-    """The brokers that may run elsewhere, without those that an operator has declared dead."""
+    """The brokers that do not respond but may be running, except those that an operator has
+    declared dead.
+    """
     is_survivor: bool = False
-    """Whether fewer than half of the other brokers respond. A firewall may then be what refuses the
-    connections, so a dead broker confirms only reads."""
+    """Whether fewer than half of the other brokers respond.
+
+    The refused connections may then be caused by a firewall, while those brokers still run. In that
+    case, a broker that seems dead is assumed not to be a successor for reads, but not for writes.
+    """
     is_cut_off: bool = False
     """Whether another broker reports this broker as fenced, or more brokers are silent than
     respond.
@@ -71,9 +83,11 @@ class Verdict:
         )
 
     def allows_committed_access(self, state: ClusterState, partition: PartitionMetadata) -> bool:
-        """Whether clients may stay for committed records, the first offset and `acks=all`.
+        """Whether this broker may serve committed records, the log start offset and `acks=all`
+        writes.
 
-        A successor contradicts none of these, so one other in-sync replica is enough.
+        These are correct even if a successor exists. A report from one other in-sync replica is
+        therefore enough.
         """
         if partition.leader_id != self.node_id:
             is_heard = self.silent.isdisjoint(partition.isr) or self._is_confirmed_by_replica(
@@ -105,7 +119,10 @@ class Verdict:
 
     @property
     def fenced_by(self) -> int | None:
-        """The id of a broker that reports this broker as fenced. Older metadata proves nothing."""
+        """The id of a broker that reports this broker as fenced, or None.
+
+        A report is ignored if it comes from older metadata than this broker's.
+        """
         for broker_id, report in self.reports.items():
             if report.is_fenced and report.offset >= self.offset:
                 return broker_id
@@ -113,7 +130,7 @@ class Verdict:
 
     @property
     def refusal_causes(self) -> Hashable:
-        """A value that changes whenever the verdict may cover other partitions."""
+        """A value that changes whenever `covers` may return a different result for some partition."""
         offsets = frozenset(
             (broker_id, report.offset) for broker_id, report in self.reports.items()
         )

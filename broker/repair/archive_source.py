@@ -1,4 +1,9 @@
-"""Reads the batches for a repair from the archive. Only a broker with an archive imports it."""
+"""Reads the batches for a repair from the archive. Only a broker with an archive imports it.
+
+The *archive* is the folder or bucket with the cluster's backups and tiered records. An *extent* is
+a range of a partition's offsets that is stored in one place there. A `Copy` is the result of a
+read: the batches, or the reason why there are none.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +21,7 @@ from broker.repair.copies import (
 )
 from ottla.core.errors import DecodeError
 from storage.archive.manifests import read_location, read_message, read_page
-from storage.archive.seeding import renumbered
+from storage.archive.seeding import with_derived_producer_ids
 from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.generated.archive_pb2 import Extent, Manifest, Topic
 
@@ -51,7 +56,7 @@ async def _read_restored(
 ) -> Copy:
     try:
         manifest = await read_message(store, Manifest, restore.manifest_key)
-    except DamagedObject:  # the point has expired
+    except DamagedObject:  # the restore point has expired
         return missing_copy(read.end_offset)
     topic = next(
         (
@@ -63,7 +68,9 @@ async def _read_restored(
     )
     copy = await _read_from_topic(store, topic, log, read, allows_gaps)
     try:
-        copy.batches = bytes(await asyncio.to_thread(renumbered, copy.batches, read.base_offset))
+        copy.batches = bytes(
+            await asyncio.to_thread(with_derived_producer_ids, copy.batches, read.base_offset)
+        )
     except DecodeError:
         return missing_copy(copy.end_offset)
     return copy
@@ -92,7 +99,8 @@ async def _read_from_topic(
         copy = await asyncio.to_thread(extract_copy, data, offset, end_offset, compacts=allows_gaps)
     except (DamagedObject, DecodeError) as error:
         return Copy(outcome=DAMAGED, end_offset=end_offset, reason=f"is damaged too ({error})")
-    # A gap may be an object that the archive has lost. That is no reason to give up records here.
+    # A gap in the archive may be an object that the archive has lost. Report it as missing, so that
+    # the repair does not replace the damaged records with nothing.
     return (
         copy if data and (copy.outcome == INTACT or copy.batches) else missing_copy(copy.end_offset)
     )

@@ -1,4 +1,10 @@
-"""Runs one attempt to repair a damaged range of a log from the copies of other sources."""
+"""Runs one attempt to repair a damaged range of a log from the copies of other sources.
+
+A *source* is another replica, the archive (the cluster's backup store), or a log folder that was
+renamed out of use. A *copy* or *piece* is a source's response for some of the damaged offsets. A
+*block* is about 32 KiB of a segment, with one checksum. If no intact copy exists, an operator can
+*give up* the offsets, which replaces them with empty batches.
+"""
 
 from __future__ import annotations
 
@@ -44,11 +50,11 @@ class RepairFailure:
     """The reason why an attempt has left offsets damaged."""
 
     lacking: list[SourceResponses] = field(default_factory=list)
-    """The parts without a copy."""
+    """The parts of the range for which no source has a usable copy."""
     error: str | None = None
-    """Why the log has refused a copy."""
+    """Why a copy could not be written to the log."""
     distrusted: Collection[int] = ()
-    """The sources whose batches did not fit. The next attempt leaves them out."""
+    """The sources whose batches the log rejected as corrupt. The next attempt does not ask them."""
     is_too_large: bool = False
     """Whether more is missing than fits into one segment."""
 
@@ -77,11 +83,12 @@ class RepairFailure:
 class RepairAttempt:
     """One attempt to repair a damaged range.
 
-    It restores the first blocks of the range by their checksums. If no source has their original
-    batches, it writes the first run of adjacent pieces that the sources have.
+    The attempt first looks for batches that make the first damaged blocks match their checksums
+    again. If no source has these original batches, it writes the first sequence of adjacent pieces
+    that the sources have. Whatever stays damaged is a new range with its own attempt.
 
-    The remainder is a new range with its own attempt. In `given_up`, the empty batches of another
-    replica are accepted although a source is absent.
+    Another replica's empty batches are normally accepted only after all sources have responded. For
+    the offsets in `given_up`, they are accepted even if a source is unavailable.
     """
 
     def __init__(
@@ -139,7 +146,10 @@ class RepairAttempt:
         return None
 
     async def _restore_blocks(self, brokers: Collection[int], responsive: Collection[int]) -> bool:
-        """Write batches that the checksums prove. Returns False if no source has such batches."""
+        """Write batches that match the damaged blocks' checksums.
+
+        Returns False if no source has such batches.
+        """
         log = self._log
         if (blocks := await read_damaged_blocks(log, self._damage, WRITE_BYTES_MAX)) is None:
             return False
@@ -248,8 +258,9 @@ class RepairAttempt:
     def _is_loss(self, base_offset: int, end_offset: int, batches: bytes) -> bool:
         """Whether the pieces lack records that the damaged range may have had.
 
-        A source that has copied a compacted log cannot explain its gaps. They are no loss if its
-        batches fill all bytes of the range.
+        A source that copied its log from a compacted log cannot tell whether a gap in the offsets
+        comes from compaction or from a loss. If its batches are exactly as large as the whole
+        damaged range, nothing is missing.
         """
         damage = self._damage
         empty = [copy for _, _, copy in self._pieces if copy.outcome == EMPTY]
@@ -268,7 +279,7 @@ class RepairAttempt:
     def _check_unchanged(self) -> None:
         """Raise RangeChanged if the range has changed or the log was truncated.
 
-        After a truncation, the same offsets may belong to another history.
+        After a truncation, the same offsets may contain different records.
         """
         log, damage = self._log, self._damage
         if log.truncations != self._truncations or log.damage.at(damage.base_offset) != damage:

@@ -1,4 +1,10 @@
-"""Decides whether the batches of another log can replace damaged batches. Does no I/O."""
+"""Decides whether the batches of another log can replace damaged batches. Does no I/O.
+
+A `Copy` is the response of a *source*, such as another replica, to a request for damaged offsets.
+Its outcome is INTACT (it has the records), EMPTY (the offsets have no records), DAMAGED, MISSING or
+UNAVAILABLE. Offsets are *given up* if an operator has accepted their loss, and empty batches have
+replaced them.
+"""
 
 from __future__ import annotations
 
@@ -31,10 +37,10 @@ def epoch_ends(entries: Sequence[tuple[int, int]], log_end_offset: int) -> dict[
 
 
 def common_history_end(ours: Mapping[int, int], theirs: Mapping[int, int]) -> int:
-    """Return the offset below which two logs have the same history, from their `epoch_ends`.
+    """Return the offset below which two logs have the same records, given their `epoch_ends`.
 
-    Only one leader writes in an epoch, so logs agree as far as both have that epoch. The newest
-    common epoch decides, since a compacted log may lack older epochs.
+    Only one leader writes in a leader epoch, so two logs agree as far as both contain that epoch.
+    The newest common epoch is used, since a compacted log may lack older epochs.
     """
     common = (min(end, theirs[epoch]) for epoch, end in ours.items() if epoch in theirs)
     return max(common, default=0)
@@ -49,8 +55,9 @@ def missing_copy(end_offset: int) -> Copy:
 
 
 def best_copy(copies: Iterable[Copy]) -> Copy:
-    """Choose a copy. Intact copies come first and missing copies last, then the lowest end offset
-    decides.
+    """Choose a copy, preferring intact ones and taking missing ones last.
+
+    Among equals, choose the copy with the lowest end offset.
     """
     return min(
         copies, key=lambda copy: (copy.outcome != INTACT, copy.outcome == MISSING, copy.end_offset)
@@ -116,8 +123,9 @@ def find_originals(batches: bytes, damaged: bytes) -> bytes | None:
     """Return the batches in `batches` that `damaged` consisted of, or None unless all are found.
 
     Compaction may have removed the other batches. A batch is recognised by its CRC, or by all bytes
-    that the CRC covers. Only the offset distinguishes equal batches. The offset may therefore be
-    wrong in only one bit, and only if the rest of the batch is intact.
+    that the CRC covers. The CRC does not cover the base offset, so two batches with equal records
+    differ only there. If the base offsets differ, a batch therefore matches only if they differ in
+    a single bit and all other bytes are equal.
     """
     originals = bytearray()
     for position, header in iter_headers(batches):
@@ -138,12 +146,17 @@ def find_originals(batches: bytes, damaged: bytes) -> bytes | None:
 def is_compaction_gap(
     damaged: bytes, base_offset: int, end_offset: int, in_range: range, in_segment: range
 ) -> bool:
-    """Whether the bytes of a damaged range show that it had no batch with these offsets.
+    """Whether the bytes of a damaged range prove that it had no batch in [`base_offset`,
+    `end_offset`).
 
-    A range includes the gaps of compaction beside its batches. If one replica is damaged before a
-    gap and another after it, no source vouches for the gap. The headers count only if their
-    lengths add up, and if a wrong CRC shows that each batch's fault is not in its base offset.
-    Their offsets must also rise within `in_range`, or within `in_segment` after a partial repair.
+    A damaged range includes the offsets next to its batches that compaction has removed. If one
+    replica is damaged just before such a gap and another just after it, both report the gap as
+    damaged. The batch headers in `damaged` are then the only evidence that it was empty.
+
+    The headers are trusted only if their lengths add up to the size of `damaged`, and each batch
+    has a wrong CRC. The CRC does not cover the base offset, so a wrong CRC shows that the fault
+    lies elsewhere. The offsets must also rise within `in_range`, or within `in_segment` after a
+    partial repair.
     """
     position, possible = 0, in_range
     while position < len(damaged):

@@ -1,4 +1,8 @@
-"""Gives up damaged offsets that have no intact copy, on all replicas."""
+"""Gives up damaged offsets that have no intact copy, on all replicas.
+
+To *give up* offsets is to accept that their records are lost, so that readers can continue past
+them. Only an operator can order that.
+"""
 
 from __future__ import annotations
 
@@ -27,8 +31,8 @@ class GiveUpHandler:
 
     One replica writes the empty batches and transaction markers, and the others copy them.
 
-    That replica is one that has seen the batches intact, if there is one. A replica with a
-    placeholder would have to guess how their transactions ended.
+    That replica is one that has seen the batches intact, if there is one. A replica that never had
+    the intact batches would have to guess whether their transactions were committed or aborted.
     """
 
     def __init__(self, sources: RepairSources, repairer: Repairer) -> None:
@@ -36,7 +40,11 @@ class GiveUpHandler:
         self._repairer = repairer
 
     async def find_lost(self, replica: Partition, request: GiveUp) -> list[SourceResponses]:
-        """Repair what has a copy, and return the other parts. Raises ProtocolError to refuse."""
+        """Repair the parts of the range that have a copy, and return the other parts.
+
+        Raises ProtocolError if a copy exists but cannot be written, or if a source is unavailable
+        and the request is not forced.
+        """
         log, offsets = replica.usable_log, range(request.base_offset, request.end_offset)
         name = describe_offsets(log, offsets.start, offsets.stop)
         failures = await self._repairer.repair_now(replica, offsets, is_given_up=request.is_forced)

@@ -1,9 +1,14 @@
-"""Delays the deletion of a log until the leader does not need the log.
+"""Delays the deletion of a replica's log until the leader is sure not to need it for a repair.
 
-The log may have the only intact copy of a batch, so the leader checks its own log first. This
-applies to an outdated replica that is to be copied again, and at level 28 to a replica that a move
-removes. If the reassignment has added a replica, the new replica has already read the leader's log
-and found any damage.
+The log may have the only intact copy of a batch, so the leader first checks its own log for damage.
+There are two cases:
+
+- At `metadata.version` 28, a reassignment removes a replica without waiting for such a check. The
+  broker that leaves keeps its log, and asks the leader to check and repair its own. This exchange
+  is a *handover*. The check is skipped if the reassignment has added a replica, because copying the
+  log has already revealed any damage.
+- A follower is *outdated*: it may have missed a tombstone that compaction has removed, and must
+  discard its log and copy it again.
 """
 
 from __future__ import annotations
@@ -34,7 +39,9 @@ CHECK_BYTES: Final = 4 << 20
 CONCURRENT_CALLS_MAX: Final = 4
 RETRY_MS: Final = 500
 STALLED_MS_MAX: Final = 60_000
-"""After this time without progress, the log is set aside as stray."""
+"""After this time without progress, the handover ends, and the log's folder is kept under a name
+that ends in `-stray`.
+"""
 CHECK_VALID_MS: Final = 10_000
 """How long the leader's check stays valid. An outdated follower asks once a second."""
 
@@ -115,7 +122,10 @@ async def serve_handover(
 
 
 class LeaderLogChecks:
-    """Reads the logs for which an outdated follower waits, one at a time."""
+    """Checks a leader's log for damage before an outdated follower discards its own.
+
+    Reads one log at a time.
+    """
 
     def __init__(self, compaction: CompactionContext) -> None:
         self._is_checked: dict[Log, bool] = {}

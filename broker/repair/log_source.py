@@ -1,4 +1,7 @@
-"""Reads a copy from a log of this broker, for a replica that is damaged."""
+"""Reads batches from a log of this broker, to repair another replica that is damaged.
+
+The result is a `Copy`: the batches, or the reason why this log cannot provide them.
+"""
 
 from __future__ import annotations
 
@@ -37,8 +40,9 @@ async def read_copy(log: Log, read: Read) -> Copy:
         except OSError as error:
             log.reader.fail_reading(error)
         if truncations == log.truncations:
-            # If compaction ran meanwhile, the older clean offset and the newer removed offset are
-            # the safe values.
+            # Compaction may have run during the read. Report the clean offset from before the read
+            # and the removed offset from after it. The copy is then compacted at least as far as
+            # reported, and lacks no more tombstones than reported.
             copy.clean_offset, copy.removed_offset = (
                 clean_offset,
                 log.rewrites.compacted.removed_offset,

@@ -1,8 +1,9 @@
 """Looks for the original batches of damaged blocks at the other replicas and in the archive.
 
-A source's batches count as they are, whatever it reports about its gaps and its compaction. Only
-the checksums of the damaged log decide (storage/repair/by_checksum.py). The requests are ordinary
-reads, so the source may run an earlier release.
+A *block* is about 32 KiB of a segment, with one checksum. A *source* is another replica or the
+archive. Its batches are accepted if they make the damaged blocks match their checksums again
+(storage/repair/by_checksum.py). What the source reports about its gaps and its compaction is
+ignored. The requests are ordinary repair reads, so the source may run an earlier release.
 """
 
 from __future__ import annotations
@@ -23,7 +24,10 @@ if TYPE_CHECKING:
 RESPONSE_TIMEOUT_MS: Final = 1_000
 """The wait for one response, so that a source that hangs does not delay other ways to repair."""
 SURPLUS_BYTES_MAX: Final = 1 << 20
-"""How many bytes a source may have in the gap of compaction before the wanted batches."""
+"""How many unwanted bytes are read from a source.
+
+It may still have batches, before the wanted ones, that compaction has removed from the damaged log.
+"""
 
 
 class OriginalBatchSearch:
@@ -61,9 +65,11 @@ class OriginalBatchSearch:
         return results[0] if results else None
 
     async def _fetch_verified_blocks(self, source: int) -> bytes | None:
-        """Ask for the damaged parts first, since the source may differ in the rest of the blocks.
+        """Return the bytes of the blocks if the source's batches match the checksums, or else None.
 
-        The whole blocks are needed if a batch with a wrong offset has passed as intact.
+        Only the damaged parts are requested first, since the source may differ in the rest of the
+        blocks. If that fails, the whole blocks are requested: a batch with a damaged base offset
+        still has a valid CRC, so it may lie outside the parts known to be damaged.
         """
         blocks = self._blocks
         for parts in (blocks.parts, [blocks.differing]):

@@ -1,4 +1,8 @@
-"""Decides when each damaged range of this broker has its next attempt."""
+"""Schedules the attempts to repair the damaged offset ranges in this broker's logs.
+
+An *attempt* (attempt.py) fetches the records from another replica or from the archive, and writes
+them into the log. A failed attempt is repeated with a growing pause.
+"""
 
 from __future__ import annotations
 
@@ -57,7 +61,8 @@ class Repairer:
     """Runs a task for each replica that has damage.
 
     At most three attempts run at a time: a first one, a repeated one, and one for an internal
-    topic. New damage therefore does not queue behind other logs' ranges that have no copy.
+    topic. Each kind has its own lock, so the repair of new damage does not wait for the retries of
+    ranges that cannot be repaired.
     """
 
     def __init__(
@@ -123,7 +128,9 @@ class Repairer:
     ) -> list[RepairFailure]:
         """Repair the ranges that overlap `offsets`, and return why parts of them remain.
 
-        `former_replica` is one more source. Raises ProtocolError.
+        `former_replica` is a broker that has left the partition but still has its log, and is asked
+        too. `is_given_up` means that an operator has accepted the loss of `offsets`. Raises
+        ProtocolError.
         """
         failures: list[RepairFailure] = []
         offset, busy_ms = offsets.start, 0
@@ -248,6 +255,6 @@ class Repairer:
 
 def _retry_at_once(work: _ReplicaRepair) -> None:
     for retry in work.ranges.values():
-        retry.due_ms = min(retry.due_ms, 1)  # after the new ranges
+        retry.due_ms = min(retry.due_ms, 1)  # new ranges are due at 0, and run first
         retry.backoff.reset()
     work.changed.set()

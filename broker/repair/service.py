@@ -1,4 +1,10 @@
-"""Assembles the repair of a broker's logs, and serves the repair requests of other brokers."""
+"""Assembles the repair of a broker's logs, and serves the repair requests of other brokers.
+
+A damaged range of a log is repaired with a *copy*: the same records from another replica, the
+archive or a log folder that was renamed out of use. If no copy exists, an operator can *give up*
+the range, which replaces it with empty batches. The service also checks that a reassignment does
+not remove the only intact copy (verifier.py and handover.py).
+"""
 
 from __future__ import annotations
 
@@ -80,9 +86,10 @@ class RepairService:
     ) -> list[range]:
         """Give up the damaged range with `offset` on all replicas, and return the lost offsets.
 
-        Parts that have a copy are repaired instead, also in a trial. Raises ProtocolError if a
-        source that may have a copy is unavailable, unless `force` is set. `marker` is "commit" or
-        "abort": the outcome of transactions whose lost marker no replica has seen.
+        Parts that have a copy are repaired instead, even with `is_trial`, which only reports what
+        would be lost. Raises ProtocolError if a source that may have a copy is unavailable, unless
+        `force` is set. `marker` is "commit" or "abort": the outcome of transactions whose lost
+        marker no replica has seen.
         """
         replica = self._replicas.partition(topic, index)
         if (damage := replica.usable_log.damage.at(offset)) is None:

@@ -1,4 +1,8 @@
-"""Reads a copy from the folders that this broker has set aside. They are the last source."""
+"""Reads batches for a repair from the log folders that this broker has set aside.
+
+A folder is *set aside* when it is renamed out of use but kept, with the ending `-stray`, `-damaged`
+or `-diverged`. A repair uses these folders only if no replica and no archive has the batches.
+"""
 
 from __future__ import annotations
 
@@ -22,11 +26,12 @@ if TYPE_CHECKING:
 class SetAsideSource:
     """Reads the batches for a repair from set-aside folders.
 
-    A batch counts only if it has the leader epoch that the damaged log has at its offset.
+    A batch is returned only if it has the leader epoch that the damaged log has at its offset.
 
     A stray folder was a sound replica, so its batches are intact if compaction has not touched
     them. A damaged or diverged folder may contain another log's files. Its batches are therefore
-    sent as UNAVAILABLE, like compacted ones, and the receiver has to recognise them.
+    sent as UNAVAILABLE, like compacted ones, and the receiver uses them only if they match what is
+    left of the damaged batches.
     """
 
     def __init__(self, logs: LogManager) -> None:

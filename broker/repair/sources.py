@@ -1,4 +1,10 @@
-"""Asks the other replicas, the archive and set-aside folders for one piece of a damaged range."""
+"""Asks the other replicas, the archive and set-aside folders for one piece of a damaged range.
+
+These three are the *sources* of a repair. A *set-aside folder* is a log folder that was renamed out
+of use but kept. Each source responds with a `Copy`, whose outcome is INTACT (it has the records),
+EMPTY (the offsets have no records), DAMAGED, MISSING or UNAVAILABLE (it may have the records, but
+cannot provide a usable copy).
+"""
 
 from __future__ import annotations
 
@@ -72,7 +78,7 @@ class SourceResponses:
     def best(self, *, waits: bool) -> int | None:
         """Return the source to copy from, or None if there is none.
 
-        If `waits` is set, empty batches count only after all sources have responded.
+        If `waits` is set, an EMPTY copy is chosen only if no source is UNAVAILABLE.
         """
         if intact := self.sources_with_outcome(INTACT):
             return intact[-1]
@@ -83,8 +89,9 @@ class SourceResponses:
     def are_permanently_unacceptable(self, log: Log) -> bool:
         """Whether no compaction will make the copy of a replica acceptable to `log`.
 
-        Either the topic is not compacted any more, or the replicas have removed deletions that
-        `log` has not applied yet. A damaged log is not compacted.
+        This happens in two cases. The copies are compacted differently, and the topic is not
+        compacted any more. Or the replicas have removed tombstones or markers that `log` has not
+        applied yet, and it cannot catch up because a damaged log is not compacted.
         """
         reached = max(self.base_offset, *log.rewrites.compacted)
         refused = [
@@ -191,7 +198,9 @@ class RepairSources:
     async def read_unverified(
         self, source: int, log: Log, base_offset: int, end_offset: int
     ) -> Copy:
-        """Return the first batches of a source in these offsets. The caller must prove them."""
+        """Return the first batches of a source in these offsets. The caller must verify them
+        against the log's checksums.
+        """
         read = _build_read(log, base_offset, end_offset)
         return await self._read(source, log, read, allows_gaps=True)
 
@@ -218,7 +227,9 @@ class RepairSources:
                 copies.append(copy)
 
         await asyncio.gather(*map(query_broker, filter(state.is_active, state.brokers)))
-        # Below this level, a move drops the replica of a stopped broker without a proof.
+        # Below this `metadata.version`, a reassignment can remove a stopped broker's replica
+        # without checking that the others have its records. Any stopped broker may therefore have a
+        # copy.
         if finalized_level(state) < Level.PROOFS:
             for broker_id in sorted(state.brokers.keys() - self.other_replicas(log)):
                 if not state.is_active(broker_id):
@@ -257,9 +268,12 @@ def _build_read(log: Log, base_offset: int, end_offset: int) -> Read:
 
 
 async def _vet_copy(copy: Copy, read: Read, log: Log, damage: Damage) -> Copy:
-    """Refuse a copy that could bring back what compaction has removed from `log`.
+    """Return `copy`, or an UNAVAILABLE copy if it could restore records that compaction has
+    removed.
 
-    The gaps of such a copy are refused too. Writing them would cost the segment its checksums.
+    Such a copy is rejected even if it is only a gap without batches, because writing the gap would
+    discard the segment's checksums. A copy that provably contains the original batches is always
+    accepted.
     """
     is_unproven = copy.outcome == UNAVAILABLE and bool(copy.batches)
     is_gap = copy.outcome == EMPTY and not await asyncio.to_thread(has_given_up, copy)

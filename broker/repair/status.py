@@ -12,7 +12,8 @@ class RangeState(StrEnum):
     REPAIRING = "repairing"
     """The first attempt has not ended."""
     WAITING = "waiting"
-    """A source that may have the records is unavailable, or this disk has refused them."""
+    """A source that may have the records is unavailable, or they could not be written to this disk.
+    """
     NO_COPY = "no_copy"
     """All sources have responded, and none has the records."""
 

@@ -1,4 +1,8 @@
-"""Verifies that no records are lost if a move removes replicas from a partition.
+"""Verifies that no records are lost when a reassignment (a *move*) removes replicas of a partition.
+
+A leaving replica may have the only intact copy of a record. The controller therefore waits for one
+remaining replica, the *verifier*, to read and repair its own log. The verifier then *releases* the
+leaving replicas by sending a *proof*: a message that says they may be removed.
 
 The controller's side is controller/decisions/removal_commands.py.
 """
@@ -125,8 +129,8 @@ class MoveVerifier:
             )
 
     def _recheck_partition(self, key: PartitionKey) -> None:
-        """Check a moving partition again, since min.insync.replicas and the level also decide which
-        replicas leave.
+        """Check a moving partition again, since min.insync.replicas and `metadata.version` also
+        determine which replicas leave.
         """
         self._moving.discard(key)
         if (info := self._metadata.state.partition(*key)) is not None:
@@ -191,7 +195,8 @@ class MoveVerifier:
         if needed is None:
             needed = await self._replicas_needed_for_repair(replica, leaving, offsets)
         if needed is not None:
-            # A request to give up names these offsets, so they must cover all that can be lost.
+            # An operator who accepts the loss passes these offsets, so they must cover all that can
+            # be lost.
             needed.end_offset = max(
                 [needed.end_offset, *(damaged.end_offset for damaged in log.damage.ranges)]
             )
@@ -233,7 +238,9 @@ class MoveVerifier:
     async def _read(
         self, key: PartitionKey, log: Log, removing: Sequence[int], end_offset: int
     ) -> None:
-        """Mark the damage below `end_offset`. Raises ProtocolError if the move ends meanwhile."""
+        """Read the log up to `end_offset`, which makes it record any damage. Raises ProtocolError
+        if the move ends meanwhile.
+        """
         checked_log, checked_for, offset = self._checked.get(key, (log, removing, 0))
         if checked_log is not log or not set(removing).issubset(checked_for):
             offset = 0
@@ -309,10 +316,10 @@ class MoveVerifier:
 def _replicas_with_earlier_records(
     log: Log, info: PartitionMetadata, leaving: Sequence[int], offsets: Mapping[int, Offsets]
 ) -> NeededReplicas | None:
-    """Return the leaving replicas that may have records before the start of all in-sync target
-    replicas.
+    """Return the leaving replicas that may have older records than any remaining in-sync replica.
 
-    Returns None if there are no such replicas, or if a deletion of these records is recorded.
+    Returns None if there are no such replicas, or if the log's manifest shows that those older
+    records were deleted on purpose.
     """
     starts = [
         offsets[replica_id].base_offset

@@ -86,7 +86,9 @@ class AssignedPartitions:
         self.partitions: dict[PartitionKey, Partition] = {}
         self.by_name: dict[tuple[str, int], Partition] = {}
         self.traffic: dict[Uuid, TopicTraffic] = {}
-        """Counters of each topic that has or had a replica here. NIL_UUID sums the deleted ones."""
+        """Counters of each topic that has or had a replica here. NIL_UUID has the sum of all
+        deleted topics.
+        """
         self.removal = LogRemoval(settings.node_id, log_manager, metadata, controller)
         self.replica_logs = ReplicaLogs(
             settings.node_id,
@@ -139,7 +141,8 @@ class AssignedPartitions:
             self._log_configs.clear()
         if delta.brokers or delta.snapshot:
             self._apply_brokers()
-        if delta.is_name_reused:  # without a pause, or the old topic could get new records
+        # Do not yield here, or the deleted topic could get records meant for the new one.
+        if delta.is_name_reused:
             run_all_steps(self._queue_deleted())
         elif delta.deleted or delta.purged or delta.snapshot:
             yield from self._queue_deleted()
@@ -420,7 +423,8 @@ class AssignedPartitions:
 
         def forget_traffic(topic_id: Uuid) -> None:
             if topic_id not in topics and topic_id != NIL_UUID:
-                # A new object, because a scrape may be reading the two old ones.
+                # Create a new object, because a metrics scrape may be reading the two that it
+                # replaces.
                 deleted = TopicTraffic()
                 for key in (topic_id, NIL_UUID):
                     deleted.add(self.traffic.pop(key, TopicTraffic()))
@@ -450,10 +454,11 @@ class AssignedPartitions:
 
 
 def _has_cancelled_copy(node_id: int, info: PartitionMetadata) -> bool:
-    """Whether this broker's replica is abandoned, and should stop copying.
+    """Whether this broker's replica was being added by a cancelled reassignment, and should stop
+    copying.
 
-    It keeps copying if commits wait for it, or if its log has to be compared with the leader's
-    before it may leave.
+    It keeps copying if it is in the ISR, since the high watermark waits for it. It also keeps
+    copying if its log has to be compared with the leader's before it may leave.
     """
     if not info.removing_replicas or node_id not in info.abandoned_replicas:
         return False

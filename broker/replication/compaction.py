@@ -153,7 +153,7 @@ class CompactionContext:
         if down := {broker_id for broker_id in brokers if not state.is_active(broker_id)}:
             steps = start_or_remove(state, down)
         else:
-            # A replica that has just returned or was just added has not had a pass yet.
+            # A replica that has just returned or was just added has not been compacted yet.
             text = f"look for failed compactions in the log of {brokers_text(brokers)}"
             steps = [
                 manual_step(Action.WAIT, "wait for the next compaction", node_ids=brokers),

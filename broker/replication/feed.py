@@ -1,8 +1,8 @@
 """The newest batches of a partition, for followers and consumers that keep up.
 
-They need no index look-up or file read. `TailCache` keeps batches until they are sent to the
-followers. `RecentBatches` keeps small batches for consumers, for one second. Both share one memory
-limit.
+These readers are served from memory, without an index look-up or file read. `TailCache` keeps
+batches until they are sent to the followers. `RecentBatches` keeps small batches for consumers, for
+one second. Both share one memory limit.
 
 Followers do not fetch. A follower *subscribes* to a partition, and the leader then pushes batches
 to it over a *stream*: a connection that many partitions share.
@@ -183,7 +183,9 @@ class TailCache:
 
 
 class Stream(Protocol):
-    """The part of LeaderSession that a partition uses. Each call names its subscription."""
+    """The part of LeaderSession that a partition uses. Each call receives the subscription that it
+    concerns.
+    """
 
     @property
     def catch_up(self) -> bool: ...
@@ -226,8 +228,10 @@ class ReplicaFeed:
         self._unwritten: list[tuple[int, int, Buffer]] = []
         self.subscriptions: list[Subscriber] = []
         self._tail_subscriptions: list[Subscriber] = []
-        """The subscriptions for which the tail is kept. A follower that catches up would keep it
-        too long.
+        """The subscriptions of the followers that keep up.
+
+        `tail` keeps each batch until all of these have been sent it. A follower that is catching up
+        is left out, since it would keep batches in memory too long.
         """
         self.awaited_end_offset = 0
         """The end offset of the newest acks=all batch. A producer waits for the records below it,

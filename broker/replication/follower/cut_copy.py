@@ -1,8 +1,9 @@
-"""Keeps the end of a damaged log for the operator, before a follower truncates it.
+"""Saves the end of a damaged log to files for the operator, before a follower truncates the log.
 
-A leader resigns over damage that was never committed (leader/uncommitted_damage.py). The records
-that it then truncates may have been acknowledged with acks=1. Each damaged range and each run of
-intact batches goes into a `.cut` file of its own, so that `ottla log replay` can read the latter.
+A leader resigns if records that are not yet committed are damaged on its disk
+(leader/uncommitted_damage.py). As a follower, it then truncates records that may have been
+acknowledged with acks=1. Each damaged range and each run of intact batches goes into a `.cut` file
+of its own, so that `ottla log replay` can read the intact batches.
 """
 
 from __future__ import annotations
