@@ -25,8 +25,8 @@ from ottla.core.health.steps import Action, Step, command_step, manual_step, rem
 from storage.archive import layout
 from storage.archive.manifests import (
     cluster_ids,
-    highest_head,
     latest_manifest,
+    newest_head_generation,
     read_message,
     write_message,
 )
@@ -169,7 +169,7 @@ async def check_owner(store: Store, cluster_id: str, head: ArchiveHead | None) -
                 f"{own_id}"
             )
         return False
-    highest = await highest_head(store, own_id)
+    highest = await newest_head_generation(store, own_id)
     expected, found = head.manifest_key, await _read_published_key(store, own_id, highest)
     if highest < head.generation:
         try:
@@ -201,7 +201,7 @@ async def _read_published_key(store: Store, owner_id: str, generation: int) -> s
 
 async def _has_history(store: Store, owner_id: str) -> bool:
     """Return whether a manifest was committed under this id, even if all heads are lost."""
-    if await highest_head(store, owner_id):
+    if await newest_head_generation(store, owner_id):
         return True
     return any(
         [(layout.generation_of(key) or 0) > 1 async for key, _ in store.list(f"{owner_id}/")]

@@ -32,7 +32,7 @@ from storage.archive import layout
 from storage.archive.store import (
     ArchiveError,
     DamagedObject,
-    Listed,
+    ListedObject,
     MissingObject,
     Store,
     StoreError,
@@ -320,7 +320,7 @@ class _CountedStore:
         with self._request():
             await self._store.delete(keys)
 
-    async def list(self, prefix: str) -> AsyncIterator[Listed]:
+    async def list(self, prefix: str) -> AsyncIterator[ListedObject]:
         with self._request():
             async for listed in self._store.list(prefix):
                 yield listed

@@ -1,1 +1,1 @@
-"""The archive: its stores, its format, and reading it."""
+"""The archive of backups and tiered records: its stores, its format and its readers."""

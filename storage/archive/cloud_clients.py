@@ -1,4 +1,4 @@
-"""Creates obstore's client for a bucket. Reads files."""
+"""Creates obstore's client for a bucket. This blocks, because it reads credential files."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any, Final
 from obstore.store import AzureStore, GCSStore, S3Store
 
 from storage.archive.cloud_credentials import (
-    ENDPOINTS,
+    ENDPOINT_VARIABLES,
     aws_settings,
     azure_settings,
     first_value,
@@ -21,7 +21,7 @@ from storage.archive.urls import Bucket
 
 Client = S3Store | GCSStore | AzureStore
 
-_RETRIES: Final = {
+_RETRY_CONFIG: Final = {
     "max_retries": 3,
     "retry_timeout": timedelta(seconds=15),
     "backoff": {
@@ -41,33 +41,33 @@ def create_client(bucket: Bucket, *, is_basic: bool = False) -> Client:
     variables = os.environ
     # CloudStore sets a time limit for each call, which depends on the call's size.
     options: dict[str, Any] = {"connect_timeout": "5s", "timeout": "1h"}
-    kind: Any
+    client_class: Any
     if bucket.scheme == "s3":
-        kind, config = S3Store, aws_settings(variables)
+        client_class, config = S3Store, aws_settings(variables)
         if is_basic:
             config["disable_bulk_delete"] = "true"
         else:
             # Object Lock requires a checksum. The signature needs SHA-256 anyway, so it is free.
             config["checksum_algorithm"] = variables.get("AWS_CHECKSUM_ALGORITHM") or "sha256"
-        if authorities := variables.get("AWS_CA_BUNDLE"):
-            options["root_certificate"] = _read(authorities, "AWS_CA_BUNDLE")
+        if ca_bundle_path := variables.get("AWS_CA_BUNDLE"):
+            options["root_certificate"] = _read_file_of_variable(ca_bundle_path, "AWS_CA_BUNDLE")
     elif bucket.scheme == "az":
-        kind, config = AzureStore, azure_settings(variables)
+        client_class, config = AzureStore, azure_settings(variables)
     else:
-        kind, config = GCSStore, google_settings(variables)
-    endpoint = config.get("endpoint") or first_value(variables, *ENDPOINTS[bucket.scheme])
+        client_class, config = GCSStore, google_settings(variables)
+    endpoint = config.get("endpoint") or first_value(variables, *ENDPOINT_VARIABLES[bucket.scheme])
     options["allow_http"] = endpoint.startswith("http://")
-    client: Client = kind(
+    client: Client = client_class(
         bucket.name,
         prefix=bucket.prefix or None,
         config=config,
         client_options=options,
-        retry_config=_RETRIES,
+        retry_config=_RETRY_CONFIG,
     )
     return client
 
 
-def _read(path: str, variable: str) -> bytes:
+def _read_file_of_variable(path: str, variable: str) -> bytes:
     try:
         return Path(path).read_bytes()
     except OSError as error:

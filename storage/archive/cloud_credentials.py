@@ -22,18 +22,18 @@ from storage.archive.store import StoreError
 
 Variables = Mapping[str, str]
 
-ENDPOINTS: Final = {
+ENDPOINT_VARIABLES: Final = {
     "s3": ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"),
     "gs": ("GOOGLE_BASE_URL",),
     "az": ("AZURE_STORAGE_ENDPOINT", "AZURE_ENDPOINT"),
 }
-_AWS_KEYS: Final = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
-_AWS_SESSION: Final = (*_AWS_KEYS, "AWS_SESSION_TOKEN")
-_AWS_POD: Final = ("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN")
-_AWS_TASK: Final = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"
-_AWS_URL: Final = "AWS_CONTAINER_CREDENTIALS_FULL_URI"
-_AWS_TOKEN: Final = "AWS_CONTAINER_AUTHORIZATION_TOKEN"
-_AWS_OTHER_SOURCES: Final = (
+_AWS_KEY_VARIABLES: Final = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
+_AWS_SESSION_VARIABLES: Final = (*_AWS_KEY_VARIABLES, "AWS_SESSION_TOKEN")
+_AWS_POD_VARIABLES: Final = ("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN")
+_AWS_TASK_VARIABLE: Final = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"
+_AWS_URL_VARIABLE: Final = "AWS_CONTAINER_CREDENTIALS_FULL_URI"
+_AWS_TOKEN_VARIABLE: Final = "AWS_CONTAINER_AUTHORIZATION_TOKEN"
+_AWS_UNSUPPORTED_PROFILE_KEYS: Final = (
     "role_arn",
     "sso_session",
     "sso_start_url",
@@ -41,7 +41,7 @@ _AWS_OTHER_SOURCES: Final = (
     "web_identity_token_file",
     "login_session",
 )
-_SET_AWS_KEYS: Final = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+_AWS_KEYS_REMEDY: Final = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
 
 _AZURE_SECRETS: Final = {
     "bearer_token": ("AZURE_STORAGE_TOKEN",),
@@ -58,7 +58,7 @@ _AZURE_SECRETS: Final = {
 
 Each key is both a setting of obstore and a value of its `credential_type`.
 """
-_AZURE_APPLICATION: Final = {
+_AZURE_APPLICATION_VARIABLES: Final = {
     "client_id": ("AZURE_STORAGE_CLIENT_ID", "AZURE_CLIENT_ID"),
     "tenant_id": (
         "AZURE_STORAGE_TENANT_ID",
@@ -69,19 +69,21 @@ _AZURE_APPLICATION: Final = {
 }
 _CONNECTION_SECRETS: Final = {"accountkey": "access_key", "sharedaccesssignature": "sas_token"}
 
-_GOOGLE_FILES: Final = (
+_GOOGLE_FILE_VARIABLES: Final = (
     "GOOGLE_SERVICE_ACCOUNT",
     "GOOGLE_SERVICE_ACCOUNT_PATH",
     "SERVICE_ACCOUNT",
     "GOOGLE_APPLICATION_CREDENTIALS",
 )
-_GOOGLE_OTHER_TYPES: Final = (
+_GOOGLE_UNSUPPORTED_TYPES: Final = (
     "external_account",
     "external_account_authorized_user",
     "impersonated_service_account",
     "gdch_service_account",
 )
-_SET_GOOGLE_FILE: Final = "set GOOGLE_APPLICATION_CREDENTIALS to the key file of a service account"
+_GOOGLE_FILE_REMEDY: Final = (
+    "set GOOGLE_APPLICATION_CREDENTIALS to the key file of a service account"
+)
 
 
 def aws_settings(variables: Variables) -> dict[str, str]:
@@ -90,35 +92,39 @@ def aws_settings(variables: Variables) -> dict[str, str]:
     Precedence: keys in variables, a profile that a variable names, the pod, the default profile,
     the container, the machine.
     """
-    has_keys = bool(first_value(variables, *_AWS_SESSION))
+    has_keys = bool(first_value(variables, *_AWS_SESSION_VARIABLES))
     name = first_value(variables, "AWS_PROFILE", "AWS_DEFAULT_PROFILE") or "default"
     section = name if name == "default" else f"profile {name}"
     named_file = variables.get("AWS_SHARED_CREDENTIALS_FILE")
     is_named = named_file or first_value(variables, "AWS_PROFILE", "AWS_DEFAULT_PROFILE")
-    is_needed = not has_keys and bool(is_named or not first_value(variables, *_AWS_POD))
+    is_needed = not has_keys and bool(is_named or not first_value(variables, *_AWS_POD_VARIABLES))
     profile = {
-        **_section(variables.get("AWS_CONFIG_FILE"), "config", section, is_needed=is_needed),
-        **_section(named_file, "credentials", name, is_needed=is_needed),
+        **_read_profile_section(
+            variables.get("AWS_CONFIG_FILE"), "config", section, is_needed=is_needed
+        ),
+        **_read_profile_section(named_file, "credentials", name, is_needed=is_needed),
     }
     settings = _profile_keys(name, profile) if is_needed else {}
     if has_keys:
-        _require(variables, *_AWS_KEYS)
-        settings = {key.lower(): first_value(variables, key) for key in _AWS_SESSION}
-    settings = settings or _aws_identity(variables)
+        _require_variables(variables, *_AWS_KEY_VARIABLES)
+        settings = {key.lower(): first_value(variables, key) for key in _AWS_SESSION_VARIABLES}
+    settings = settings or _aws_identity_settings(variables)
     if not first_value(variables, "AWS_REGION", "AWS_DEFAULT_REGION"):
         settings["region"] = profile.get("region", "")
-    if not first_value(variables, *ENDPOINTS["s3"]):
+    if not first_value(variables, *ENDPOINT_VARIABLES["s3"]):
         settings["endpoint"] = profile.get("endpoint_url", "")
     return {key: value for key, value in settings.items() if value}
 
 
-def _section(named: str | None, default: str, name: str, *, is_needed: bool) -> dict[str, str]:
-    path = os.path.expanduser(named or f"~/.aws/{default}")
+def _read_profile_section(
+    configured_path: str | None, default_file_name: str, name: str, *, is_needed: bool
+) -> dict[str, str]:
+    path = os.path.expanduser(configured_path or f"~/.aws/{default_file_name}")
     parser = configparser.RawConfigParser(strict=False)
     try:
         parser.read_string(Path(path).read_text("utf-8"))
     except OSError as error:
-        if is_needed and (named or os.path.exists(path)):
+        if is_needed and (configured_path or os.path.exists(path)):
             raise StoreError(f"cannot read the AWS profiles in {path}: {error.strerror}") from None
     except (configparser.Error, UnicodeDecodeError):  # the error may quote a key
         raise StoreError(f"{path} is not a valid file of AWS profiles") from None
@@ -128,37 +134,41 @@ def _section(named: str | None, default: str, name: str, *, is_needed: bool) -> 
 def _profile_keys(name: str, profile: Variables) -> dict[str, str]:
     if name != "default" and not profile:
         raise StoreError(f"AWS_PROFILE names the profile '{name}', which does not exist")
-    if other := next((key for key in _AWS_OTHER_SOURCES if key in profile), None):
+    if unsupported_key := next(
+        (key for key in _AWS_UNSUPPORTED_PROFILE_KEYS if key in profile), None
+    ):
         raise StoreError(
-            f"the AWS profile '{name}' has {other}, and Ottla reads only keys from a profile; "
-            f"{_SET_AWS_KEYS}, or use a profile with keys"
+            f"the AWS profile '{name}' has {unsupported_key}, and Ottla reads only keys from a "
+            f"profile; {_AWS_KEYS_REMEDY}, or use a profile with keys"
         )
-    keys = {key: profile[key] for key in map(str.lower, _AWS_SESSION) if key in profile}
+    keys = {key: profile[key] for key in map(str.lower, _AWS_SESSION_VARIABLES) if key in profile}
     if keys:
-        _require(keys, *map(str.lower, _AWS_KEYS), where=f" in the AWS profile '{name}'")
+        _require_variables(
+            keys, *map(str.lower, _AWS_KEY_VARIABLES), where=f" in the AWS profile '{name}'"
+        )
     return keys
 
 
-def _aws_identity(variables: Variables) -> dict[str, str]:
-    _refuse_empty(variables, *_AWS_KEYS)
-    _refuse_unsupported(variables, "AWS_ACCESS_KEY", "AWS_SECRET_KEY", remedy=_SET_AWS_KEYS)
-    if first_value(variables, *_AWS_POD):
-        _require(variables, *_AWS_POD)
+def _aws_identity_settings(variables: Variables) -> dict[str, str]:
+    _refuse_empty(variables, *_AWS_KEY_VARIABLES)
+    _refuse_unsupported(variables, "AWS_ACCESS_KEY", "AWS_SECRET_KEY", remedy=_AWS_KEYS_REMEDY)
+    if first_value(variables, *_AWS_POD_VARIABLES):
+        _require_variables(variables, *_AWS_POD_VARIABLES)
         return {}
-    _refuse_empty(variables, "AWS_WEB_IDENTITY_TOKEN_FILE", _AWS_TASK)
-    if _AWS_TASK in variables:
+    _refuse_empty(variables, "AWS_WEB_IDENTITY_TOKEN_FILE", _AWS_TASK_VARIABLE)
+    if _AWS_TASK_VARIABLE in variables:
         return {}
-    token_file = first_value(variables, f"{_AWS_TOKEN}_FILE")
-    if token_file or first_value(variables, _AWS_URL, _AWS_TOKEN):
-        _require(variables, _AWS_URL)
+    token_file = first_value(variables, f"{_AWS_TOKEN_VARIABLE}_FILE")
+    if token_file or first_value(variables, _AWS_URL_VARIABLE, _AWS_TOKEN_VARIABLE):
+        _require_variables(variables, _AWS_URL_VARIABLE)
         if not token_file:
-            remedy = f"put the token into a file, and set {_AWS_TOKEN}_FILE"
-            _refuse_unsupported(variables, _AWS_TOKEN, remedy=remedy)
+            remedy = f"put the token into a file, and set {_AWS_TOKEN_VARIABLE}_FILE"
+            _refuse_unsupported(variables, _AWS_TOKEN_VARIABLE, remedy=remedy)
         # obstore ignores the URL unless it also has a file.
         return {"container_authorization_token_file": token_file or os.devnull}
     if _is_on(variables, "AWS_EC2_METADATA_DISABLED") and "AWS_SKIP_SIGNATURE" not in variables:
         raise StoreError(
-            f"AWS_EC2_METADATA_DISABLED forbids the identity of the machine; {_SET_AWS_KEYS}"
+            f"AWS_EC2_METADATA_DISABLED forbids the identity of the machine; {_AWS_KEYS_REMEDY}"
         )
     return {}
 
@@ -169,7 +179,7 @@ def azure_settings(variables: Variables) -> dict[str, str]:
     Precedence: the connection string, `_AZURE_SECRETS`, Azure's command line, the pod, the machine.
     AZURE_CREDENTIAL_TYPE overrides this order.
     """
-    connection = _connection_string(variables)
+    connection = _parse_connection_string(variables)
     account = connection.get("accountname") or first_value(
         variables, "AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME"
     )
@@ -184,14 +194,14 @@ def azure_settings(variables: Variables) -> dict[str, str]:
     kind = (
         first_value(variables, "AZURE_CREDENTIAL_TYPE")
         or next(iter(secrets), None)
-        or _azure_identity(variables)
+        or _azure_credential_type(variables)
     )
     settings = {"account_name": account, "credential_type": kind, **secrets}
     if kind in ("client_secret", "workload_identity"):
-        for key, names in _AZURE_APPLICATION.items():
+        for key, names in _AZURE_APPLICATION_VARIABLES.items():
             settings[key] = first_value(variables, *names)
             if not settings[key]:
-                raise _incomplete(names[-1])
+                raise _incomplete_credentials_error(names[-1])
     if endpoint := connection.get("blobendpoint"):
         settings["endpoint"] = endpoint
     elif suffix := connection.get("endpointsuffix"):
@@ -199,15 +209,20 @@ def azure_settings(variables: Variables) -> dict[str, str]:
     return settings
 
 
-def _connection_string(variables: Variables) -> dict[str, str]:
+def _parse_connection_string(variables: Variables) -> dict[str, str]:
     text = first_value(variables, "AZURE_STORAGE_CONNECTION_STRING")
     parts = (part.partition("=") for part in text.split(";") if part.strip())
     return {name.strip().lower(): value.strip() for name, _, value in parts}
 
 
-def _azure_identity(variables: Variables) -> str:
-    if any(key != "accountname" and "endpoint" not in key for key in _connection_string(variables)):
-        raise _incomplete("AccountKey or SharedAccessSignature in AZURE_STORAGE_CONNECTION_STRING")
+def _azure_credential_type(variables: Variables) -> str:
+    if any(
+        key != "accountname" and "endpoint" not in key
+        for key in _parse_connection_string(variables)
+    ):
+        raise _incomplete_credentials_error(
+            "AccountKey or SharedAccessSignature in AZURE_STORAGE_CONNECTION_STRING"
+        )
     for names in _AZURE_SECRETS.values():
         _refuse_empty(variables, *names)
     remedy = "set AZURE_CLIENT_SECRET, AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_KEY"
@@ -224,7 +239,7 @@ def google_settings(variables: Variables) -> dict[str, str]:
     """
     inline = ("GOOGLE_BEARER_TOKEN", "GOOGLE_SERVICE_ACCOUNT_KEY")
     _refuse_empty(variables, *inline)
-    names = [name for name in _GOOGLE_FILES if name in variables]
+    names = [name for name in _GOOGLE_FILE_VARIABLES if name in variables]
     if first_value(variables, *inline):
         return {}
     if names:
@@ -233,7 +248,7 @@ def google_settings(variables: Variables) -> dict[str, str]:
         _check_google_file(variables[names[0]], f"the file of {names[0]}")
         return {}
     others = ("GOOGLE_CREDENTIALS", "GOOGLE_OAUTH_ACCESS_TOKEN")
-    _refuse_unsupported(variables, *others, remedy=_SET_GOOGLE_FILE)
+    _refuse_unsupported(variables, *others, remedy=_GOOGLE_FILE_REMEDY)
     folder = variables.get("CLOUDSDK_CONFIG") or os.path.expanduser("~/.config/gcloud")
     path = os.path.join(folder, "application_default_credentials.json")
     if not os.path.exists(path):
@@ -248,16 +263,19 @@ def _check_google_file(path: str, name: str) -> None:
     except OSError as error:
         raise StoreError(f"cannot read {name}: {error.strerror}") from None
     except (ValueError, AttributeError, RecursionError):
-        raise StoreError(f"{name} is not a JSON object; {_SET_GOOGLE_FILE}") from None
-    if kind in _GOOGLE_OTHER_TYPES:
+        raise StoreError(f"{name} is not a JSON object; {_GOOGLE_FILE_REMEDY}") from None
+    if kind in _GOOGLE_UNSUPPORTED_TYPES:
         raise StoreError(
-            f"{name} has the type {kind}, which Ottla does not support; {_SET_GOOGLE_FILE}, "
+            f"{name} has the type {kind}, which Ottla does not support; {_GOOGLE_FILE_REMEDY}, "
             "or use the identity of the machine or the pod"
         )
 
 
 def first_value(variables: Variables, *names: str) -> str:
-    """The first value that is not empty, without the line end that a secret's file often adds."""
+    """Return the first value of these variables that is not empty, or "" if there is none.
+
+    The value is stripped, because a secret's file often adds a line end.
+    """
     return next(filter(None, (variables.get(name, "").strip() for name in names)), "")
 
 
@@ -265,13 +283,13 @@ def _is_on(variables: Variables, name: str) -> bool:
     return first_value(variables, name).lower() in ("true", "1", "on", "yes", "y")
 
 
-def _incomplete(missing: str) -> StoreError:
+def _incomplete_credentials_error(missing: str) -> StoreError:
     return StoreError(f"the credentials are incomplete; set {missing}")
 
 
-def _require(variables: Variables, *names: str, where: str = "") -> None:
+def _require_variables(variables: Variables, *names: str, where: str = "") -> None:
     if missing := [name for name in names if not first_value(variables, name)]:
-        raise _incomplete(" and ".join(missing) + where)
+        raise _incomplete_credentials_error(" and ".join(missing) + where)
 
 
 def _refuse_empty(variables: Variables, *names: str) -> None:

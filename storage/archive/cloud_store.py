@@ -13,7 +13,7 @@ from obstore.exceptions import NotFoundError
 
 from storage.archive.cloud_clients import Client, create_client
 from storage.archive.layout import may_be_object
-from storage.archive.store import Listed, MissingObject, StoreError
+from storage.archive.store import ListedObject, MissingObject, StoreError
 from storage.archive.urls import Bucket, check_key
 from storage.vfs import Buffer
 
@@ -32,33 +32,37 @@ _DELETIONS_PER_REQUEST: Final = 100
 """The most deletions in one request. S3 allows 1,000, but a busy server needs more than
 CALL_SECONDS_MAX for that many.
 """
-_DELETIONS_AT_ONCE: Final = 16
+_CONCURRENT_DELETIONS_MAX: Final = 16
 
-_STATUS: Final = re.compile(r"(?:status code:|[Ss]tatus|\(code:) (?P<status>\d{3})")
-_CODE: Final = re.compile(r"(?:<Code>|\(code: )(?P<code>[A-Za-z][A-Za-z0-9]{0,59})[<)]")
-_LOCKED: Final = re.compile(
+_STATUS_PATTERN: Final = re.compile(r"(?:status code:|[Ss]tatus|\(code:) (?P<status>\d{3})")
+_ERROR_CODE_PATTERN: Final = re.compile(
+    r"(?:<Code>|\(code: )(?P<code>[A-Za-z][A-Za-z0-9]{0,59})[<)]"
+)
+_OBJECT_LOCK_PATTERN: Final = re.compile(
     r"Retention ?Policy|is immutable|BlobImmutable|ObjectLocked|by object lock|WORM protected"
     r"|(Legal|Active) ?Hold",
     re.IGNORECASE,
 )
-_IDENTITY: Final = re.compile(r"/latest/(api|meta-data)/|/computeMetadata/|/metadata/identity/")
-_MAY_EXIST: Final = ("400", "403", "405", "409", "412", "429")
+_IDENTITY_URL_PATTERN: Final = re.compile(
+    r"/latest/(api|meta-data)/|/computeMetadata/|/metadata/identity/"
+)
+_OVERWRITE_REFUSED_STATUSES: Final = ("400", "403", "405", "409", "412", "429")
 """The statuses with which servers refuse to overwrite an object."""
-_NO_BULK: Final = ("400", "404", "405", "501")
-_NO_BUCKET: Final = ("NoSuchBucket", "ContainerNotFound")
-_COLD: Final = {
+_NO_BULK_DELETE_STATUSES: Final = ("400", "404", "405", "501")
+_MISSING_BUCKET_CODES: Final = ("NoSuchBucket", "ContainerNotFound")
+_COLD_STORAGE_REMEDIES: Final = {
     "InvalidObjectState": "restore it ('aws s3api restore-object')",
     "BlobArchived": "move it to the tier Hot, Cool or Cold ('az storage blob set-tier')",
     "BlobBeingRehydrated": "wait until its rehydration ends",
 }
 """The remedies for an object in cold storage, by the error code. GCS serves every class at once."""
-_HINTS: Final = {
+_HINTS_BY_STATUS: Final = {
     "301": "check the region",
     "401": "check the credentials",
     "403": "check the credentials and their rights",
     "404": "check that the bucket exists",
 }
-_CAUSES: Final = {
+_CAUSES_BY_PATTERN: Final = {
     r"Failed to read (EKS |federated )?token file|FederatedTokenFile": (
         "the token file of the pod or the container cannot be read"
     ),
@@ -75,7 +79,7 @@ _CAUSES: Final = {
 }
 
 
-class _Failure(StoreError):
+class _RequestError(StoreError):
     """A failed request, with the status and the error code of its response, if it had them."""
 
     def __init__(self, message: str, status: str | None, code: str | None) -> None:
@@ -115,19 +119,19 @@ class CloudStore:
 
     async def put(self, key: str, parts: Sequence[Buffer]) -> None:
         check_key(key)
-        data = parts[0] if len(parts) == 1 else await _joined(parts)
+        data = parts[0] if len(parts) == 1 else await _join_parts(parts)
         has_checksum = self._sends_checksums
         try:
             await self._put(key, data, has_checksum=has_checksum)
-        except _Failure as failure:
+        except _RequestError as failure:
             if self._bucket.scheme != "s3" or not failure.may_lack_checksums:
                 raise
             # Switch checksums on as well as off: a bucket can get Object Lock while the broker
             # runs.
             try:
                 await self._put(key, data, has_checksum=not has_checksum)
-            except _Failure as second:
-                raise (failure if second.may_lack_checksums else second) from None
+            except _RequestError as retry_failure:
+                raise (failure if retry_failure.may_lack_checksums else retry_failure) from None
             self._sends_checksums = not has_checksum
 
     async def _put(self, key: str, data: Buffer, *, has_checksum: bool) -> None:
@@ -140,8 +144,8 @@ class CloudStore:
                 f"write {key}", len(data), is_basic=not has_checksum
             ) as client:
                 await obstore.put_async(client, key, data, use_multipart=False)
-        except _Failure as failure:
-            if failure.status not in _MAY_EXIST or failure.code == "ExpiredToken":
+        except _RequestError as failure:
+            if failure.status not in _OVERWRITE_REFUSED_STATUSES or failure.code == "ExpiredToken":
                 raise
             try:
                 stored = await self.get(key)
@@ -150,7 +154,7 @@ class CloudStore:
             # `==` compares a memoryview byte by byte, which would block the event loop.
             if len(stored) != len(data) or not stored.startswith(data):
                 message = f"{failure}; the object exists with other content"
-                raise _Failure(message, failure.status, failure.code) from None
+                raise _RequestError(message, failure.status, failure.code) from None
 
     async def get(self, key: str, position: int = 0, size: int | None = None) -> bytes:
         check_key(key)
@@ -166,25 +170,25 @@ class CloudStore:
                 if _is_missing(error):
                     raise MissingObject(key) from None
                 # Servers refuse a range that begins after the end in different ways.
-                is_refused = _status(error) == "416" or "Range" in str(error)
+                is_refused = _http_status(error) == "416" or "Range" in str(error)
                 if is_refused and (await obstore.head_async(client, key))["size"] <= position:
                     return b""
                 raise
         start, end = response.range
         async with self._request(f"read {key}", end - start):
             chunks = [chunk async for chunk in response.stream(_CHUNK_BYTES)]
-        return (await _joined(chunks))[:size]
+        return (await _join_parts(chunks))[:size]
 
     async def delete(self, keys: Sequence[str]) -> None:
         """Delete the objects. The first refusal ends the call, and the other objects may or may not
         be deleted.
         """
         for first in range(0, len(keys), _DELETIONS_PER_REQUEST):
-            some = keys[first : first + _DELETIONS_PER_REQUEST]
-            for key in some:
+            key_batch = keys[first : first + _DELETIONS_PER_REQUEST]
+            for key in key_batch:
                 check_key(key)
-            if not (self._deletes_in_bulk and await self._delete_in_bulk(some)):
-                await self._delete_each(some)
+            if not (self._deletes_in_bulk and await self._delete_in_bulk(key_batch)):
+                await self._delete_each(key_batch)
                 self._deletes_in_bulk = False
 
     async def _delete_in_bulk(self, keys: Sequence[str]) -> bool:
@@ -196,23 +200,24 @@ class CloudStore:
         try:
             async with self._request("delete objects") as client:
                 await obstore.delete_async(client, keys)
-        except _Failure as failure:
-            if failure.status in _NO_BULK or failure.code == "NoSuchKey":
+        except _RequestError as failure:
+            if failure.status in _NO_BULK_DELETE_STATUSES or failure.code == "NoSuchKey":
                 return False
             raise
         return True
 
     async def _delete_each(self, keys: Sequence[str]) -> None:
-        for first in range(0, len(keys), _DELETIONS_AT_ONCE):
-            some = keys[first : first + _DELETIONS_AT_ONCE]
+        for first in range(0, len(keys), _CONCURRENT_DELETIONS_MAX):
+            key_batch = keys[first : first + _CONCURRENT_DELETIONS_MAX]
             async with self._request("delete objects", is_basic=True) as client:
                 for result in await asyncio.gather(
-                    *(obstore.delete_async(client, [key]) for key in some), return_exceptions=True
+                    *(obstore.delete_async(client, [key]) for key in key_batch),
+                    return_exceptions=True,
                 ):
                     if isinstance(result, BaseException) and not _is_missing(result):
                         raise result
 
-    async def list(self, prefix: str) -> AsyncIterator[Listed]:
+    async def list(self, prefix: str) -> AsyncIterator[ListedObject]:
         if prefix:
             check_key(prefix.removesuffix("/"))
         async with self._request("list objects") as client:
@@ -222,13 +227,13 @@ class CloudStore:
                 page = await anext(pages, None)
             if page is None:
                 return
-            for found in page:
-                listed = Listed(found["path"], found["size"])
+            for entry in page:
+                listed = ListedObject(entry["path"], entry["size"])
                 if not await self._is_folder_marker(listed, prefix):
                     yield listed
 
-    async def _is_folder_marker(self, listed: Listed, prefix: str) -> bool:
-        """Whether a listed object only marks a folder.
+    async def _is_folder_marker(self, listed: ListedObject, prefix: str) -> bool:
+        """Return whether a listed object only marks a folder.
 
         Consoles and copying tools mark a folder with `NAME/`, `NAME_$folder$` or `NAME/.keep`.
         obstore lists `NAME/` without its slash. An object of the archive that has lost its bytes
@@ -272,53 +277,53 @@ class CloudStore:
         except StoreError as error:
             cause = str(error)
         except Exception as error:  # obstore raises its own errors, OSError and ValueError
-            cause, status, code = _cause(error), _status(error), _code(error)
-            if status in ("400", "401", "403") and code not in _COLD:
+            cause, status, code = _describe_error(error), _http_status(error), _error_code(error)
+            if status in ("400", "401", "403") and code not in _COLD_STORAGE_REMEDIES:
                 self._clients.clear()  # a file may have newer credentials
         message = f"cannot {action} in the archive {self.url}: {cause}"
-        raise _Failure(message, status, code) from None
+        raise _RequestError(message, status, code) from None
 
 
-async def _joined(parts: Sequence[Buffer]) -> bytes:
+async def _join_parts(parts: Sequence[Buffer]) -> bytes:
     """Join the parts. A large join runs in a thread, since it releases the GIL."""
     if len(parts) > 1 and sum(map(len, parts)) > _CHUNK_BYTES:
         return await asyncio.to_thread(b"".join, parts)
     return b"".join(parts)
 
 
-def _status(error: BaseException) -> str | None:
-    found = _STATUS.search(str(error))
+def _http_status(error: BaseException) -> str | None:
+    found = _STATUS_PATTERN.search(str(error))
     return found and found["status"]
 
 
-def _code(error: BaseException) -> str | None:
-    found = _CODE.search(str(error))
+def _error_code(error: BaseException) -> str | None:
+    found = _ERROR_CODE_PATTERN.search(str(error))
     return found and found["code"]
 
 
 def _is_missing(error: BaseException) -> bool:
-    """Whether the error reports a missing object.
+    """Return whether the error reports a missing object.
 
     A missing bucket is a fault of the store, and must not look like a lost object.
     """
     is_not_found = isinstance(error, FileNotFoundError | NotFoundError)
-    return is_not_found and _code(error) not in _NO_BUCKET
+    return is_not_found and _error_code(error) not in _MISSING_BUCKET_CODES
 
 
-def _cause(error: Exception) -> str:
-    text, status, code = str(error), _status(error), _code(error)
-    if _IDENTITY.search(text):
+def _describe_error(error: Exception) -> str:
+    text, status, code = str(error), _http_status(error), _error_code(error)
+    if _IDENTITY_URL_PATTERN.search(text):
         return "no credentials are set, and the machine has no identity"
-    if code in _COLD:
+    if code in _COLD_STORAGE_REMEDIES:
         return (
-            f"the object is in cold storage ({code}); {_COLD[code]}, and exempt the archive from "
-            "the bucket's rule that moves objects there"
+            f"the object is in cold storage ({code}); {_COLD_STORAGE_REMEDIES[code]}, and exempt "
+            "the archive from the bucket's rule that moves objects there"
         )
     if status or code:
-        said = " ".join(filter(None, (status, code)))
-        hint = _HINTS.get("403" if code == "AccessDenied" else status or "")
-        if _LOCKED.search(text):
+        status_and_code = " ".join(filter(None, (status, code)))
+        hint = _HINTS_BY_STATUS.get("403" if code == "AccessDenied" else status or "")
+        if _OBJECT_LOCK_PATTERN.search(text):
             hint = "a retention period or a hold of the bucket locks the object"
-        return f"the server responded with {said}" + (f"; {hint}" if hint else "")
-    causes = (cause for pattern, cause in _CAUSES.items() if re.search(pattern, text))
+        return f"the server responded with {status_and_code}" + (f"; {hint}" if hint else "")
+    causes = (cause for pattern, cause in _CAUSES_BY_PATTERN.items() if re.search(pattern, text))
     return next(causes, f"the client failed with {type(error).__name__}")

@@ -13,13 +13,13 @@ from functools import partial
 from itertools import islice
 from typing import Final, TypeVar
 
-from storage.archive.store import Listed, MissingObject, StoreError
+from storage.archive.store import ListedObject, MissingObject, StoreError
 from storage.archive.urls import check_key
 from storage.vfs import Buffer, OpenMode, Vfs, write_uncached
 
 T = TypeVar("T")
 
-INCOMPLETE: Final = ".incomplete"
+INCOMPLETE_FOLDER: Final = ".incomplete"
 INCOMPLETE_SECONDS_MAX: Final = 3600
 CALL_SECONDS_MAX: Final = 120.0
 _THREADS: Final = 8
@@ -43,36 +43,36 @@ class FolderStore:
     def __init__(self, vfs: Vfs, root: str) -> None:
         self.url = os.path.abspath(root)
         self._vfs = vfs
-        self._seen = self.url
+        self._known_folder = self.url
         self._threads = ThreadPoolExecutor(_THREADS, "archive-folder")
 
     async def put(self, key: str, parts: Sequence[Buffer]) -> None:
         check_key(key)
-        await self._call(f"write {key}", lambda: self._put(key, parts))
+        await self._run_in_thread(f"write {key}", lambda: self._put(key, parts))
 
     async def get(self, key: str, position: int = 0, size: int | None = None) -> bytes:
         check_key(key)
-        data = await self._call(f"read {key}", lambda: self._get(key, position, size))
+        data = await self._run_in_thread(f"read {key}", lambda: self._get(key, position, size))
         if data is None:
             raise MissingObject(key)
         return data
 
     async def delete(self, keys: Sequence[str]) -> None:
-        rest = iter(keys)
-        while some := tuple(islice(rest, _FILES_PER_CALL)):
-            await self._call("delete objects", partial(self._delete, some))
+        remaining_keys = iter(keys)
+        while key_batch := tuple(islice(remaining_keys, _FILES_PER_CALL)):
+            await self._run_in_thread("delete objects", partial(self._delete, key_batch))
 
-    async def list(self, prefix: str) -> AsyncIterator[Listed]:
+    async def list(self, prefix: str) -> AsyncIterator[ListedObject]:
         if prefix:
             check_key(prefix.removesuffix("/"))
-        rest = self._walk(prefix)
-        while some := await self._call(
-            "list objects", lambda: tuple(islice(rest, _FILES_PER_CALL))
+        remaining_objects = self._walk(prefix)
+        while page := await self._run_in_thread(
+            "list objects", lambda: tuple(islice(remaining_objects, _FILES_PER_CALL))
         ):
-            for listed in some:
+            for listed in page:
                 yield listed
 
-    async def _call(self, action: str, work: Callable[[], T]) -> T:
+    async def _run_in_thread(self, action: str, work: Callable[[], T]) -> T:
         def checked() -> T:
             self._check_present()
             result = work()
@@ -87,25 +87,25 @@ class FolderStore:
             raise StoreError(f"cannot {action} in the archive {self.url}: {cause}") from error
 
     def _check_present(self) -> None:
-        if not self._vfs.is_dir(self._seen):
+        if not self._vfs.is_dir(self._known_folder):
             raise StoreError(
-                f"the folder {self._seen} of the archive is missing or cannot be read; check the "
-                "path, mount it or move it back. If the archive is new, create that folder; if it "
-                "is lost for good, create the folder and run 'ottla backup repair'"
+                f"the folder {self._known_folder} of the archive is missing or cannot be read; "
+                "check the path, mount it or move it back. If the archive is new, create that "
+                "folder; if it is lost for good, create the folder and run 'ottla backup repair'"
             )
 
     def _path(self, key: str) -> str:
         return os.path.join(self.url, key)
 
-    def _note_seen(self, key: str) -> None:
-        if self._seen == self.url and "/" in key:
-            self._seen = self._path(key.partition("/")[0])
+    def _remember_folder(self, key: str) -> None:
+        if self._known_folder == self.url and "/" in key:
+            self._known_folder = self._path(key.partition("/")[0])
 
     def _put(self, key: str, parts: Sequence[Buffer]) -> None:
         vfs, now = self._vfs, int(time.time())
-        vfs.mkdirs(self._path(INCOMPLETE))
+        vfs.mkdirs(self._path(INCOMPLETE_FOLDER))
         self._remove_incomplete(before=now - INCOMPLETE_SECONDS_MAX)
-        temporary = self._path(f"{INCOMPLETE}/{now:012d}-{secrets.token_hex(8)}")
+        temporary = self._path(f"{INCOMPLETE_FOLDER}/{now:012d}-{secrets.token_hex(8)}")
         try:
             with contextlib.closing(vfs.open(temporary, OpenMode.CREATE_NEW)) as file:
                 position = 0
@@ -128,27 +128,29 @@ class FolderStore:
         while folder != self.url:
             folder = os.path.dirname(folder)
             vfs.fsync_dir(folder)
-        self._note_seen(key)
+        self._remember_folder(key)
 
     def _remove_incomplete(self, before: int) -> None:
         """Remove the incomplete files that were begun before the time `before`, in seconds.
 
         If a clock is wrong and a file is still being written, its put fails at the rename.
         """
-        for name in self._vfs.listdir(self._path(INCOMPLETE)):
+        for name in self._vfs.listdir(self._path(INCOMPLETE_FOLDER)):
             if name < f"{before:012d}":
                 with contextlib.suppress(OSError):
-                    self._vfs.unlink(self._path(f"{INCOMPLETE}/{name}"))
+                    self._vfs.unlink(self._path(f"{INCOMPLETE_FOLDER}/{name}"))
 
     def _get(self, key: str, position: int, size: int | None) -> bytes | None:
         try:
             file = self._vfs.open(self._path(key), OpenMode.READ)
         except FileNotFoundError:
             return None
-        self._note_seen(key)
+        self._remember_folder(key)
         with contextlib.closing(file):
-            rest = max(0, file.size() - position)
-            return file.pread(rest if size is None else min(size, rest), position)
+            remaining_bytes = max(0, file.size() - position)
+            return file.pread(
+                remaining_bytes if size is None else min(size, remaining_bytes), position
+            )
 
     def _delete(self, keys: Sequence[str]) -> None:
         folders = set()
@@ -160,7 +162,7 @@ class FolderStore:
         for folder in sorted(folders):
             self._vfs.fsync_dir(folder)
 
-    def _walk(self, prefix: str) -> Iterator[Listed]:
+    def _walk(self, prefix: str) -> Iterator[ListedObject]:
         try:
             names = self._vfs.listdir(self._path(prefix))
         except FileNotFoundError:
@@ -178,5 +180,5 @@ class FolderStore:
                 continue
             with contextlib.closing(file):
                 size = file.size()
-            self._note_seen(key)
-            yield Listed(key, size)
+            self._remember_folder(key)
+            yield ListedObject(key, size)

@@ -1,7 +1,7 @@
 """Finds the batches in an extent, without an object for each batch.
 
 An extent has up to 60,000 batches, and `iter_headers` takes three times as long for them. Nothing
-here compares a CRC. Inside a `Work`, the functions pause.
+here compares a CRC. Inside a `Work`, the functions pause to let the event loop run.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from storage.vfs import Buffer
 STEP_BYTES: Final = 32 * 1024
 """A walk may pause after this many bytes, which contain at most 540 batches."""
 # Length, magic.
-_SIZE: Final = Struct(">8xi4xb")
+_SIZE_FIELDS: Final = Struct(">8xi4xb")
 # Base offset, length, magic, last offset delta, record count.
-_OFFSETS: Final = Struct(">qi4xb6xi30xi")
+_OFFSET_FIELDS: Final = Struct(">qi4xb6xi30xi")
 
 
-class Run(NamedTuple):
+class BatchRun(NamedTuple):
     """Batches without a gap between their offsets. Both ends are exclusive."""
 
     position: int
@@ -40,25 +40,25 @@ def batch_positions(data: Buffer) -> array[int]:
     Raises DecodeError.
     """
     positions, position, size = array("I", [0]), 0, len(data)
-    unpack, append = _SIZE.unpack_from, positions.append
+    unpack, append = _SIZE_FIELDS.unpack_from, positions.append
     while position < size:
         step_end = step_end_from(data, position)
         while position < step_end:
             length, magic = unpack(data, position)
             end = position + LENGTH_OVERHEAD + length
             if magic != MAGIC or not position + HEADER_SIZE <= end <= size:
-                fail_at(data, position)
+                raise_invalid_batch(data, position)
             append(position := end)
         pause(STEPS_BEFORE_FIRST_PAUSE)
     return positions
 
 
-def iter_runs(data: Buffer, offset: int) -> Iterator[Run]:
+def iter_runs(data: Buffer, offset: int) -> Iterator[BatchRun]:
     """Yield all batches, in runs of about STEP_BYTES at most. Raises DecodeError.
 
     A batch that begins below `offset` is a run of its own.
     """
-    position, size, unpack = 0, len(data), _OFFSETS.unpack_from
+    position, size, unpack = 0, len(data), _OFFSET_FIELDS.unpack_from
     while position < size:
         start, step_end = position, step_end_from(data, position)
         base_offset, *_ = unpack(data, position)
@@ -72,11 +72,11 @@ def iter_runs(data: Buffer, offset: int) -> Iterator[Run]:
                 break
             end = position + LENGTH_OVERHEAD + length
             if magic != MAGIC or not position + HEADER_SIZE <= end <= size:
-                fail_at(data, position)
+                raise_invalid_batch(data, position)
             position, end_offset = end, batch_offset + last_delta + 1
             batch_count += 1
             record_count += count
-        yield Run(start, position, base_offset, end_offset, record_count)
+        yield BatchRun(start, position, base_offset, end_offset, record_count)
         pause(batch_count)
 
 
@@ -88,11 +88,11 @@ def step_end_from(data: Buffer, position: int) -> int:
     """
     last_header = len(data) - HEADER_SIZE
     if position > last_header:
-        fail_at(data, position)
+        raise_invalid_batch(data, position)
     return min(position + STEP_BYTES, last_header + 1)
 
 
-def fail_at(data: Buffer, position: int) -> NoReturn:
+def raise_invalid_batch(data: Buffer, position: int) -> NoReturn:
     """Raise the DecodeError for a batch whose magic or length is wrong."""
     size, left = read_header(data, position).size, len(data) - position
     raise DecodeError(f"the batch at byte {position} has {size} bytes; {left} are left")

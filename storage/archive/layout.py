@@ -28,13 +28,13 @@ M = TypeVar("M", bound=Message)
 VERSION: Final = 2
 """The newest envelope version. Only manifests have version 2, from metadata.version 28 on."""
 MESSAGE_BYTES_MAX: Final = 1 << 30
-MEMBERS: Final = "clusters/"
+MEMBERS_PREFIX: Final = "clusters/"
 _MAGIC: Final = b"OTTLAARC"
 _ENVELOPE: Final = Struct(">8sHI")
 
 
 def member_key(cluster_id: str) -> str:
-    return MEMBERS + cluster_id
+    return MEMBERS_PREFIX + cluster_id
 
 
 def data_key(cluster_id: str, generation: int, unique: str) -> str:
@@ -67,7 +67,7 @@ def owner_of(key: str) -> str:
 
 
 def may_be_object(key: str) -> bool:
-    """Whether a key is directly in one of the archive's folders."""
+    """Return whether a key is directly in one of the archive's folders."""
     match key.split("/"):
         case ["clusters", _] | [_, "data" | "manifests" | "heads" | "pins", _]:
             return True

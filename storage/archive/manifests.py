@@ -1,4 +1,7 @@
-"""Reads and writes manifests, and reads what they name. All functions may raise ArchiveError."""
+"""Reads and writes manifests, and reads the objects that they refer to.
+
+All functions may raise ArchiveError.
+"""
 
 from __future__ import annotations
 
@@ -17,20 +20,20 @@ from storage.generated.archive_pb2 import Extent, Head, Location, Manifest, Page
 
 M = TypeVar("M", bound=Message)
 
-_AT_ONCE_BYTES_MAX: Final = 64 * 1024
+_INLINE_BYTES_MAX: Final = 64 * 1024
 _UNPUBLISHED_MAX: Final = 2
 """The most generations without a head: a committed generation, and a repair that follows it."""
 
 
 async def read_message(store: Store, kind: type[M], key: str) -> M:
     data = await store.get(key)
-    if len(data) > _AT_ONCE_BYTES_MAX:
+    if len(data) > _INLINE_BYTES_MAX:
         return await asyncio.to_thread(layout.decode, kind, key, data)
     return layout.decode(kind, key, data)
 
 
 async def write_message(store: Store, key: str, message: Message) -> None:
-    if message.ByteSize() > _AT_ONCE_BYTES_MAX:
+    if message.ByteSize() > _INLINE_BYTES_MAX:
         await put(store, key, [await asyncio.to_thread(layout.encode, message)])
     else:
         await put(store, key, [layout.encode(message)])
@@ -62,8 +65,13 @@ async def extents_of(store: Store, partition: Partition) -> AsyncIterator[Extent
 
 
 async def cluster_ids(store: Store) -> list[str]:
-    """The clusters that write, or wrote, to the archive."""
-    return sorted([key.removeprefix(layout.MEMBERS) async for key, _ in store.list(layout.MEMBERS)])
+    """Return the ids of the clusters that write, or wrote, to the archive."""
+    return sorted(
+        [
+            key.removeprefix(layout.MEMBERS_PREFIX)
+            async for key, _ in store.list(layout.MEMBERS_PREFIX)
+        ]
+    )
 
 
 class StoredManifest(NamedTuple):
@@ -80,9 +88,9 @@ class _ListedKey(NamedTuple):
     key: str
 
 
-async def highest_head(store: Store, cluster_id: str) -> int:
+async def newest_head_generation(store: Store, cluster_id: str) -> int:
     """Return the generation of the newest head, or 0 if there is no head."""
-    heads = await _newest_first(store, layout.heads_prefix(cluster_id))
+    heads = await _list_newest_first(store, layout.heads_prefix(cluster_id))
     return heads[0].generation if heads else 0
 
 
@@ -96,9 +104,9 @@ async def latest_manifest(
     """
     prefix = layout.manifests_prefix(cluster_id)
     # List the manifests before the heads, since a running cluster adds both.
-    stored = [] if faults is None else await _newest_first(store, prefix)
+    stored = [] if faults is None else await _list_newest_first(store, prefix)
     faults = [] if faults is None else faults
-    heads = await _newest_first(store, layout.heads_prefix(cluster_id))
+    heads = await _list_newest_first(store, layout.heads_prefix(cluster_id))
     if heads and stored:
         head_generation, _ = heads[0]
         stored_generation, _ = stored[0]
@@ -114,7 +122,7 @@ async def latest_manifest(
             return StoredManifest(key, await read_message(store, Manifest, key))
         except DamagedObject as error:
             faults.append(error)
-    for generation, key in await _newest_first(store, prefix):
+    for generation, key in await _list_newest_first(store, prefix):
         with contextlib.suppress(DamagedObject):
             manifest = await read_message(store, Manifest, key)
             if not faults and generation > 1:
@@ -123,6 +131,6 @@ async def latest_manifest(
     return None
 
 
-async def _newest_first(store: Store, prefix: str) -> list[_ListedKey]:
+async def _list_newest_first(store: Store, prefix: str) -> list[_ListedKey]:
     found = [_ListedKey(layout.generation_of(key) or 0, key) async for key, _ in store.list(prefix)]
     return sorted((listed for listed in found if listed.generation), reverse=True)

@@ -23,7 +23,7 @@ from ottla.record.batch import (
     read_header,
 )
 from ottla.record.control import ControlRecordType
-from storage.archive.headers import fail_at, step_end_from
+from storage.archive.headers import raise_invalid_batch, step_end_from
 from storage.archive.store import Store, StoreError
 from storage.generated.archive_pb2 import Extent, Location, OpenTransaction, Page, Partition
 from storage.process.memory import BufferKind, budget
@@ -35,12 +35,12 @@ EXTENT_BYTES_MAX: Final = 4 * 1024 * 1024
 """The largest size of an extent, unless one batch is larger. A reader downloads a whole extent."""
 PAGE_EXTENTS: Final = 32
 PUT_ATTEMPTS: Final = 3
-_SPARE_SECONDS: Final = 5.0
+_SPARE_BUFFER_SECONDS: Final = 5.0
 # Base offset, length, leader epoch, magic, CRC, attributes, last offset delta, max timestamp.
-_SCANNED: Final = Struct(">qiibIhi8xq")
+_SCANNED_FIELDS: Final = Struct(">qiibIhi8xq")
 
 
-class Scanner:
+class ExtentScanner:
     """Describes the batches of one partition, in the order of their offsets. Does no I/O.
 
     `partition` begins empty at `offset`, and grows with each `add`. Transactions are tracked from
@@ -56,10 +56,11 @@ class Scanner:
         self.partition = Partition(start_offset=offset, end_offset=offset)
         self._known_offset = known_offset
         self._open = {
-            one.producer_id: (one.producer_epoch, one.first_offset) for one in open_transactions
+            transaction.producer_id: (transaction.producer_epoch, transaction.first_offset)
+            for transaction in open_transactions
         }
         self._leader_epoch = -1
-        self._note_open()
+        self._update_open_transactions()
 
     def add(self, batches: Buffer, timestamp_ms: int, *, is_checked: bool = False) -> Extent:
         """Append the extent of one or more whole batches, and return it without a location.
@@ -72,7 +73,7 @@ class Scanner:
         # Deleting records may have cut into the very first batch.
         offset = partition.end_offset if len(partition.extents) > 1 else 0
         max_timestamp, position, view = -1, 0, memoryview(batches)
-        size, unpack = len(view), _SCANNED.unpack_from
+        size, unpack = len(view), _SCANNED_FIELDS.unpack_from
         while position < size:
             step_end = step_end_from(view, position)
             while position < step_end:
@@ -81,11 +82,11 @@ class Scanner:
                 )
                 end = position + LENGTH_OVERHEAD + length
                 if magic != MAGIC or not position + HEADER_SIZE <= end <= size:
-                    fail_at(view, position)
+                    raise_invalid_batch(view, position)
                 if not is_checked and crc32c(view[position + ATTRIBUTES_POSITION : end]) != crc:
                     raise DecodeError(f"the batch at offset {base_offset} has a wrong CRC")
                 if base_offset < offset:
-                    raise _out_of_order(base_offset)
+                    raise _out_of_order_error(base_offset)
                 if leader_epoch != self._leader_epoch:
                     self._note_epoch(leader_epoch, base_offset)
                 if attributes & TRANSACTIONAL_BIT and base_offset >= self._known_offset:
@@ -99,8 +100,8 @@ class Scanner:
         extent.end_offset = partition.end_offset = offset
         extent.max_timestamp = max_timestamp
         extent.retention_timestamp_ms = max_timestamp if max_timestamp >= 0 else timestamp_ms
-        note_first_aborted(extent)
-        self._note_open()
+        set_first_aborted_offset(extent)
+        self._update_open_transactions()
         return extent
 
     def _note_epoch(self, leader_epoch: int, base_offset: int) -> None:
@@ -108,7 +109,7 @@ class Scanner:
             self._leader_epoch = leader_epoch
             self.partition.epochs.add(leader_epoch=leader_epoch, start_offset=base_offset)
         elif leader_epoch >= 0:
-            raise _out_of_order(base_offset)
+            raise _out_of_order_error(base_offset)
 
     def _note_transactional(self, extent: Extent, batches: Buffer, position: int) -> None:
         pause()  # otherwise a step with only markers would take long
@@ -128,7 +129,7 @@ class Scanner:
             _, first_offset = self._open.get(producer_id, (0, header.base_offset))
             self._open[producer_id] = (header.producer_epoch, first_offset)
 
-    def _note_open(self) -> None:
+    def _update_open_transactions(self) -> None:
         listed = self.partition.open_transactions
         del listed[:]
         for producer_id, (producer_epoch, first_offset) in self._open.items():
@@ -137,16 +138,16 @@ class Scanner:
             )
 
 
-def _out_of_order(base_offset: int) -> DecodeError:
+def _out_of_order_error(base_offset: int) -> DecodeError:
     return DecodeError(f"the batch at offset {base_offset} is out of order")
 
 
-def note_first_aborted(extent: Extent) -> None:
+def set_first_aborted_offset(extent: Extent) -> None:
     if extent.aborted:
-        extent.first_aborted_offset = min(one.first_offset for one in extent.aborted)
+        extent.first_aborted_offset = min(aborted.first_offset for aborted in extent.aborted)
 
 
-def batches_below(extent: Extent, batches: bytes, offset: int) -> Extent | None:
+def extent_below(extent: Extent, batches: bytes, offset: int) -> Extent | None:
     """Return the part of an extent whose `batches` end at or below `offset`, or None if there is no
     such batch.
     """
@@ -156,16 +157,18 @@ def batches_below(extent: Extent, batches: bytes, offset: int) -> Extent | None:
             size = position + header.size
     if not size:
         return None
-    part = Scanner(extent.base_offset, offset).add(batches[:size], extent.retention_timestamp_ms)
+    part = ExtentScanner(extent.base_offset, offset).add(
+        batches[:size], extent.retention_timestamp_ms
+    )
     part.end_offset = offset  # as after compaction, if the offset lies in a batch
     part.location.CopyFrom(extent.location)
     part.location.size, part.location.crc32c = size, crc32c(batches[:size])
-    part.aborted.extend(one for one in extent.aborted if one.last_offset < offset)
-    note_first_aborted(part)
+    part.aborted.extend(aborted for aborted in extent.aborted if aborted.last_offset < offset)
+    set_first_aborted_offset(part)
     return part
 
 
-def without_deleted(extent: Extent, batches: bytes, start_offset: int) -> bytes:
+def trim_extent_start(extent: Extent, batches: bytes, start_offset: int) -> bytes:
     """Move the start of an extent to `start_offset`, and return the `batches` that it keeps.
 
     The caller stores these batches, and sets the location.
@@ -202,6 +205,7 @@ class SpareBuffers:
         self._expiry: asyncio.TimerHandle | None = None
 
     def take(self, size: int) -> mmap.mmap:
+        """Return a spare buffer of at least `size` bytes, or a new one."""
         if self._buffers and len(self._buffers[-1]) >= size:
             return self._buffers.pop()
         buffer = _new_buffer(size)
@@ -213,7 +217,9 @@ class SpareBuffers:
         self._buffers = [*self._buffers[-1:], buffer]
         if self._expiry is not None:
             self._expiry.cancel()
-        self._expiry = asyncio.get_running_loop().call_later(_SPARE_SECONDS, self._buffers.clear)
+        self._expiry = asyncio.get_running_loop().call_later(
+            _SPARE_BUFFER_SECONDS, self._buffers.clear
+        )
 
 
 class Packer:
@@ -236,7 +242,7 @@ class Packer:
         self._spare = spare
         self._key = ""
         self._buffer: mmap.mmap | None = None
-        self._storing: asyncio.Task[None] | None = None
+        self._upload_task: asyncio.Task[None] | None = None
 
     async def add(self, data: bytes) -> Location:
         (await self.reserve(len(data)))[:] = data
@@ -260,22 +266,22 @@ class Packer:
 
     async def end_object(self) -> None:
         if self._key and self._buffer is not None:
-            await self._wait()
-            self._storing = asyncio.create_task(self._put(self._key, self._buffer, self.size))
+            await self._wait_for_upload()
+            self._upload_task = asyncio.create_task(self._put(self._key, self._buffer, self.size))
         self._key, self._buffer, self.size = "", None, 0
 
     async def finish(self) -> None:
         await self.end_object()
-        await self._wait()
+        await self._wait_for_upload()
 
     def close(self) -> None:
         """Abandon what is not stored yet."""
-        if self._storing is not None and not self._storing.cancel():
-            _ = self._storing.cancelled() or self._storing.exception()
+        if self._upload_task is not None and not self._upload_task.cancel():
+            _ = self._upload_task.cancelled() or self._upload_task.exception()
 
-    async def _wait(self) -> None:
-        if self._storing is not None:
-            await self._storing
+    async def _wait_for_upload(self) -> None:
+        if self._upload_task is not None:
+            await self._upload_task
 
     async def _put(self, key: str, buffer: mmap.mmap, size: int) -> None:
         attempts = await put(self._store, key, [memoryview(buffer)[:size]])
@@ -296,18 +302,18 @@ async def put(store: Store, key: str, parts: Sequence[Buffer]) -> int:
     return PUT_ATTEMPTS
 
 
-async def page_entry(run: Sequence[Extent], packer: Packer) -> Extent:
+async def store_page(run: Sequence[Extent], packer: Packer) -> Extent:
     """Store a page with these extents, and return the entry that names it."""
-    firsts = [one.first_aborted_offset for one in run if one.aborted]
+    first_aborted_offsets = [extent.first_aborted_offset for extent in run if extent.aborted]
     return Extent(
         base_offset=run[0].base_offset,
         end_offset=run[-1].end_offset,
         location=await packer.add(Page(extents=run).SerializeToString()),
         is_page=True,
-        records_bytes=sum(one.records_bytes for one in run),
-        max_timestamp=max(one.max_timestamp for one in run),
-        retention_timestamp_ms=max(one.retention_timestamp_ms for one in run),
-        first_aborted_offset=min(firsts, default=None),
+        records_bytes=sum(extent.records_bytes for extent in run),
+        max_timestamp=max(extent.max_timestamp for extent in run),
+        retention_timestamp_ms=max(extent.retention_timestamp_ms for extent in run),
+        first_aborted_offset=min(first_aborted_offsets, default=None),
     )
 
 
@@ -323,7 +329,7 @@ async def move_to_pages(partition: Partition, packer: Packer, kept: int = 0) -> 
     entries = []
     end = first + count * PAGE_EXTENTS
     for number in range(first, end, PAGE_EXTENTS):
-        entries.append(await page_entry(extents[number : number + PAGE_EXTENTS], packer))
+        entries.append(await store_page(extents[number : number + PAGE_EXTENTS], packer))
     rest = Page(extents=extents[end:])
     del extents[first:]
     extents.extend([*entries, *rest.extents])

@@ -1,4 +1,4 @@
-"""Finds restore points with nothing but the archive. All functions may raise ArchiveError."""
+"""Finds restore points in an archive, without a cluster. All functions may raise ArchiveError."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from storage.archive.manifests import cluster_ids, latest_manifest, read_page
 from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.generated.archive_pb2 import Extent, Location, Manifest, Partition, RestorePoint
 
-_READS_AT_ONCE: Final = 16
+_CONCURRENT_READS_MAX: Final = 16
 _OTHER_KEYS_MAX: Final = 10_000
 """The most unrelated keys that are listed. A wrong URL may name a huge folder that is not an
 archive.
 """
 
 
-async def chosen_clusters(store: Store, cluster_id: str | None) -> list[str]:
+async def select_cluster_ids(store: Store, cluster_id: str | None) -> list[str]:
     """Return `cluster_id` alone, or all clusters of the archive if it is None. The result is never
     empty.
     """
@@ -36,14 +36,14 @@ async def check_complete(store: Store, cluster_id: str | None) -> None:
     """Raise if an incomplete copy explains why this cluster, or any cluster, seems to have no
     backup.
     """
-    for fault in await incomplete_histories(store):
+    for fault in await find_incomplete_histories(store):
         if cluster_id is None or fault.key == layout.member_key(cluster_id):
             raise fault
 
 
-async def incomplete_histories(store: Store) -> list[DamagedObject]:
-    """A fault for each member without manifests, and for each history without its member."""
-    written, faults = await _written_ids(store), []
+async def find_incomplete_histories(store: Store) -> list[DamagedObject]:
+    """Return a fault for each cluster that lacks either its manifests or its `Member` object."""
+    written, faults = await _list_history_ids(store), []
     for member in await cluster_ids(store):
         _, latest = await latest_manifest(store, member) or ("", Manifest())
         written -= {member, *latest.retired_cluster_ids}
@@ -53,10 +53,10 @@ async def incomplete_histories(store: Store) -> list[DamagedObject]:
                 "backup retire' if that cluster never made a backup"
             )
             faults.append(DamagedObject(layout.member_key(member), cause))
-    return [*map(_without_member, sorted(written)), *faults]
+    return [*map(_missing_member_error, sorted(written)), *faults]
 
 
-async def _written_ids(store: Store) -> set[str]:
+async def _list_history_ids(store: Store) -> set[str]:
     """Return the ids of the histories that have a head or a manifest.
 
     This lists the whole store.
@@ -71,19 +71,21 @@ async def _written_ids(store: Store) -> set[str]:
     return found
 
 
-def _without_member(cluster_id: str) -> DamagedObject:
-    cause = f"is missing, although {cluster_id}/ has a backup: copy {layout.MEMBERS} too"
+def _missing_member_error(cluster_id: str) -> DamagedObject:
+    cause = f"is missing, although {cluster_id}/ has a backup: copy {layout.MEMBERS_PREFIX} too"
     return DamagedObject(layout.member_key(cluster_id), cause)
 
 
 def find_point(manifest: Manifest, point: str) -> RestorePoint | None:
-    """The kept point with this name, or else with this generation."""
-    named = [one for one in manifest.points if point and one.name == point]
-    found = named or [one for one in manifest.points if str(one.generation) == point]
+    """Return the kept restore point with this name or generation, or None. A name wins."""
+    named = [candidate for candidate in manifest.points if point and candidate.name == point]
+    found = named or [
+        candidate for candidate in manifest.points if str(candidate.generation) == point
+    ]
     return found[0] if found else None
 
 
-def unknown_point(store: Store, point: str) -> ArchiveError:
+def unknown_point_error(store: Store, point: str) -> ArchiveError:
     return ArchiveError(f"{store.url} has no restore point '{point}'; see 'ottla backup list'")
 
 
@@ -95,57 +97,68 @@ class ClusterPoints(NamedTuple):
 
 
 async def list_points(store: Store, cluster_id: str | None = None) -> list[ClusterPoints]:
-    """Each cluster's id and its kept points, oldest first."""
+    """Return each cluster's id and its kept restore points, oldest first."""
     found = []
     faults: list[DamagedObject] = []
-    for one in await chosen_clusters(store, cluster_id):
-        latest = await latest_manifest(store, one, faults)
-        found.append(ClusterPoints(one, [] if latest is None else list(latest.manifest.points)))
+    for chosen_id in await select_cluster_ids(store, cluster_id):
+        latest = await latest_manifest(store, chosen_id, faults)
+        found.append(
+            ClusterPoints(chosen_id, [] if latest is None else list(latest.manifest.points))
+        )
     if faults and not any(points for _, points in found):
         raise faults[0]
     return found
 
 
-class Inventory:
+class MissingObjectFinder:
     """Finds objects that are missing or cut short. It lists each history once, reads each page
     once, and reads no records."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
         self._sizes: dict[str, dict[str, int]] = {}
-        self._listing = asyncio.Lock()
+        self._listing_lock = asyncio.Lock()
         self._pages: dict[tuple[str, int, int], set[str]] = {}
 
     async def missing(self, partitions: Iterable[Partition], *more: Location) -> list[str]:
-        found = await self._absent(more)
+        found = await self._missing_keys(more)
         pages = []
         for partition in partitions:
-            found |= await self._absent(entry.location for entry in partition.extents)
-            pages += [(one, partition.start_offset) for one in partition.extents if one.is_page]
+            found |= await self._missing_keys(entry.location for entry in partition.extents)
+            pages += [
+                (entry, partition.start_offset) for entry in partition.extents if entry.is_page
+            ]
             await asyncio.sleep(0)
-        for first in range(0, len(pages), _READS_AT_ONCE):
-            reads = (self._absent_of_page(*one) for one in pages[first : first + _READS_AT_ONCE])
+        for first in range(0, len(pages), _CONCURRENT_READS_MAX):
+            reads = (
+                self._missing_keys_of_page(*page)
+                for page in pages[first : first + _CONCURRENT_READS_MAX]
+            )
             found.update(*await asyncio.gather(*reads))
         return sorted(found)
 
-    async def _absent_of_page(self, entry: Extent, start_offset: int) -> set[str]:
-        place = (entry.location.key, entry.location.position, max(start_offset, entry.base_offset))
-        if place not in self._pages:
+    async def _missing_keys_of_page(self, entry: Extent, start_offset: int) -> set[str]:
+        page_key = (
+            entry.location.key,
+            entry.location.position,
+            max(start_offset, entry.base_offset),
+        )
+        if page_key not in self._pages:
             try:
                 extents = (await read_page(self._store, entry)).extents
             except DamagedObject as error:
                 return {error.key}
-            needed = (one.location for one in extents if one.end_offset > start_offset)
-            self._pages[place] = await self._absent(needed)
-        return self._pages[place]
+            needed = (extent.location for extent in extents if extent.end_offset > start_offset)
+            self._pages[page_key] = await self._missing_keys(needed)
+        return self._pages[page_key]
 
-    async def _absent(self, locations: Iterable[Location]) -> set[str]:
+    async def _missing_keys(self, locations: Iterable[Location]) -> set[str]:
         found = set()
-        async with self._listing:
-            for at in (one for one in locations if one.size):
-                if (owner_id := layout.owner_of(at.key)) not in self._sizes:
+        async with self._listing_lock:
+            for location in (location for location in locations if location.size):
+                if (owner_id := layout.owner_of(location.key)) not in self._sizes:
                     listed = self._store.list(f"{owner_id}/data/")
                     self._sizes[owner_id] = {key: size async for key, size in listed}
-                if self._sizes[owner_id].get(at.key, 0) < at.position + at.size:
-                    found.add(at.key)
+                if self._sizes[owner_id].get(location.key, 0) < location.position + location.size:
+                    found.add(location.key)
         return found

@@ -24,13 +24,13 @@ from storage.segments import search
 from storage.segments.search import TimestampAndOffset
 from storage.segments.slices import MemorySlice
 
-AHEAD_EXTENTS_MAX: Final = 6
+READ_AHEAD_EXTENTS_MAX: Final = 6
 _PAGES_SHARE: Final = 16  # pages get 1/16 of the cache
-_END: Final = attrgetter("end_offset")
-_LAST: Final = attrgetter("last_offset")
+_BY_END_OFFSET: Final = attrgetter("end_offset")
+_BY_LAST_OFFSET: Final = attrgetter("last_offset")
 
 
-class _Batches:
+class _DownloadedExtent:
     """A downloaded extent. Batch n lies between `positions[n]` and `positions[n + 1]`."""
 
     __slots__ = ("data", "positions")
@@ -40,17 +40,17 @@ class _Batches:
         self.positions = batch_positions(data)
 
     def count_below(self, offset: int) -> int:
-        """How many batches have only offsets below `offset`."""
-        count = self.count_begun(offset)
+        """Return how many batches have only offsets below `offset`."""
+        count = self.count_starting_below(offset)
         return count - 1 if count and self._end_offset(count - 1) > offset else count
 
-    def count_begun(self, offset: int) -> int:
-        """How many batches begin below `offset`."""
+    def count_starting_below(self, offset: int) -> int:
+        """Return how many batches begin below `offset`."""
         positions = self.positions
         return bisect_left(positions, offset, hi=len(positions) - 1, key=self._base_offset_at)
 
     def slice(self, key: str, first: int, end: int) -> MemorySlice:
-        """The batches with the numbers [`first`, `end`)."""
+        """Return the batches with the numbers [`first`, `end`)."""
         data = memoryview(self.data)[self.positions[first] : self.positions[end]]
         return MemorySlice(key, data, int.from_bytes(data[:8]), self._end_offset(end - 1))
 
@@ -69,13 +69,15 @@ def _parse_page(data: bytes) -> Page:
 
 
 class ArchiveReader:
-    """The downloads of one broker, which use at most `cache_bytes` of memory."""
+    """Downloads and caches the extents and pages that one broker reads, within `cache_bytes`."""
 
     def __init__(self, store: Store, clock: Clock, cache_bytes: int) -> None:
         self.counts = ReadCounts()
         pages_bytes = cache_bytes // _PAGES_SHARE
         self.pages = DownloadCache(store, clock, _parse_page, pages_bytes, self.counts)
-        self.extents = DownloadCache(store, clock, _Batches, cache_bytes - pages_bytes, self.counts)
+        self.extents = DownloadCache(
+            store, clock, _DownloadedExtent, cache_bytes - pages_bytes, self.counts
+        )
 
     @property
     def cached_bytes(self) -> int:
@@ -111,12 +113,12 @@ class ArchivedRecords:
         Returns None if compaction has removed all records from there on.
         """
         cache = self._reader.extents
-        for extent in self._extents(self._entries, offset, self._end_offset):
+        for extent in self._iter_extents(self._entries, offset, self._end_offset):
             try:
                 batches = cache.get(extent.location)
             finally:
                 self._read_ahead(extent.end_offset)
-            first, end = self._numbers(batches, offset)
+            first, end = self._batch_range(batches, offset)
             fitting = bisect_right(batches.positions, batches.positions[first] + max_bytes) - 1
             last = min(max(fitting, first + 1), end)
             if last == end:
@@ -125,21 +127,23 @@ class ArchivedRecords:
                 return batches.slice(extent.location.key, first, last)
         return None
 
-    def _numbers(self, batches: _Batches, offset: int) -> tuple[int, int]:
-        """The numbers [first, end) of the batches from `offset` on."""
-        return batches.count_below(offset), batches.count_begun(self._end_offset)
+    def _batch_range(self, batches: _DownloadedExtent, offset: int) -> tuple[int, int]:
+        """Return the numbers [first, end) of the batches from `offset` on."""
+        return batches.count_below(offset), batches.count_starting_below(self._end_offset)
 
     def _read_ahead(self, offset: int) -> None:
         pages, extents = self._reader.pages, self._reader.extents
         count, size = 0, 0
-        for entry in _within(self._entries, offset, self._end_offset):
+        for entry in _entries_in_range(self._entries, offset, self._end_offset):
             page = pages.peek(entry.location) if entry.is_page else None
             if entry.is_page and page is None:
                 pages.read_ahead(entry.location)
                 return
-            for extent in _within(page.extents, offset, self._end_offset) if page else (entry,):
+            for extent in (
+                _entries_in_range(page.extents, offset, self._end_offset) if page else (entry,)
+            ):
                 count, size = count + 1, size + extent.location.size
-                if count > AHEAD_EXTENTS_MAX or size > extents.bytes_max // 3:
+                if count > READ_AHEAD_EXTENTS_MAX or size > extents.bytes_max // 3:
                     return
                 if not extents.read_ahead(extent.location):
                     return
@@ -156,20 +160,22 @@ class ArchivedRecords:
             return is_set and entry.first_aborted_offset < end_offset
 
         found = []
-        for extent in self._extents(self._entries, offset, None, has_some):
+        for extent in self._iter_extents(self._entries, offset, None, has_some):
             aborted = extent.aborted
-            after = aborted[bisect_left(aborted, offset, key=_LAST) :]
-            found += [one for one in after if one.first_offset < end_offset]
+            after = aborted[bisect_left(aborted, offset, key=_BY_LAST_OFFSET) :]
+            found += [transaction for transaction in after if transaction.first_offset < end_offset]
         return found
 
     def find_timestamp(self, timestamp_ms: int) -> TimestampAndOffset | None:
-        """The first record at or after `timestamp_ms`."""
+        """Return the first record at or after `timestamp_ms`, or None if there is none."""
         start, end = self._start_offset, self._end_offset
-        for extent in self._extents(
+        for extent in self._iter_extents(
             self._entries, start, end, lambda entry: entry.max_timestamp >= timestamp_ms
         ):
-            whole = self._whole(extent)
-            if whole and (found := search.find_timestamp_in(whole, timestamp_ms, start)):
+            batch_slice = self._read_extent(extent)
+            if batch_slice and (
+                found := search.find_timestamp_in(batch_slice, timestamp_ms, start)
+            ):
                 return found
         return None
 
@@ -177,29 +183,35 @@ class ArchivedRecords:
         """Return the first record with the largest timestamp, among these records and the later
         record `known`.
         """
-        return self._newest(self._entries, known)
+        return self._find_max_timestamp_in(self._entries, known)
 
-    def _newest(
+    def _find_max_timestamp_in(
         self, entries: Sequence[Extent], best: TimestampAndOffset | None
     ) -> TimestampAndOffset | None:
         # The timestamp of an entry is only an upper bound, since it may be a deleted record's.
-        candidates = _within(entries, self._start_offset, self._end_offset)
+        candidates = _entries_in_range(entries, self._start_offset, self._end_offset)
         for entry in sorted(candidates, key=lambda entry: -entry.max_timestamp):
-            if _rank(TimestampAndOffset(entry.max_timestamp, entry.base_offset, -1)) <= _rank(best):
+            if _timestamp_rank(
+                TimestampAndOffset(entry.max_timestamp, entry.base_offset, -1)
+            ) <= _timestamp_rank(best):
                 break
             if entry.is_page:
-                best = self._newest(self._page(entry), best)
-            elif whole := self._whole(entry):
-                best = max(best, search.find_max_timestamp_in(whole, self._start_offset), key=_rank)
+                best = self._find_max_timestamp_in(self._read_page(entry), best)
+            elif batch_slice := self._read_extent(entry):
+                best = max(
+                    best,
+                    search.find_max_timestamp_in(batch_slice, self._start_offset),
+                    key=_timestamp_rank,
+                )
         return best
 
-    def _whole(self, extent: Extent) -> MemorySlice | None:
+    def _read_extent(self, extent: Extent) -> MemorySlice | None:
         batches = self._reader.extents.get(extent.location)
         self._reader.extents.finish(extent.location)
-        first, end = self._numbers(batches, self._start_offset)
+        first, end = self._batch_range(batches, self._start_offset)
         return batches.slice(extent.location.key, first, end) if first < end else None
 
-    def _extents(
+    def _iter_extents(
         self,
         entries: Sequence[Extent],
         offset: int,
@@ -210,28 +222,30 @@ class ArchivedRecords:
 
         A page that is not wanted is not downloaded.
         """
-        for entry in filter(is_wanted, _within(entries, offset, end_offset)):
+        for entry in filter(is_wanted, _entries_in_range(entries, offset, end_offset)):
             if entry.is_page:
-                yield from self._extents(self._page(entry), offset, end_offset, is_wanted)
+                yield from self._iter_extents(self._read_page(entry), offset, end_offset, is_wanted)
             else:
                 yield entry
 
-    def _page(self, entry: Extent) -> Sequence[Extent]:
+    def _read_page(self, entry: Extent) -> Sequence[Extent]:
         page = self._reader.pages.get(entry.location)
         self._reader.pages.finish(entry.location)
         return page.extents
 
 
-def _within(entries: Sequence[Extent], offset: int, end_offset: int | None) -> Iterator[Extent]:
+def _entries_in_range(
+    entries: Sequence[Extent], offset: int, end_offset: int | None
+) -> Iterator[Extent]:
     """Yield the entries with offsets in [`offset`, `end_offset`)."""
-    for number in range(bisect_right(entries, offset, key=_END), len(entries)):
+    for number in range(bisect_right(entries, offset, key=_BY_END_OFFSET), len(entries)):
         entry = entries[number]
         if end_offset is not None and entry.base_offset >= end_offset:
             return
         yield entry
 
 
-def _rank(found: TimestampAndOffset | None) -> tuple[int, int]:
+def _timestamp_rank(found: TimestampAndOffset | None) -> tuple[int, int]:
     """Return a sort key: a later timestamp wins, and then a lower offset.
 
     A record without a timestamp ranks like None.

@@ -45,15 +45,15 @@ PARTS_MIN: Final = 3
 """
 IDLE_MS: Final = 2_000
 FRESH_MS_MAX: Final = 20_000
-SLOW_MS: Final = 5_000
+READER_WAIT_MS_MAX: Final = 5_000
 """After this time, readers of a part receive an error. Its download continues."""
 RETRY_MS: Final = 1_000
 DAMAGED_RETRY_MS: Final = 10_000
 DAMAGED_REPORT_MS: Final = 600_000
 """How long a damaged object is reported after the last attempt to read it."""
-DAMAGED_MAX: Final = 100
+DAMAGED_OBJECTS_MAX: Final = 100
 WARNING_INTERVAL_MS: Final = 60_000
-_PART_BYTES: Final = 1_024  # what a part costs in memory besides its content
+_PART_OVERHEAD_BYTES: Final = 1_024  # what a part costs in memory besides its content
 
 
 @dataclass(slots=True)
@@ -70,7 +70,7 @@ class _Part(Generic[T]):
     __slots__ = ("begun_ms", "failure", "is_spent", "size", "used_ms", "value", "waiters")
 
     def __init__(self, size: int, now_ms: int) -> None:
-        self.size = size + _PART_BYTES
+        self.size = size + _PART_OVERHEAD_BYTES
         self.used_ms = now_ms
         self.begun_ms = now_ms
         """When the part was first requested. After the download, when the download ended."""
@@ -106,22 +106,22 @@ class DownloadCache(Generic[T]):
         self._spent: OrderedDict[_Key, _Part[T]] = OrderedDict()
         self._spent_bytes = 0
         self._downloading: dict[_Key, int] = {}  # start times, oldest first
-        self._queued = 0
-        self._turn = asyncio.Lock()
-        self._freed = asyncio.Event()
+        self._queued_count = 0
+        self._queue_lock = asyncio.Lock()
+        self._space_freed = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
         self._damaged: dict[_Key, tuple[DamagedObject, int]] = {}
-        self._warn_ms = clock.now_ms()
+        self._next_warning_ms = clock.now_ms()
 
     def get(self, location: Location) -> T:
         """Return the parsed part, or raise NotDownloaded."""
         key, now_ms = _key_of(location), self._clock.now_ms()
         part = self._parts.get(key)
         if part is None:
-            if self._queued >= QUEUED_MAX:
+            if self._queued_count >= QUEUED_MAX:
                 raise NotDownloaded("too many reads wait for the archive", {}, 0)
             part = self._start(location, self._queue_and_download)
-            self._queued += 1
+            self._queued_count += 1
             self._counts.misses += 1
         part.used_ms = now_ms
         if part.value is not None:
@@ -133,7 +133,7 @@ class DownloadCache(Generic[T]):
         # If one download is slow, readers of other parts do not wait either. A request for many
         # partitions would otherwise wait once for each.
         since_ms = min(part.begun_ms, next(iter(self._downloading.values()), now_ms))
-        wait_ms = max(0, since_ms + SLOW_MS - now_ms)
+        wait_ms = max(0, since_ms + READER_WAIT_MS_MAX - now_ms)
         raise NotDownloaded(f"the archive has not sent {location.key} yet", part.waiters, wait_ms)
 
     def peek(self, location: Location) -> T | None:
@@ -151,8 +151,8 @@ class DownloadCache(Generic[T]):
                 part.used_ms = self._clock.now_ms()
                 self._fresh.move_to_end(key)
             return part.failure is None
-        self._spend_idle()
-        is_busy = self._queued or len(self._downloading) >= DOWNLOADS_MAX
+        self._mark_idle_parts_spent()
+        is_busy = self._queued_count or len(self._downloading) >= DOWNLOADS_MAX
         if is_busy or self.size - self._spent_bytes + location.size > self.bytes_max // 2:
             return False
         self._admit(key, self._start(location, self._download))
@@ -160,10 +160,10 @@ class DownloadCache(Generic[T]):
 
     def finish(self, location: Location) -> None:
         """Note that a reader has finished with a part, so that the part may be evicted."""
-        self._spend(_key_of(location))
+        self._mark_spent(_key_of(location))
 
     def damaged(self) -> list[DamagedObject]:
-        """The faults of objects that readers have asked for lately."""
+        """Return the faults of the damaged objects that readers have requested recently."""
         since_ms = self._clock.now_ms() - DAMAGED_REPORT_MS
         return [error for error, seen_ms in self._damaged.values() if seen_ms >= since_ms]
 
@@ -175,23 +175,25 @@ class DownloadCache(Generic[T]):
         self, location: Location, work: Callable[[Location, _Part[T]], Coroutine[Any, Any, None]]
     ) -> _Part[T]:
         part = self._parts[_key_of(location)] = _Part[T](location.size, self._clock.now_ms())
-        own = Location()  # a reference into a manifest would keep it all in memory
-        own.CopyFrom(location)
-        task = asyncio.create_task(work(own, part))
+        location_copy = Location()  # a reference into a manifest would keep it all in memory
+        location_copy.CopyFrom(location)
+        task = asyncio.create_task(work(location_copy, part))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return part
 
     async def _queue_and_download(self, location: Location, part: _Part[T]) -> None:
         key = _key_of(location)
-        async with self._turn:
+        async with self._queue_lock:
             while not self._has_space(part):
-                self._freed.clear()
+                self._space_freed.clear()
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(IDLE_MS / 4_000):
-                        await self._freed.wait()
-            self._queued -= 1
-            if self._clock.now_ms() - part.used_ms > SLOW_MS:  # its readers may have left
+                        await self._space_freed.wait()
+            self._queued_count -= 1
+            if (
+                self._clock.now_ms() - part.used_ms > READER_WAIT_MS_MAX
+            ):  # its readers may have left
                 self._forget(key)
                 return
             self._admit(key, part)
@@ -200,16 +202,19 @@ class DownloadCache(Generic[T]):
     def _has_space(self, part: _Part[T]) -> bool:
         if len(self._downloading) >= DOWNLOADS_MAX:
             return False
-        self._spend_idle()
+        self._mark_idle_parts_spent()
         since_ms = self._clock.now_ms() - FRESH_MS_MAX
         while (
             self.size - self._spent_bytes + part.size > self.bytes_max
             and len(self._downloading) + len(self._fresh) >= PARTS_MIN
         ):
-            old = next((key for key, one in self._fresh.items() if one.begun_ms < since_ms), None)
-            if old is None:
+            overdue_key = next(
+                (key for key, fresh_part in self._fresh.items() if fresh_part.begun_ms < since_ms),
+                None,
+            )
+            if overdue_key is None:
                 return False
-            self._spend(old)
+            self._mark_spent(overdue_key)
         return True
 
     def _admit(self, key: _Key, part: _Part[T]) -> None:
@@ -223,20 +228,20 @@ class DownloadCache(Generic[T]):
             self.size -= evicted.size
             self._spent_bytes -= evicted.size
 
-    def _spend_idle(self) -> None:
+    def _mark_idle_parts_spent(self) -> None:
         since_ms = self._clock.now_ms() - IDLE_MS
         while self._fresh:
             key, oldest = next(iter(self._fresh.items()))
             if oldest.used_ms >= since_ms:
                 return
-            self._spend(key)
+            self._mark_spent(key)
 
-    def _spend(self, key: _Key) -> None:
+    def _mark_spent(self, key: _Key) -> None:
         if (part := self._fresh.pop(key, None)) is not None:
             part.is_spent = True
             self._spent[key] = part
             self._spent_bytes += part.size
-            self._freed.set()
+            self._space_freed.set()
 
     async def _download(self, location: Location, part: _Part[T]) -> None:
         key = _key_of(location)
@@ -253,7 +258,7 @@ class DownloadCache(Generic[T]):
             self._damaged.pop(key, None)
         finally:
             del self._downloading[key]
-            self._freed.set()
+            self._space_freed.set()
             wake(part.waiters)
 
     def _fail(self, key: _Key, part: _Part[T], error: ArchiveError) -> None:
@@ -267,10 +272,10 @@ class DownloadCache(Generic[T]):
                 logger.error("records are not served: %s", error)
             # The error's traceback would keep the downloaded bytes in memory.
             self._damaged[key] = (error.with_traceback(None), now_ms)
-            if len(self._damaged) > DAMAGED_MAX:
+            if len(self._damaged) > DAMAGED_OBJECTS_MAX:
                 del self._damaged[next(iter(self._damaged))]
-        elif now_ms >= self._warn_ms:
-            self._warn_ms = now_ms + WARNING_INTERVAL_MS
+        elif now_ms >= self._next_warning_ms:
+            self._next_warning_ms = now_ms + WARNING_INTERVAL_MS
             logger.warning("reads of tiered records have to wait: %s", error)
         asyncio.get_running_loop().call_later(pause_ms / 1000, self._forget, key)
 

@@ -41,7 +41,7 @@ from ottla.record.batch import (
 from ottla.record.build import empty_batch
 from ottla.record.control import end_transaction_batch
 from storage import names
-from storage.archive.headers import fail_at
+from storage.archive.headers import raise_invalid_batch
 from storage.archive.lost_markers import lost_abort_markers
 from storage.archive.store import DamagedObject
 from storage.checkpoints.cache import Checkpoints, MemoryStore
@@ -61,9 +61,9 @@ _PRODUCER_ID_POSITION: Final = 43
 _DERIVED_BIT: Final = DERIVED_ID_MIN >> 56
 """The bit that marks a derived id, in the first byte of a producer id."""
 # Base offset, length, magic, CRC, last offset delta, producer id.
-_RENUMBERED: Final = Struct(">qi4xbI2xi16xq")
+_RENUMBERING_FIELDS: Final = Struct(">qi4xbI2xi16xq")
 _CRC: Final = Struct(">I")
-_BAD_BATCHES: Final = (ErrorCode.CORRUPT_MESSAGE, ErrorCode.OFFSET_OUT_OF_RANGE)
+_BAD_BATCH_ERRORS: Final = (ErrorCode.CORRUPT_MESSAGE, ErrorCode.OFFSET_OUT_OF_RANGE)
 
 
 class Seed:
@@ -86,17 +86,24 @@ class Seed:
 
     def begin(self, config: LogConfig, start_offset: int, size: int) -> None:
         """Create an empty log at `start_offset`, if the disk has room for `size` bytes."""
-        real, vfs = self._directory, self._logs.vfs
-        real.check_online()
+        target_directory, vfs = self._directory, self._logs.vfs
+        target_directory.check_online()
         # This new LogDirectory has no writer, so the log writes in the calling thread.
         space = FreeSpace(
-            real.path, measure=real.free_space.measure, reserve=real.free_space.reserve
+            target_directory.path,
+            measure=target_directory.free_space.measure,
+            reserve=target_directory.free_space.reserve,
         )
         if space.note(space.measure()) or space.free - space.reserve < size:
-            raise DiskFull(f"the disk of {real.path} has no room for {size:,} bytes")
-        directory = LogDirectory(real.path, real.directory_id, StopState.UNCLEAN, free_space=space)
-        directory.running, directory.has_manifests = True, real.has_manifests
-        directory.has_blocks = real.has_blocks
+            raise DiskFull(f"the disk of {target_directory.path} has no room for {size:,} bytes")
+        directory = LogDirectory(
+            target_directory.path,
+            target_directory.directory_id,
+            StopState.UNCLEAN,
+            free_space=space,
+        )
+        directory.running, directory.has_manifests = True, target_directory.has_manifests
+        directory.has_blocks = target_directory.has_blocks
         vfs.mkdirs(self._folder)
         file = vfs.open(os.path.join(self._folder, names.PARTITION_METADATA), OpenMode.CREATE_NEW)
         write_all(file, marks.partition_metadata_text(self._topic_id))
@@ -118,16 +125,16 @@ class Seed:
     def append(self, key: str, data: bytes) -> None:
         """Append the batches of an extent of the object `key`. Raises DamagedObject."""
         try:
-            if batches := renumbered(data, self._log.log_end_offset):
+            if batches := with_derived_producer_ids(data, self._log.log_end_offset):
                 self._log.append_as_follower(memoryview(batches), is_checked=True)
         except DecodeError as error:
             raise DamagedObject(key, f"has a damaged batch: {error}") from error
         except ProtocolError as error:
-            if error.code not in _BAD_BATCHES:
+            if error.code not in _BAD_BATCH_ERRORS:
                 raise
             raise DamagedObject(key, f"does not continue its log: {error.message}") from error
 
-    def abort_lost(self, extent: Extent) -> None:
+    def append_lost_abort_markers(self, extent: Extent) -> None:
         """Append the ABORT markers that `extent` has lost. Call this after `append`.
 
         A repair may have stretched the extent over a lost object.
@@ -145,7 +152,9 @@ class Seed:
             filler = empty_batch(log.log_end_offset, end_offset - 1, log.last_epoch or 0)
             log.append_as_follower(memoryview(filler))
 
-    def abort_open(self, archived: Iterable[int], leader_epoch: int, timestamp_ms: int) -> None:
+    def abort_open_transactions(
+        self, archived: Iterable[int], leader_epoch: int, timestamp_ms: int
+    ) -> None:
         """Abort the transactions that are open in this log, and those of the producer ids in
         `archived`, whose batches stay in the archive."""
         log = self._log
@@ -168,19 +177,19 @@ class Seed:
 
     def install(self) -> None:
         """Rename the temporary folder to the replica's folder, unless that name is taken."""
-        log, real = self._log, self._logs.checkpoints
+        log, node_checkpoints = self._log, self._logs.checkpoints
         if log.active_segment.size:
             log.seal(log.active_segment)  # the last segment is the one that opening reads
         log.close()
         key, end_offset = log.key, log.log_end_offset
-        before, checkpoint = real.log(key), self._checkpoints.log(key)
+        previous, checkpoint = node_checkpoints.log(key), self._checkpoints.log(key)
         # A higher recovery point proves that a longer log is lost. Opening must report that.
-        if checkpoint is not None and (before is None or before.recovery_point <= end_offset):
-            real.forget(key)
-            real.note_log(key, checkpoint)
-            real.note_high_watermark(key, end_offset)
-            real.note_snapshot(key, end_offset, log.producers.encode())
-            real.commit()
+        if checkpoint is not None and (previous is None or previous.recovery_point <= end_offset):
+            node_checkpoints.forget(key)
+            node_checkpoints.note_log(key, checkpoint)
+            node_checkpoints.note_high_watermark(key, end_offset)
+            node_checkpoints.note_snapshot(key, end_offset, log.producers.encode())
+            node_checkpoints.commit()
         self._logs.adopt(self._directory, self._folder, self._topic, self._index)
 
     def discard(self) -> None:
@@ -190,13 +199,13 @@ class Seed:
                 self._logs.vfs.rmtree(self._folder)
 
 
-def renumbered(data: bytes, from_offset: int) -> bytearray:
+def with_derived_producer_ids(data: bytes, from_offset: int) -> bytearray:
     """Return the batches that end after `from_offset`, with new producer ids.
 
     Raises DecodeError if a batch is out of order or has a wrong CRC, which a new CRC would hide.
     """
-    batches = bytearray(memoryview(data)[_first_position(data, from_offset) :])
-    view, size, unpack = memoryview(batches), len(batches), _RENUMBERED.unpack_from
+    batches = bytearray(memoryview(data)[_first_missing_position(data, from_offset) :])
+    view, size, unpack = memoryview(batches), len(batches), _RENUMBERING_FIELDS.unpack_from
     position = offset = 0
     while position <= size - HEADER_SIZE:
         base_offset, length, magic, crc, last_delta, producer_id = unpack(batches, position)
@@ -213,11 +222,11 @@ def renumbered(data: bytes, from_offset: int) -> bytearray:
             _CRC.pack_into(batches, position + CRC_POSITION, crc32c(covered))
         position, offset = end, base_offset + last_delta + 1
     if position < size:
-        fail_at(batches, position)
+        raise_invalid_batch(batches, position)
     return batches
 
 
-def _first_position(data: bytes, from_offset: int) -> int:
+def _first_missing_position(data: bytes, from_offset: int) -> int:
     """Return the byte position of the first batch that a log ending at `from_offset` lacks."""
     for position, header in iter_headers(data):
         is_filler = not header.record_count and header.base_offset < from_offset

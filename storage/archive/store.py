@@ -1,4 +1,4 @@
-"""What Ottla needs of a folder or a bucket."""
+"""The interface of the folder or bucket that stores an archive, and its errors."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from storage.vfs import Buffer
 
 
 class ArchiveError(OttlaError):
-    """The archive cannot be used as asked. The text has no credential."""
+    """The archive cannot be used as requested. The message never contains a credential."""
 
 
 class StoreError(ArchiveError):
-    """The store is down, slow or refuses. A write may or may not have happened."""
+    """The store is down or slow, or refuses a request. A write may or may not have happened."""
 
 
 class DamagedObject(ArchiveError):
@@ -30,7 +30,7 @@ class MissingObject(DamagedObject):
         super().__init__(key, "is missing")
 
 
-class Listed(NamedTuple):
+class ListedObject(NamedTuple):
     key: str
     size: int
 
@@ -68,6 +68,6 @@ class Store(Protocol):
         """Delete the objects. A missing key is not an error."""
         ...
 
-    def list(self, prefix: str) -> AsyncIterator[Listed]:
+    def list(self, prefix: str) -> AsyncIterator[ListedObject]:
         """Yield all objects below `prefix`, which is empty or ends with a slash, in any order."""
         ...

@@ -13,9 +13,9 @@ def open_store(url: str) -> Store:
 
     No request is sent, so the store may be down.
     """
-    place = parse_url(url)
-    if isinstance(place, str):
-        return FolderStore(OsVfs(), place)
+    bucket_or_path = parse_url(url)
+    if isinstance(bucket_or_path, str):
+        return FolderStore(OsVfs(), bucket_or_path)
     from storage.archive.cloud_store import CloudStore  # a folder does not need obstore
 
-    return CloudStore(place)
+    return CloudStore(bucket_or_path)

@@ -1,4 +1,4 @@
-"""The URL of an archive. Pure."""
+"""Parses the URL of an archive, and validates the keys of its objects. Does no I/O."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import crc_matches, iter_headers
 from storage.archive import layout
 from storage.archive.manifests import latest_manifest, read_location, read_message, read_page
-from storage.archive.points import chosen_clusters, find_point, unknown_point
+from storage.archive.points import find_point, select_cluster_ids, unknown_point_error
 from storage.archive.store import ArchiveError, Store
 from storage.generated.archive_pb2 import Extent, Head, Manifest, Member, Partition, Pin
 from storage.inspection.batches import StoredBatch
@@ -44,7 +44,7 @@ def dump_archive(
             data = runner.run(store.get(name))
             kind = (
                 Member
-                if name.startswith(layout.MEMBERS)
+                if name.startswith(layout.MEMBERS_PREFIX)
                 else _MESSAGE_TYPES.get(name.split("/")[1])
             )
             if kind is None:
@@ -82,7 +82,7 @@ def dump_archive(
 
 
 async def _read_manifest(store: Store, cluster_id: str | None, point: str | None) -> Manifest:
-    clusters = await chosen_clusters(store, cluster_id)
+    clusters = await select_cluster_ids(store, cluster_id)
     if len(clusters) > 1:
         raise ArchiveError(f"{store.url} has {', '.join(clusters)}; choose one with --cluster-id")
     latest = await latest_manifest(store, clusters[0])
@@ -92,7 +92,7 @@ async def _read_manifest(store: Store, cluster_id: str | None, point: str | None
         return latest[1]
     restore_point = find_point(latest[1], point)
     if restore_point is None:
-        raise unknown_point(store, point)
+        raise unknown_point_error(store, point)
     return await read_message(store, Manifest, restore_point.manifest_key)
 
 

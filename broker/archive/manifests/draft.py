@@ -17,7 +17,7 @@ from ottla.core.clock import Clock, expiry_timestamp_ms, node_timestamp_ms
 from ottla.core.health.problems import named
 from ottla.core.levels import Level
 from storage.archive.manifests import read_location, read_message, read_page
-from storage.archive.packing import batches_below
+from storage.archive.packing import extent_below
 from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.config import LogConfig
 from storage.generated.archive_pb2 import Extent, Manifest, Partition, Topic
@@ -304,7 +304,7 @@ async def truncate_archived_at(store: Store, partition: Partition, offset: int) 
     for extent in tail:
         if extent.base_offset < offset < extent.end_offset:
             data = await read_location(store, extent.location)
-            rest = await Work(partial(batches_below, extent, data, offset))
+            rest = await Work(partial(extent_below, extent, data, offset))
     planning.truncate(partition, tail, offset, rest)
 
 

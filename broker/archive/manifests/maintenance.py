@@ -31,7 +31,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import named
 from ottla.core.levels import Level
 from storage.archive.manifests import cluster_ids, latest_manifest, read_message
-from storage.archive.points import Inventory
+from storage.archive.points import MissingObjectFinder
 from storage.archive.store import ArchiveError, DamagedObject
 from storage.generated.archive_pb2 import Manifest, Retirement, Topic
 
@@ -207,7 +207,7 @@ class Maintenance:
         if subject in await cluster_ids(self._store):
             _, latest = await latest_manifest(self._store, subject) or ("", Manifest())
             partitions = (partition for topic in latest.topics for partition in topic.partitions)
-            if missing := await Inventory(self._store).missing(partitions):
+            if missing := await MissingObjectFinder(self._store).missing(partitions):
                 sentence += f" But they lack {named('object', missing)}: 'prune' frees its pins."
         return sentence
 

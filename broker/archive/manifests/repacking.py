@@ -14,7 +14,7 @@ from functools import partial
 
 from broker.archive.manifests.extent_address import ExtentAddress
 from storage.archive.manifests import read_location, read_page
-from storage.archive.packing import Packer, page_entry, without_deleted
+from storage.archive.packing import Packer, store_page, trim_extent_start
 from storage.archive.store import DamagedObject, Store, StoreError
 from storage.generated.archive_pb2 import Extent, Manifest
 from storage.process.slicing import Work, for_each
@@ -127,10 +127,10 @@ class Repacker:
             for extent in kept:
                 if extent.location.key in self._partly_deleted_keys:
                     data = await read_location(self._store, extent.location)
-                    data = await Work(partial(without_deleted, extent, data, start_offset))
+                    data = await Work(partial(trim_extent_start, extent, data, start_offset))
                     extent.location.CopyFrom(await records.add(data))
             if is_moved and entry.is_page:
-                entry.CopyFrom(await page_entry(kept, pages))
+                entry.CopyFrom(await store_page(kept, pages))
         except DamagedObject as error:
             self.error = f"{error}, see 'ottla backup repair'"
             self._partly_deleted_keys.discard(error.key)

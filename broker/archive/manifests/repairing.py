@@ -19,7 +19,7 @@ from broker.archive.manifests.losses import join_many_names
 from broker.archive.uploads import planning
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.archive.manifests import read_location, read_message, read_page
-from storage.archive.packing import note_first_aborted
+from storage.archive.packing import set_first_aborted_offset
 from storage.archive.store import DamagedObject, Store
 from storage.generated.archive_pb2 import Extent, Location, Manifest, Page, Partition, RestorePoint
 
@@ -140,7 +140,7 @@ class ManifestRepair:
                 previous.aborted.extend(
                     aborted for aborted in extent.aborted if aborted.last_offset < end
                 )
-                note_first_aborted(previous)
+                set_first_aborted_offset(previous)
             if extent.end_offset > local_start:
                 planning.truncate(partition, page.extents[number:], first, None)
                 return [*changes, f"is uploaded anew from offset {max(first, local_start)}"]

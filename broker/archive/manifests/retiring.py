@@ -19,7 +19,7 @@ from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.text.units import time_text
 from storage.archive import layout
-from storage.archive.manifests import cluster_ids, highest_head, latest_manifest
+from storage.archive.manifests import cluster_ids, latest_manifest, newest_head_generation
 from storage.archive.store import Store
 from storage.generated.archive_pb2 import Manifest, Policy, Retirement
 
@@ -43,7 +43,7 @@ async def plan_retirement(
         )
     if cluster_id not in await cluster_ids(store):
         raise _invalid_request(f"the archive has no cluster '{shown(cluster_id)}'")
-    generation = await highest_head(store, cluster_id)
+    generation = await newest_head_generation(store, cluster_id)
     _, latest = await latest_manifest(store, cluster_id) or ("", Manifest())
     policy, silence_ms = _deletion_policy(latest), silence_ms_min(latest)
     if age_ms(latest) < silence_ms:
@@ -71,7 +71,7 @@ async def reason_still_in_use(
 ) -> str | None:
     """Return why the history is still in use, or None if it is not."""
     cluster_id = retirement.cluster_ids[0]
-    if await highest_head(store, cluster_id) != retirement.generation:
+    if await newest_head_generation(store, cluster_id) != retirement.generation:
         return f"cluster {cluster_id} has written to the archive again"
     for restore in state.restores.values():
         if not restore.is_finished and layout.owner_of(restore.manifest_key) == cluster_id:

@@ -31,7 +31,7 @@ from controller.metadata.state import ClusterState, TopicMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.archive import layout
 from storage.archive.manifests import latest_manifest, read_message, read_page
-from storage.archive.points import Inventory
+from storage.archive.points import MissingObjectFinder
 from storage.archive.store import DamagedObject, Store
 from storage.generated.archive_pb2 import Extent, Manifest, Partition, Topic
 from storage.manager.open_logs import PartitionKey
@@ -99,7 +99,7 @@ async def plan_inheritance(
         _tiered_topics(own),
         [_build_source(state, own, *item) for item in manifests.items()],
     )
-    result, inventory, unknown, unproven = Inheritance(), Inventory(store), [], []
+    result, inventory, unknown, unproven = Inheritance(), MissingObjectFinder(store), [], []
     result.topics += [
         topic for topic in own_topics.values() if topic.topic_id in state.deleted_partitions
     ]
@@ -208,7 +208,7 @@ def _copy_partition(topic: Topic | None, index: int) -> Partition:
 
 async def _choose_partition_version(
     store: Store,
-    inventory: Inventory,
+    inventory: MissingObjectFinder,
     sources: Sequence[_Source],
     partition_key: PartitionKey,
     local_start: int,

@@ -16,7 +16,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import named
 from ottla.protocol.calls.backup import RestoreRequest
 from storage.archive.manifests import cluster_ids, latest_manifest, read_message
-from storage.archive.points import Inventory, check_complete, incomplete_histories
+from storage.archive.points import MissingObjectFinder, check_complete, find_incomplete_histories
 from storage.archive.store import DamagedObject, Store
 from storage.generated.archive_pb2 import Manifest, RestorePoint, Topic
 
@@ -118,10 +118,10 @@ async def choose_point(view: ArchiveView, own_id: str, request: RestoreRequest) 
     points, notes = await _exclude_partial_points(store, points, request)
     notes += clock_notes
     if request.cluster_id is None and member != own_id:
-        faults += await incomplete_histories(store)
+        faults += await find_incomplete_histories(store)
     if faults:
         notes.append(f"Newer restore points may be lost, since {faults[0]}.")
-    inventory = Inventory(store)
+    inventory = MissingObjectFinder(store)
     try:
         source = await _read_newest_point(store, points, request)
     except DamagedObject as error:
@@ -204,7 +204,7 @@ async def _exclude_partial_points(
 
 
 async def _find_missing_objects(
-    inventory: Inventory, source: RestoreSource, request: RestoreRequest
+    inventory: MissingObjectFinder, source: RestoreSource, request: RestoreRequest
 ) -> list[str]:
     manifest = source.manifest
     if request.topic is not None:
@@ -216,7 +216,7 @@ async def _find_missing_objects(
 
 async def _damaged_point_error(
     store: Store,
-    inventory: Inventory,
+    inventory: MissingObjectFinder,
     points: list[RestorePoint],
     request: RestoreRequest,
     cause: str,

@@ -10,7 +10,7 @@ from broker.archive.restore.restore_plan import plan_topic
 from broker.archive.restore.seeding import records_bytes
 from broker.archive.view import ArchiveView
 from ottla.protocol.calls.backup import PlannedTopic, RestorePlan, RestoreRequest
-from storage.archive.points import chosen_clusters
+from storage.archive.points import select_cluster_ids
 from storage.archive.store import Store
 
 
@@ -19,7 +19,7 @@ async def preview(store: Store, request: RestoreRequest, broker_count: int) -> R
 
     Raises the same errors as `choose_point`.
     """
-    await chosen_clusters(store, request.cluster_id)  # reports a wrong id in more detail
+    await select_cluster_ids(store, request.cluster_id)  # reports a wrong id in more detail
     source = await choose_point(ArchiveView(store, lambda: None), "", request)
     notes, topics = Notes(), []
     old_defaults = await read_topic_defaults(store, source.manifest)

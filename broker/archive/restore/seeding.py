@@ -191,7 +191,7 @@ class RestoredLogBuilder:
 
         def finish(seed: Seed) -> None:
             seed.extend_to(partition.end_offset)
-            seed.abort_open(archived, source.leader_epoch_max, manifest.timestamp_ms)
+            seed.abort_open_transactions(archived, source.leader_epoch_max, manifest.timestamp_ms)
             if topic.name == OFFSETS_TOPIC:
                 mark = build_batch([(RESTORE_MARK_KEY, b"", (), manifest.timestamp_ms)])
                 seed.append_new(mark, source.leader_epoch_max)
@@ -226,7 +226,7 @@ class RestoredLogBuilder:
                     data = await self._retry_store_request(read, progress)
                     await _run_in_thread(partial(seed.append, extent.location.key, data))
                 if extent.aborted:
-                    await _run_in_thread(partial(seed.abort_lost, extent))
+                    await _run_in_thread(partial(seed.append_lost_abort_markers, extent))
                 progress.downloaded_bytes += extent.records_bytes
                 if progress.downloaded_bytes > progress.stalled_bytes:
                     progress.error = None

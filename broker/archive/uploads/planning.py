@@ -16,7 +16,7 @@ from typing import Final
 from broker.archive.cuts import LeaderOffsets
 from broker.archive.uploads.uploader import SMALL_EXTENT_BYTES
 from broker.generated.archiving_pb2 import Range
-from storage.archive.packing import PAGE_EXTENTS, note_first_aborted
+from storage.archive.packing import PAGE_EXTENTS, set_first_aborted_offset
 from storage.config import LogConfig
 from storage.generated.archive_pb2 import Extent, Manifest, Partition
 from storage.log.retention import SegmentAge, count_deletable_segments
@@ -186,7 +186,7 @@ def add_uploaded(
             uploaded.extents[at].aborted.append(aborted)
     for extent in uploaded.extents:
         extent.aborted.sort(key=attrgetter("last_offset"))
-        note_first_aborted(extent)
+        set_first_aborted_offset(extent)
     del partition.extents[kept:]
     partition.extents.extend(uploaded.extents)
     partition.end_offset = uploaded.end_offset

@@ -19,7 +19,7 @@ from broker.generated import archiving_pb2 as pb
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from storage.archive.packing import EXTENT_BYTES_MAX, Packer, Scanner, SpareBuffers
+from storage.archive.packing import EXTENT_BYTES_MAX, ExtentScanner, Packer, SpareBuffers
 from storage.archive.store import ArchiveError, Store
 from storage.damage.log_damage import NotRepaired
 from storage.errors import DamagedBatch
@@ -263,7 +263,7 @@ class Uploader:
         has_gap = start_offset > wanted.archived_offset
         known = ArchivedPartition.FromString(b"" if has_gap else wanted.open_transactions)
         known_offset = 0 if wanted.is_whole else wanted.archived_offset
-        scanner = Scanner(offset, known_offset, known.open_transactions)
+        scanner = ExtentScanner(offset, known_offset, known.open_transactions)
         # A truncation needs another leader epoch.
         check_leader = partial(
             self._leader_partition, wanted.topic_id, wanted.index, wanted.leader_epoch

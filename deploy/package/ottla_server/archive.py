@@ -16,7 +16,7 @@ add_to_path()
 
 from broker.archive.reports import all_points  # noqa: E402
 from storage.archive import verifying  # noqa: E402
-from storage.archive.store import Listed, MissingObject  # noqa: E402
+from storage.archive.store import ListedObject, MissingObject  # noqa: E402
 from storage.archive.stores import open_store  # noqa: E402
 
 if TYPE_CHECKING:
@@ -71,7 +71,7 @@ class _DiscardingStore:
     async def delete(self, keys: Sequence[str]) -> None:
         pass
 
-    async def list(self, prefix: str) -> AsyncIterator[Listed]:
-        nothing: tuple[Listed, ...] = ()
+    async def list(self, prefix: str) -> AsyncIterator[ListedObject]:
+        nothing: tuple[ListedObject, ...] = ()
         for listed in nothing:
             yield listed

@@ -33,8 +33,8 @@ from storage.archive.kafka.coordinators import (
     OFFSETS_TOPIC,
     TRANSACTIONS_TOPIC,
     CommittedOffsets,
-    Transactions,
-    batches_of,
+    DecidedTransactions,
+    build_log_batches,
 )
 from storage.archive.kafka.directories import (
     PartitionKey,
@@ -42,10 +42,10 @@ from storage.archive.kafka.directories import (
     read_directories,
     refuse_in_use,
 )
-from storage.archive.kafka.inventory import Inventory, KafkaTopic, listed
+from storage.archive.kafka.inventory import KafkaInventory, KafkaTopic, format_names
 from storage.archive.kafka.metadata import Metadata
-from storage.archive.kafka.replicas import Batch, Source
-from storage.archive.packing import EXTENT_BYTES_MAX, Packer, Scanner, move_to_pages, put
+from storage.archive.kafka.replicas import Batch, PartitionSource
+from storage.archive.packing import EXTENT_BYTES_MAX, ExtentScanner, Packer, move_to_pages, put
 from storage.archive.store import Store
 from storage.generated.archive_pb2 import Head, Manifest, Member, Partition, Topic
 
@@ -55,6 +55,8 @@ _PROGRESS_BYTES: Final = 1 << 20
 
 @dataclass(frozen=True, slots=True)
 class Conversion:
+    """The result of converting Kafka's directories into a restore point."""
+
     cluster_id: str
     manifest_key: str
     topic_count: int
@@ -88,12 +90,12 @@ async def write_restore_point(
             is_final=True,
         )
         notes = ["Kafka's server.properties, with its defaults for topics such as the retention."]
-        inventory = Inventory(directories, notes)
+        inventory = KafkaInventory(directories, notes)
         packer = Packer(
             store, lambda: layout.data_key(cluster_id, manifest.generation, secrets.token_hex(8))
         )
         try:
-            await _Writer(manifest, packer, notes, on_progress).write(inventory.topics)
+            await _TopicWriter(manifest, packer, notes, on_progress).write(inventory.topics)
             if metadata := inventory.metadata:
                 settings = await packer.add(encode_settings(metadata, notes))
                 manifest.cluster_settings.CopyFrom(settings)
@@ -107,12 +109,12 @@ async def write_restore_point(
             refuse_in_use(directory.path)
     except OSError as error:
         raise Unconvertible(f"Kafka's directories cannot be read: {error}") from error
-    key = await _commit(store, manifest)
+    key = await _publish_manifest(store, manifest)
     topics = [
         topic for topic in manifest.topics if topic.name not in (OFFSETS_TOPIC, TRANSACTIONS_TOPIC)
     ]
     partitions = [partition for topic in topics for partition in topic.partitions]
-    size = sum(extent.records_bytes for one in partitions for extent in one.extents)
+    size = sum(extent.records_bytes for partition in partitions for extent in partition.extents)
     return Conversion(cluster_id, key, len(topics), len(partitions), size, tuple(notes))
 
 
@@ -128,7 +130,7 @@ async def _next_generation(store: Store, cluster_id: str) -> int:
     return 1
 
 
-async def _commit(store: Store, manifest: Manifest) -> str:
+async def _publish_manifest(store: Store, manifest: Manifest) -> str:
     cluster_id, generation = manifest.cluster_id, manifest.generation
     key = layout.manifest_key(cluster_id, generation, secrets.token_hex(8))
     manifest.points.add(
@@ -143,7 +145,7 @@ async def _commit(store: Store, manifest: Manifest) -> str:
     return key
 
 
-class _Writer:
+class _TopicWriter:
     """Adds topics to a manifest, and their batches to a packer."""
 
     def __init__(
@@ -157,36 +159,43 @@ class _Writer:
         self._packer = packer
         self._notes = notes
         self._on_progress = on_progress or (lambda done, total: None)
-        self._transactions = Transactions()
+        self._transactions = DecidedTransactions()
         self._done_bytes = self._reported_bytes = self._total_bytes = 0
         self._findings: dict[str, list[str]] = {}
         """The partitions that each note concerns."""
 
     async def write(self, topics: Sequence[KafkaTopic]) -> None:
-        self._total_bytes = sum(one.replica.size for topic in topics for one in topic.sources)
+        self._total_bytes = sum(source.replica.size for topic in topics for source in topic.sources)
         self._on_progress(0, self._total_bytes)
-        others = {topic.name: topic for topic in topics}
-        states, offsets = others.pop(TRANSACTIONS_TOPIC, None), others.pop(OFFSETS_TOPIC, None)
+        user_topics = {topic.name: topic for topic in topics}
+        states, offsets = (
+            user_topics.pop(TRANSACTIONS_TOPIC, None),
+            user_topics.pop(OFFSETS_TOPIC, None),
+        )
         try:
             if states:
                 await self._write_transactions(states)
             if offsets:
-                await self._write_offsets(offsets, others.__contains__)
+                await self._write_offsets(offsets, user_topics.__contains__)
         except DecodeError as error:
             raise Unconvertible(
                 f"a record of Kafka's coordinators cannot be read: {error}; "
                 "the formats up to Kafka 4.4 are known"
             ) from error
-        for topic in others.values():
-            entry = self._add(topic)
+        for topic in user_topics.values():
+            entry = self._add_topic(topic)
             for source in topic.sources:
-                entry.partitions.append(await self._copy(topic, source))
-            epochs = (one.leader_epoch for part in entry.partitions for one in part.epochs)
+                entry.partitions.append(await self._copy_partition(topic, source))
+            epochs = (
+                epoch_entry.leader_epoch
+                for partition in entry.partitions
+                for epoch_entry in partition.epochs
+            )
             entry.leader_epoch_max = max([topic.leader_epoch_max, *epochs])
-        self._notes += [f"{what}: {listed(where)}." for what, where in self._findings.items()]
+        self._notes += [f"{what}: {format_names(where)}." for what, where in self._findings.items()]
         self._on_progress(self._total_bytes, self._total_bytes)
 
-    def _add(self, topic: KafkaTopic) -> Topic:
+    def _add_topic(self, topic: KafkaTopic) -> Topic:
         return self._manifest.topics.add(
             topic_id=topic.topic_id,
             name=topic.name,
@@ -197,67 +206,71 @@ class _Writer:
         )
 
     async def _write_transactions(self, topic: KafkaTopic) -> None:
-        entry = self._add(topic)
+        entry = self._add_topic(topic)
         entry.is_backed_up = False  # 0.3.0 would restore it as a topic, with its open transactions
         for source in topic.sources:
-            latest, scanner = self._transactions.read(self._read(source)), Scanner(0)
-            await self._pack(scanner, batches_of(latest, self._manifest.timestamp_ms))
+            latest, scanner = self._transactions.read(self._read_batches(source)), ExtentScanner(0)
+            await self._pack(scanner, build_log_batches(latest, self._manifest.timestamp_ms))
             entry.partitions.append(scanner.partition)
 
     async def _write_offsets(self, topic: KafkaTopic, is_kept: Callable[[str], bool]) -> None:
         offsets = CommittedOffsets(len(topic.sources))
         for index, source in enumerate(topic.sources):
             committing = self._transactions.commits.get((topic.name, index), {})
-            offsets.read(index, self._read(source), committing)
-        entry = self._add(topic)
+            offsets.read(index, self._read_batches(source), committing)
+        entry = self._add_topic(topic)
         entry.is_compacted = True
         entry.settings.clear()  # a broker adds the settings that its coordinator needs
         entry.settings["cleanup.policy"] = "compact"
         for batches in offsets.partitions(is_kept, self._manifest.timestamp_ms):
-            scanner = Scanner(0)
+            scanner = ExtentScanner(0)
             await self._pack(scanner, batches)
             entry.partitions.append(scanner.partition)
         self._notes.append("The members of groups: consumers join again, at their offsets.")
         if offsets.share_groups:
-            self._notes.append(f"Share groups and their offsets: {listed(offsets.share_groups)}.")
+            self._notes.append(
+                f"Share groups and their offsets: {format_names(offsets.share_groups)}."
+            )
 
-    async def _copy(self, topic: KafkaTopic, source: Source) -> Partition:
-        replica, scanner = source.replica, Scanner(source.start_offset)
+    async def _copy_partition(self, topic: KafkaTopic, source: PartitionSource) -> Partition:
+        replica, scanner = source.replica, ExtentScanner(source.start_offset)
         partition, name = scanner.partition, replica.path.name
-        batches = self._read(source)
-        await self._pack(scanner, batches if topic.is_compacted else self._gaps(source, batches))
+        batches = self._read_batches(source)
+        await self._pack(
+            scanner, batches if topic.is_compacted else self._note_first_gap(source, batches)
+        )
         if partition.end_offset < replica.tail.end_offset:
             await self._pack(scanner, [_empty_batch(replica.tail.end_offset - 1)])
         await self._pack(scanner, self._commit_markers(replica.key, partition))
         await move_to_pages(partition, self._packer)
         if partition.open_transactions:
-            self._find("Open transactions, which are aborted", name)
+            self._add_finding("Open transactions, which are aborted", name)
         if replica.has_old_formats:
-            self._find("The message formats 0 and 1, whose records get format 2", name)
+            self._add_finding("The message formats 0 and 1, whose records get format 2", name)
         if source.remote_count:
             what = "Records that only Kafka's remote storage has"
-            self._find(what, f"{name} below offset {source.start_offset}")
+            self._add_finding(what, f"{name} below offset {source.start_offset}")
         return partition
 
-    def _read(self, source: Source) -> Iterator[Batch]:
+    def _read_batches(self, source: PartitionSource) -> Iterator[Batch]:
         name, tail = source.replica.path.name, source.replica.tail
         if tail.is_torn:
-            self._find(
+            self._add_finding(
                 "What follows the last whole batch after a crash",
                 f"{name} from offset {tail.end_offset} on",
             )
         if source.lost_count:
             what = "Committed records that no given replica has"
-            self._find(what, f"{source.lost_count} at the end of {name}")
-        return source.replica.batches(source.start_offset, self._count)
+            self._add_finding(what, f"{source.lost_count} at the end of {name}")
+        return source.replica.batches(source.start_offset, self._count_progress)
 
-    def _gaps(self, source: Source, batches: Iterable[Batch]) -> Iterator[Batch]:
+    def _note_first_gap(self, source: PartitionSource, batches: Iterable[Batch]) -> Iterator[Batch]:
         """Pass the batches on, and note the first gap: somebody may have removed a segment."""
         offset, is_noted = source.start_offset, False
         for data, header in batches:
             if header.base_offset > offset and not is_noted:
                 what = "Offsets that Kafka's log lacks, although the topic is not compacted"
-                self._find(what, f"{source.replica.path.name} from offset {offset} on")
+                self._add_finding(what, f"{source.replica.path.name} from offset {offset} on")
                 is_noted = True
             offset = header.next_offset
             yield data, header
@@ -265,11 +278,11 @@ class _Writer:
     def _commit_markers(self, key: PartitionKey, partition: Partition) -> list[Batch]:
         decided = self._transactions.commits.get(key, {})
         markers: list[Batch] = []
-        for one in partition.open_transactions:
-            if one.producer_id in decided:
+        for transaction in partition.open_transactions:
+            if transaction.producer_id in decided:
                 data = end_transaction_batch(
-                    one.producer_id,
-                    max(decided[one.producer_id], one.producer_epoch),
+                    transaction.producer_id,
+                    max(decided[transaction.producer_id], transaction.producer_epoch),
                     0,
                     is_commit=True,
                     timestamp_ms=self._manifest.timestamp_ms,
@@ -279,7 +292,7 @@ class _Writer:
                 markers.append((data, read_header(data)))
         return markers
 
-    async def _pack(self, scanner: Scanner, batches: Iterable[Batch]) -> None:
+    async def _pack(self, scanner: ExtentScanner, batches: Iterable[Batch]) -> None:
         """Pack the batches into extents. A batch without a leader epoch gets the epoch of the
         previous batch.
         """
@@ -302,18 +315,18 @@ class _Writer:
             await self._add_extent(scanner, bytes(extent))
         self._manifest.next_producer_id = max(self._manifest.next_producer_id, producer_id + 1)
 
-    async def _add_extent(self, scanner: Scanner, data: bytes) -> None:
+    async def _add_extent(self, scanner: ExtentScanner, data: bytes) -> None:
         extent = scanner.add(data, self._manifest.timestamp_ms)
         extent.location.CopyFrom(await self._packer.add(data))
         await asyncio.sleep(0)  # lets the upload of the last object begin
 
-    def _count(self, size: int) -> None:
+    def _count_progress(self, size: int) -> None:
         self._done_bytes += size
         if self._done_bytes - self._reported_bytes >= _PROGRESS_BYTES:
             self._reported_bytes = self._done_bytes
             self._on_progress(min(self._done_bytes, self._total_bytes), self._total_bytes)
 
-    def _find(self, what: str, where: str) -> None:
+    def _add_finding(self, what: str, where: str) -> None:
         self._findings.setdefault(what, []).append(where)
 
 

@@ -1,6 +1,6 @@
 """Reads the state of Kafka's coordinators: decided transactions and committed offsets. Pure.
 
-`__consumer_offsets` is written anew, because Ottla's always has 50 partitions. It gets the latest
+`__consumer_offsets` is rewritten, because Ottla's always has 50 partitions. It gets the latest
 committed offsets and nothing else: members join again.
 """
 
@@ -32,7 +32,7 @@ _SHARE_GROUP_KEY: Final = 11
 _BATCH_RECORDS: Final = 100
 
 
-class _Key(NamedTuple):
+class _OffsetKey(NamedTuple):
     """The key of a committed offset."""
 
     group: str
@@ -40,17 +40,17 @@ class _Key(NamedTuple):
     partition: int
 
 
-class _Value(NamedTuple):
+class _OffsetRecord(NamedTuple):
     """The value of a key's record, and that record's offset. A tombstone has None."""
 
     offset: int
     value: bytes | None
 
 
-_Values: TypeAlias = dict[_Key, _Value]
+_OffsetRecords: TypeAlias = dict[_OffsetKey, _OffsetRecord]
 
 
-class Transactions:
+class DecidedTransactions:
     """The commits that the coordinator had decided, and whose markers may be missing."""
 
     def __init__(self) -> None:
@@ -85,26 +85,28 @@ class CommittedOffsets:
     def __init__(self, partition_count: int) -> None:
         self.share_groups: set[str] = set()
         self._partition_count = partition_count
-        self._values: dict[_Key, bytes] = {}
+        self._values: dict[_OffsetKey, bytes] = {}
 
     def read(self, index: int, batches: Iterable[Batch], committing: Container[int]) -> None:
         """Read one of Kafka's partitions.
 
         `committing` has the producers whose commit is decided.
         """
-        latest: _Values = {}
-        pending: dict[int, _Values] = {}
+        latest: _OffsetRecords = {}
+        pending: dict[int, _OffsetRecords] = {}
         for data, header in batches:
             if header.is_control:
                 values, marker = pending.pop(header.producer_id, {}), read_marker(data, 0, header)
                 if marker and marker.control_type is ControlRecordType.COMMIT:
-                    _commit(latest, values)
+                    _apply_transaction(latest, values)
                 continue
-            into = pending.setdefault(header.producer_id, {}) if header.is_transactional else latest
+            target = (
+                pending.setdefault(header.producer_id, {}) if header.is_transactional else latest
+            )
             for record in iter_records(data, 0, header):
                 if record.key and peek_version(record.key) in (0, 1):
                     key, _ = decode_versioned(OffsetCommitKey, record.key)
-                    into[_Key(key.group, key.topic, key.partition)] = _Value(
+                    target[_OffsetKey(key.group, key.topic, key.partition)] = _OffsetRecord(
                         record.offset, record.value
                     )
                 elif record.key and peek_version(record.key) == _SHARE_GROUP_KEY:
@@ -113,7 +115,7 @@ class CommittedOffsets:
                     (self.share_groups.add if record.value else self.share_groups.discard)(group)
         for producer_id, values in pending.items():
             if producer_id in committing:
-                _commit(latest, values)
+                _apply_transaction(latest, values)
         for name, (_, value) in latest.items():
             # If somebody added partitions to the topic, a group also has outdated offsets in its
             # former partition.
@@ -124,38 +126,43 @@ class CommittedOffsets:
     def partitions(
         self, is_kept: Callable[[str], bool], timestamp_ms: int
     ) -> Iterator[Iterator[Batch]]:
-        """The batches of each of Ottla's partitions, for the topics that are kept."""
-        keys: list[list[_Key]] = [[] for _ in range(OFFSETS_PARTITIONS)]
+        """Return the batches of each of Ottla's partitions, for the topics that are kept."""
+        keys: list[list[_OffsetKey]] = [[] for _ in range(OFFSETS_PARTITIONS)]
         for key in self._values:
             if is_kept(key.topic):
                 keys[coordinator_partition(key.group, OFFSETS_PARTITIONS)].append(key)
-        return (self._batches(some, timestamp_ms) for some in keys)
+        return (self._batches(partition_keys, timestamp_ms) for partition_keys in keys)
 
-    def _batches(self, keys: list[_Key], timestamp_ms: int) -> Iterator[Batch]:
+    def _batches(self, keys: list[_OffsetKey], timestamp_ms: int) -> Iterator[Batch]:
         pairs = (
-            (encode_versioned(OffsetCommitKey(*key), 1), _renewed(self._values[key], timestamp_ms))
+            (
+                encode_versioned(OffsetCommitKey(*key), 1),
+                _with_commit_timestamp(self._values[key], timestamp_ms),
+            )
             for key in keys
         )
-        return batches_of(pairs, timestamp_ms)
+        return build_log_batches(pairs, timestamp_ms)
 
 
-def batches_of(pairs: Iterable[tuple[bytes, bytes]], timestamp_ms: int) -> Iterator[Batch]:
+def build_log_batches(pairs: Iterable[tuple[bytes, bytes]], timestamp_ms: int) -> Iterator[Batch]:
     """Yield the batches of a log with these keys and values."""
-    left, offset = iter(pairs), 0
-    while records := [(*pair, (), timestamp_ms) for pair in islice(left, _BATCH_RECORDS)]:
+    remaining_pairs, offset = iter(pairs), 0
+    while records := [
+        (*pair, (), timestamp_ms) for pair in islice(remaining_pairs, _BATCH_RECORDS)
+    ]:
         data = build_batch(records, base_offset=offset)
         offset += len(records)
         yield data, read_header(data)
 
 
-def _commit(latest: _Values, values: _Values) -> None:
+def _apply_transaction(latest: _OffsetRecords, values: _OffsetRecords) -> None:
     """Apply a transaction's offsets to `latest`. The later record wins, not the later commit."""
     for key, entry in values.items():
         if key not in latest or latest[key].offset < entry.offset:
             latest[key] = entry
 
 
-def _renewed(data: bytes, timestamp_ms: int) -> bytes:
+def _with_commit_timestamp(data: bytes, timestamp_ms: int) -> bytes:
     """Return the offset's value with a new commit time.
 
     The group has no members yet. With its old time, the offset could expire before they join.

@@ -39,6 +39,8 @@ class Unconvertible(ArchiveError):
 
 @dataclass(frozen=True, slots=True)
 class Directory:
+    """One log directory of Kafka, with the offsets from its checkpoint files."""
+
     path: Path
     cluster_id: str
     node_id: int
@@ -51,8 +53,10 @@ class Directory:
 
 def read_directories(paths: Iterable[Path]) -> list[Directory]:
     """Read the directories. Raises Unconvertible unless all belong to one stopped Kafka cluster."""
-    directories = [_read(path) for path in dict.fromkeys(path.resolve() for path in paths)]
-    clusters = {one.cluster_id: one.path for one in directories}
+    directories = [
+        _read_directory(path) for path in dict.fromkeys(path.resolve() for path in paths)
+    ]
+    clusters = {directory.cluster_id: directory.path for directory in directories}
     if not clusters:
         raise Unconvertible("no directory is given; name the log.dirs of all of Kafka's brokers")
     if len(clusters) > 1:
@@ -64,6 +68,7 @@ def read_directories(paths: Iterable[Path]) -> list[Directory]:
 
 
 def refuse_in_use(path: Path) -> None:
+    """Raise Unconvertible if a running Kafka node has locked the directory."""
     try:
         with open(path / names.LOCK, "rb") as file:
             fcntl.lockf(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
@@ -75,7 +80,7 @@ def refuse_in_use(path: Path) -> None:
         raise Unconvertible(f"{path} is in use; stop all of Kafka's nodes first") from None
 
 
-def _read(path: Path) -> Directory:
+def _read_directory(path: Path) -> Directory:
     meta = path / names.META_PROPERTIES
     if not meta.is_file():
         raise Unconvertible(

@@ -27,11 +27,11 @@ from storage.archive.kafka.replicas import Replica, read_file
 METADATA_TOPIC: Final = "__cluster_metadata"
 TOPIC, BROKER, CLIENT_METRICS, GROUP = 2, 4, 16, 32
 """The kinds of resources that have settings."""
-Entity: TypeAlias = frozenset[tuple[str, str | None]]
+QuotaEntity: TypeAlias = frozenset[tuple[str, str | None]]
 
-_SNAPSHOT: Final = re.compile(r"(\d{20})-\d{10}\.checkpoint")
-_BEGIN, _END, _ABORT = 23, 24, 25
-_SAME_LEADER: Final = -2
+_SNAPSHOT_NAME: Final = re.compile(r"(\d{20})-\d{10}\.checkpoint")
+_BEGIN_TRANSACTION, _END_TRANSACTION, _ABORT_TRANSACTION = 23, 24, 25
+_NO_LEADER_CHANGE: Final = -2
 
 
 @dataclass(slots=True)
@@ -54,7 +54,7 @@ class TopicState:
     partitions: dict[int, PartitionState] = field(default_factory=dict)
 
 
-class _Reader:
+class _FieldReader:
     def __init__(self, data: bytes) -> None:
         self._data = data
         self._position = 0
@@ -81,46 +81,46 @@ class _Reader:
     def numbers(self) -> list[int]:
         return [self.fixed("i") for _ in range(self.varint() - 1)]
 
-    def tags(self) -> dict[int, _Reader]:
+    def tags(self) -> dict[int, _FieldReader]:
         found = {}
         for _ in range(self.varint()):
             tag, start, self._position = read_tag(self._data, self._position)
-            found[tag] = _Reader(self._data[start : self._position])
+            found[tag] = _FieldReader(self._data[start : self._position])
         return found
 
 
 class Metadata:
-    """What Kafka's controller knew."""
+    """The cluster metadata of Kafka's controller, rebuilt from its records."""
 
     def __init__(self) -> None:
         self.topics: dict[Uuid, TopicState] = {}
         self.configs: dict[tuple[int, str], dict[str, str]] = {}
         self.acls: dict[Uuid, Acl] = {}
         self.credentials: dict[tuple[str, ScramMechanism], ScramCredential] = {}
-        self.quotas: dict[Entity, dict[str, float]] = {}
+        self.quotas: dict[QuotaEntity, dict[str, float]] = {}
         self.token_ids: set[str] = set()
         self.next_producer_id = 0
-        self._transaction: list[tuple[int, int, _Reader]] | None = None
+        self._transaction: list[tuple[int, int, _FieldReader]] | None = None
 
     def replay(self, value: bytes) -> None:
-        reader = _Reader(value)
+        reader = _FieldReader(value)
         _, kind, version = reader.varint(), reader.varint(), reader.varint()
-        if kind in (_BEGIN, _END, _ABORT):
-            for record in (self._transaction or ()) if kind == _END else ():
+        if kind in (_BEGIN_TRANSACTION, _END_TRANSACTION, _ABORT_TRANSACTION):
+            for record in (self._transaction or ()) if kind == _END_TRANSACTION else ():
                 self._apply(*record)
-            self._transaction = [] if kind == _BEGIN else None
+            self._transaction = [] if kind == _BEGIN_TRANSACTION else None
         elif self._transaction is not None:
             self._transaction.append((kind, version, reader))
         else:
             self._apply(kind, version, reader)
 
-    def _apply(self, kind: int, version: int, read: _Reader) -> None:
+    def _apply(self, kind: int, version: int, read: _FieldReader) -> None:
         match kind:
             case 2:  # TopicRecord
                 topic = TopicState(read.text())
                 self.topics[read.fixed("16s")] = topic
             case 3:
-                self._partition(version, read)
+                self._apply_partition(version, read)
             case 4:  # ConfigRecord
                 values = self.configs.setdefault((read.fixed("b"), read.text()), {})
                 name, value = read.text(), read.nullable_text()
@@ -128,22 +128,22 @@ class Metadata:
                 if value is not None:
                     values[name] = value
             case 5:
-                self._partition_change(read)
+                self._apply_partition_change(read)
             case 9:  # RemoveTopicRecord
                 self.configs.pop((TOPIC, self.topics.pop(read.fixed("16s")).name), None)
             case 10:
-                self._token(read)
+                self._apply_token(read)
             case 11:  # UserScramCredentialRecord
                 user = (read.text(), ScramMechanism(read.fixed("b")))
                 self.credentials[user] = ScramCredential(
                     read.blob(), read.blob(), read.blob(), read.fixed("i")
                 )
             case 14:
-                self._quota(read)
+                self._apply_quota(read)
             case 15:  # ProducerIdsRecord, after a broker's id and epoch
                 self.next_producer_id = read.fixed("12xq")
             case 18:
-                self._acl(read)
+                self._apply_acl(read)
             case 19:  # RemoveAccessControlEntryRecord
                 self.acls.pop(read.fixed("16s"), None)
             case 22:  # RemoveUserScramCredentialRecord
@@ -151,7 +151,7 @@ class Metadata:
             case 26:  # RemoveDelegationTokenRecord
                 self.token_ids.discard(read.text())
 
-    def _partition(self, version: int, read: _Reader) -> None:
+    def _apply_partition(self, version: int, read: _FieldReader) -> None:
         index, topic_id = read.fixed("i"), read.fixed("16s")
         replicas, isr, _, _ = (read.numbers() for _ in range(4))
         leader_epoch = read.fixed("4xi4x")  # between the leader and the partition epoch
@@ -162,23 +162,23 @@ class Metadata:
         state = PartitionState(replicas, isr, leader_epoch, elr, last_known)
         self.topics[topic_id].partitions[index] = state
 
-    def _partition_change(self, read: _Reader) -> None:
+    def _apply_partition_change(self, read: _FieldReader) -> None:
         index, topic_id = read.fixed("i"), read.fixed("16s")
         state, tags = self.topics[topic_id].partitions[index], read.tags()
         for tag, name in ((0, "isr"), (2, "replicas"), (6, "elr"), (7, "last_known_elr")):
             if tag in tags:
                 setattr(state, name, tags[tag].numbers())
-        if 1 in tags and tags[1].fixed("i") != _SAME_LEADER:
+        if 1 in tags and tags[1].fixed("i") != _NO_LEADER_CHANGE:
             state.leader_epoch += 1
 
-    def _token(self, read: _Reader) -> None:
+    def _apply_token(self, read: _FieldReader) -> None:
         read.text(), read.text()  # owner, requester
         for _ in range(read.varint() - 1):  # renewers
             read.text()
         read.fixed("24s")  # three timestamps
         self.token_ids.add(read.text())
 
-    def _quota(self, read: _Reader) -> None:
+    def _apply_quota(self, read: _FieldReader) -> None:
         parts = [(read.text(), read.nullable_text(), read.tags()) for _ in range(read.varint() - 1)]
         values = self.quotas.setdefault(frozenset(part[:2] for part in parts), {})
         name = read.text()
@@ -186,7 +186,7 @@ class Metadata:
         if read.fixed("?"):
             del values[name]
 
-    def _acl(self, read: _Reader) -> None:
+    def _apply_acl(self, read: _FieldReader) -> None:
         acl_id = read.fixed("16s")
         self.acls[acl_id] = Acl(
             resource=ResourceType(read.fixed("b")),
@@ -202,7 +202,7 @@ class Metadata:
 def read_metadata(replica: Replica) -> Metadata:
     metadata = Metadata()
     try:
-        for value in _values(replica):
+        for value in _iter_record_values(replica):
             metadata.replay(value)
     except (DecodeError, struct.error, LookupError, ValueError) as error:
         raise Unconvertible(
@@ -212,8 +212,10 @@ def read_metadata(replica: Replica) -> Metadata:
     return metadata
 
 
-def _values(replica: Replica) -> Iterator[bytes]:
-    snapshots = sorted(file for file in replica.path.iterdir() if _SNAPSHOT.fullmatch(file.name))
+def _iter_record_values(replica: Replica) -> Iterator[bytes]:
+    snapshots = sorted(
+        file for file in replica.path.iterdir() if _SNAPSHOT_NAME.fullmatch(file.name)
+    )
     offset = int(snapshots[-1].name[:20]) if snapshots else 0
     if replica.first_offset > offset:
         raise DecodeError(f"no snapshot has the records before offset {replica.first_offset}")

@@ -25,7 +25,7 @@ from ottla.record.batch import (
 from ottla.record.build import BatchBuilder
 from ottla.record.compression import Compression, RewriteError, decompress
 
-_START: Final = struct.Struct(">qiIbb")
+_MESSAGE_PREFIX: Final = struct.Struct(">qiIbb")
 _MAGIC_POSITION: Final = 16
 
 
@@ -44,14 +44,20 @@ def upgrade(data: bytes) -> bytearray:
     Raises DecodeError.
     """
     try:
-        (outer,) = messages = _messages(data)
+        (outer,) = messages = _parse_messages(data)
         codec = Compression(outer.attributes & COMPRESSION_MASK)
         if codec is not Compression.NONE:
-            messages = _messages(decompress(outer.value or b"", codec))
+            messages = _parse_messages(decompress(outer.value or b"", codec))
         builder = BatchBuilder()
         first = messages[0].offset
-        for one in messages:
-            builder.append(one.key, one.value, (), one.timestamp, offset_delta=one.offset - first)
+        for message in messages:
+            builder.append(
+                message.key,
+                message.value,
+                (),
+                message.timestamp,
+                offset_delta=message.offset - first,
+            )
         batch = builder.build(
             base_offset=first + (outer.offset - messages[-1].offset if outer.magic else 0),
             compression=codec,
@@ -59,7 +65,7 @@ def upgrade(data: bytes) -> bytearray:
         )
     except (struct.error, ValueError, IndexError) as error:
         raise DecodeError(f"a message of an old format is not valid: {error}") from error
-    if not _reads_back(batch, messages):
+    if not _has_same_records(batch, messages):
         raise RewriteError(
             f"the converted batch at offset {outer.offset} differs from the original; "
             "check the machine's memory, and report this as a bug"
@@ -67,35 +73,38 @@ def upgrade(data: bytes) -> bytearray:
     return batch
 
 
-def _reads_back(batch: bytearray, messages: list[_Message]) -> bool:
+def _has_same_records(batch: bytearray, messages: list[_Message]) -> bool:
     header = read_header(batch)
     header.base_offset = messages[0].offset
     header.attributes &= ~LOG_APPEND_TIME_BIT  # reveals the timestamp of each record
-    expected = [Record(one.offset, one.timestamp, one.key, one.value, ()) for one in messages]
+    expected = [
+        Record(message.offset, message.timestamp, message.key, message.value, ())
+        for message in messages
+    ]
     try:
         return list(iter_records(batch, 0, header)) == expected
     except DecodeError:
         return False
 
 
-def _messages(data: bytes) -> list[_Message]:
+def _parse_messages(data: bytes) -> list[_Message]:
     messages = []
     position = 0
     while position < len(data):
-        offset, size, crc, magic, attributes = _START.unpack_from(data, position)
+        offset, size, crc, magic, attributes = _MESSAGE_PREFIX.unpack_from(data, position)
         end = position + LENGTH_OVERHEAD + size
-        cursor = position + _START.size
+        cursor = position + _MESSAGE_PREFIX.size
         if end < cursor or zlib.crc32(data[position + _MAGIC_POSITION : end]) != crc:
             raise DecodeError("a message of an old format has a wrong CRC")
         (timestamp,) = struct.unpack_from(">q", data, cursor) if magic else (-1,)
-        key, cursor = _bytes(data, cursor + (8 if magic else 0))
-        value, _ = _bytes(data, cursor)
+        key, cursor = _read_nullable_bytes(data, cursor + (8 if magic else 0))
+        value, _ = _read_nullable_bytes(data, cursor)
         messages.append(_Message(offset, magic, attributes, timestamp, key, value))
         position = end
     return messages
 
 
-def _bytes(data: bytes, cursor: int) -> tuple[bytes | None, int]:
+def _read_nullable_bytes(data: bytes, cursor: int) -> tuple[bytes | None, int]:
     (size,) = struct.unpack_from(">i", data, cursor)
     cursor += 4
     return (None, cursor) if size < 0 else (data[cursor : cursor + size], cursor + size)

@@ -25,13 +25,13 @@ from storage.vfs import OsVfs
 
 Batch: TypeAlias = tuple[bytes | bytearray, BatchHeader]
 
-_START: Final = struct.Struct(">qiib")
+_BATCH_PREFIX: Final = struct.Struct(">qiib")
 """Offset, size, leader epoch or CRC, and magic. All formats have these at the same positions."""
 _INDEX_ENTRY: Final = struct.Struct(">II")
 _BATCH_BYTES_MAX: Final = 1 << 30
 
 
-class Tail(NamedTuple):
+class LogTail(NamedTuple):
     leader_epoch: int | None
     """The leader epoch of the last batch, or None if the log has no batch."""
     end_offset: int
@@ -48,15 +48,15 @@ class Replica:
         self.key = (topic, index)
         self.topic_id: Uuid | None = marks.read_partition_metadata(OsVfs(), str(path))
         files = [file.name for file in path.iterdir()]
-        self.bases = sorted(b for b in map(names.base_offset_of, files) if b is not None)
-        self.first_offset = self.bases[0] if self.bases else 0
+        self.base_offsets = sorted(b for b in map(names.base_offset_of, files) if b is not None)
+        self.first_offset = self.base_offsets[0] if self.base_offsets else 0
         self.has_old_formats = False
         """Whether the log has messages of format 0 or 1. This is known only after reading."""
         self._is_swapping = any(name.endswith(".log" + names.SWAP_SUFFIX) for name in files)
 
     @property
     def size(self) -> int:
-        return sum(self._file(base).stat().st_size for base in self.bases)
+        return sum(self._segment_path(base).stat().st_size for base in self.base_offsets)
 
     @property
     def leader_epoch_max(self) -> int:
@@ -66,42 +66,50 @@ class Replica:
         return max((int(word) for word in words if word.isdigit()), default=0)
 
     @cached_property
-    def tail(self) -> Tail:
+    def tail(self) -> LogTail:
         if self._is_swapping:
             raise Unconvertible(
                 f"Kafka stopped while it compacted {self.path}; start it and stop it cleanly"
             )
         is_clean = self.directory.stopped_cleanly
-        synced = self.directory.recovery_points.get(self.key, 0)
-        filled = [base for base in self.bases if self._file(base).stat().st_size]
+        recovery_point = self.directory.recovery_points.get(self.key, 0)
+        nonempty_bases = [
+            base for base in self.base_offsets if self._segment_path(base).stat().st_size
+        ]
         # The scan begins before the recovery point, so that it sees the last batch that stays.
-        first = len(filled) - 1 if is_clean else bisect_right(filled, synced - 1) - 1
+        first = (
+            len(nonempty_bases) - 1
+            if is_clean
+            else bisect_right(nonempty_bases, recovery_point - 1) - 1
+        )
         leader_epoch, end = None, self.first_offset
-        for base in filled[max(first, 0) :]:
+        for base in nonempty_bases[max(first, 0) :]:
             end = max(end, base)
-            position = self._last_indexed(base) if is_clean else 0
+            position = self._last_indexed_position(base) if is_clean else 0
             try:
-                for _, header in self._read(base, position):
+                for _, header in self._read_segment(base, position):
                     leader_epoch, end = header.leader_epoch, header.next_offset
             except DecodeError as error:
-                if is_clean or end < synced:
-                    raise self._damaged(self._file(base), error) from error
-                return Tail(leader_epoch, end, is_torn=True)
-        end = max(end, *self.bases[-1:], 0)
-        if is_clean and end < synced:
-            raise self._damaged(self.path, f"it ends at offset {end}, and Kafka wrote {synced}")
-        return Tail(leader_epoch, end, is_torn=False)
+                if is_clean or end < recovery_point:
+                    raise self._damage_error(self._segment_path(base), error) from error
+                return LogTail(leader_epoch, end, is_torn=True)
+        end = max(end, *self.base_offsets[-1:], 0)
+        if is_clean and end < recovery_point:
+            raise self._damage_error(
+                self.path, f"it ends at offset {end}, and Kafka wrote {recovery_point}"
+            )
+        return LogTail(leader_epoch, end, is_torn=False)
 
     def batches(
         self, start_offset: int, on_bytes: Callable[[int], None] = lambda _: None
     ) -> Iterator[Batch]:
         """Yield the batches with records from `start_offset` to the end, in format 2."""
         end, offset = self.tail.end_offset, 0
-        for base in self.bases[max(bisect_right(self.bases, start_offset) - 1, 0) :]:
+        for base in self.base_offsets[max(bisect_right(self.base_offsets, start_offset) - 1, 0) :]:
             if base >= end:
                 return
             try:
-                for data, header in self._read(base):
+                for data, header in self._read_segment(base):
                     if header.base_offset < max(offset, base) or header.last_offset_delta < 0:
                         raise DecodeError(f"the batch at {header.base_offset} is out of order")
                     on_bytes(header.size)
@@ -111,30 +119,30 @@ class Replica:
                     if offset == end:
                         return
             except DecodeError as error:
-                raise self._damaged(self._file(base), error) from error
+                raise self._damage_error(self._segment_path(base), error) from error
 
-    def _read(self, base: int, position: int = 0) -> Iterator[Batch]:
-        for data, header, is_old in read_file(self._file(base), position):
+    def _read_segment(self, base: int, position: int = 0) -> Iterator[Batch]:
+        for data, header, is_old in read_file(self._segment_path(base), position):
             self.has_old_formats |= is_old
             yield data, header
 
-    def _last_indexed(self, base: int) -> int:
+    def _last_indexed_position(self, base: int) -> int:
         """Return the position of a batch near the end of a segment, so that not every replica is
         read in full.
         """
         try:
-            with open(self._file(base).with_suffix(names.INDEX_SUFFIX), "rb") as file:
+            with open(self._segment_path(base).with_suffix(names.INDEX_SUFFIX), "rb") as file:
                 file.seek(-_INDEX_ENTRY.size, 2)
                 position: int
                 _, position = _INDEX_ENTRY.unpack(file.read())
-            return position if next(read_file(self._file(base), position), None) else 0
+            return position if next(read_file(self._segment_path(base), position), None) else 0
         except (OSError, DecodeError):
             return 0
 
-    def _file(self, base: int) -> Path:
+    def _segment_path(self, base: int) -> Path:
         return self.path / (names.segment_name(base) + names.LOG_SUFFIX)
 
-    def _damaged(self, path: Path, cause: object) -> Unconvertible:
+    def _damage_error(self, path: Path, cause: object) -> Unconvertible:
         return Unconvertible(
             f"{path} is damaged: {cause}. If another broker has this partition, move "
             f"{self.path.name} out of {self.directory.path} and try again"
@@ -152,12 +160,12 @@ def read_file(
     with open(path, "rb", buffering=1 << 16) as file:
         file.seek(position)
         while position < end:
-            start = file.read(_START.size)
-            _, size, _, magic = _START.unpack(start.ljust(_START.size, b"\0"))
+            start = file.read(_BATCH_PREFIX.size)
+            _, size, _, magic = _BATCH_PREFIX.unpack(start.ljust(_BATCH_PREFIX.size, b"\0"))
             size += LENGTH_OVERHEAD
-            if not _START.size < size <= min(end - position, _BATCH_BYTES_MAX):
+            if not _BATCH_PREFIX.size < size <= min(end - position, _BATCH_BYTES_MAX):
                 raise DecodeError(f"the batch at byte {position} is incomplete")
-            raw = start + file.read(size - _START.size)
+            raw = start + file.read(size - _BATCH_PREFIX.size)
             data = old_formats.upgrade(raw) if magic in (0, 1) else raw
             header = read_header(data)
             if not crc_matches(data, 0, header):
@@ -178,7 +186,7 @@ def replicas_in(directories: Iterable[Directory]) -> Iterator[Replica]:
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class PartitionSource:
     """The offsets of a partition from `start_offset` on, in the replica that has them."""
 
     replica: Replica
@@ -189,7 +197,7 @@ class Source:
     """How many later offsets a replica knew as committed."""
 
 
-def choose(replicas: Sequence[Replica], *, is_tiered: bool = False) -> Source:
+def choose_source(replicas: Sequence[Replica], *, is_tiered: bool = False) -> PartitionSource:
     """Choose the replica to copy: the highest leader epoch of the last batch wins, then the longest
     log.
 
@@ -199,20 +207,20 @@ def choose(replicas: Sequence[Replica], *, is_tiered: bool = False) -> Source:
     key = replicas[0].key
     best = max(
         replicas,
-        key=lambda one: (
-            -2 if one.tail.leader_epoch is None else one.tail.leader_epoch,
-            one.tail.end_offset,
-            -one.first_offset,
+        key=lambda replica: (
+            -2 if replica.tail.leader_epoch is None else replica.tail.leader_epoch,
+            replica.tail.end_offset,
+            -replica.first_offset,
         ),
     )
-    for one in replicas:  # retention may have emptied the newest log
-        if one.tail.leader_epoch is None and one.tail.end_offset > best.tail.end_offset:
-            best = one
+    for replica in replicas:  # retention may have emptied the newest log
+        if replica.tail.leader_epoch is None and replica.tail.end_offset > best.tail.end_offset:
+            best = replica
     end = best.tail.end_offset
-    deleted = max(one.directory.start_offsets.get(key, 0) for one in replicas)
-    local = best.first_offset if is_tiered else max(one.first_offset for one in replicas)
-    committed = max(one.directory.high_watermarks.get(key, 0) for one in replicas)
-    return Source(
+    deleted = max(replica.directory.start_offsets.get(key, 0) for replica in replicas)
+    local = best.first_offset if is_tiered else max(replica.first_offset for replica in replicas)
+    committed = max(replica.directory.high_watermarks.get(key, 0) for replica in replicas)
+    return PartitionSource(
         best,
         start_offset=min(max(deleted, local), end),
         remote_count=max(local - deleted, 0) if is_tiered else 0,

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass
 
-from storage.archive.store import Listed, MissingObject, StoreError
+from storage.archive.store import ListedObject, MissingObject, StoreError
 from storage.archive.urls import check_key
 
 
@@ -100,10 +100,12 @@ class MemoryStore:
         if keys:
             await self._request("delete", keys, write)
 
-    async def list(self, prefix: str) -> AsyncIterator[Listed]:
+    async def list(self, prefix: str) -> AsyncIterator[ListedObject]:
         assert not prefix or prefix.endswith("/"), prefix
         await self._request("list", [prefix])
-        found = [Listed(k, len(data)) for k, data in self.objects.items() if k.startswith(prefix)]
+        found = [
+            ListedObject(k, len(data)) for k, data in self.objects.items() if k.startswith(prefix)
+        ]
         self._chance.shuffle(found)
         for listed in found:
             yield listed

@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from storage.archive.store import ArchiveError, Listed, MissingObject, Store, StoreError
+from storage.archive.store import ArchiveError, ListedObject, MissingObject, Store, StoreError
 from storage.archive.stores import open_store
 from tests.support.archive.memory_store import MemoryStore
 from tests.support.archive.object_stores import BUCKET
 from tests.support.in_loop import in_loop
 
 
-async def listed(store: Store, prefix: str = "") -> list[Listed]:
+async def listed(store: Store, prefix: str = "") -> list[ListedObject]:
     return sorted([one async for one in store.list(prefix)])
 
 
@@ -90,7 +90,7 @@ class StoreContract:
         keys = ["id/data/1", "id/heads/1", "id2/data/1"]
         for key in keys:
             await store.put(key, [key.encode()])
-        everything = [Listed(key, len(key)) for key in keys]
+        everything = [ListedObject(key, len(key)) for key in keys]
         assert await listed(store) == everything
         assert await listed(store, "id/") == everything[:2]
         assert await listed(store, "id/heads/") == everything[1:2]
@@ -102,7 +102,7 @@ class StoreContract:
             await store.put(key, [b"x"])
         await store.delete([])
         await store.delete(["id/missing", "id/a", "other/missing", "id/c"])
-        assert await listed(store) == [Listed("id/b", 1)]
+        assert await listed(store) == [ListedObject("id/b", 1)]
 
     @in_loop
     async def test_no_key_leads_out_of_the_archive(self, store):
@@ -118,7 +118,7 @@ class StoreContract:
             await asyncio.gather(*(store.put(key, [b"x"]) for key in keys[first : first + 15]))
         assert [key for key, _ in await listed(store)] == keys
         await store.delete(keys[1:])
-        assert await listed(store) == [Listed(keys[0], 1)]
+        assert await listed(store) == [ListedObject(keys[0], 1)]
 
 
 async def assert_missing_location_fails(server, monkeypatch):

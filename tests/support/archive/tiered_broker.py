@@ -21,7 +21,7 @@ from ottla.protocol.messages import list_offsets_request as listing
 from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
 from ottla.protocol.messages.fetch_response import PartitionData
 from ottla.record.batch import iter_headers
-from storage.archive.packing import Packer, Scanner, move_to_pages
+from storage.archive.packing import ExtentScanner, Packer, move_to_pages
 from storage.compaction.compactor import Compactor
 from storage.generated.archive_pb2 import Manifest
 from storage.generated.archive_pb2 import Partition as Archived
@@ -95,7 +95,9 @@ class TieredBroker:
         end_offset = log.log_end_offset if end_offset is None else end_offset
         planning.raise_start_offset(archived, 0 if archived.extents else log.log_start_offset)
         packer = Packer(self.store, lambda: next(self._keys))
-        scanner = Scanner(archived.end_offset, archived.end_offset, archived.open_transactions)
+        scanner = ExtentScanner(
+            archived.end_offset, archived.end_offset, archived.open_transactions
+        )
         while found := log.read(scanner.partition.end_offset, 520, end_offset=end_offset):
             extent = scanner.add(found.read(), 0)
             extent.location.CopyFrom(await packer.add(found.read()))

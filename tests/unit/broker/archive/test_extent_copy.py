@@ -13,7 +13,7 @@ from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import patch_offset_and_epoch
 from ottla.record.build import build_batch
-from storage.archive.packing import Scanner
+from storage.archive.packing import ExtentScanner
 from storage.errors import DamagedBatch
 from storage.process.slicing import Work
 from storage.segments.slices import LogSlice
@@ -49,7 +49,7 @@ class Segments(ColdReads):
         target = memoryview(bytearray(len(self.data)))
         copy = ExtentCopy(self.slices, target, self, UploadThrottle(ManualClock(), 0), check_leader)
         crc = await Work(copy.run)
-        return bytes(target), crc, Scanner(0).add(target, 0).end_offset
+        return bytes(target), crc, ExtentScanner(0).add(target, 0).end_offset
 
 
 @pytest.fixture(params=[1, 37, 10_000])

@@ -23,7 +23,7 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import delete_records_request as deleting
 from ottla.protocol.messages.fetch_response import FetchResponse
 from ottla.record.batch import iter_headers, iter_records
-from storage.archive.reading_cache import SLOW_MS
+from storage.archive.reading_cache import READER_WAIT_MS_MAX
 from storage.archive.store import StoreError
 from storage.config import LogConfig
 from tests.support.archive.tiered_broker import TIERED, TieredBroker, bytes_of, settled, write
@@ -108,7 +108,7 @@ async def test_a_store_that_hangs_delays_no_local_partition_and_then_gives_an_er
 
     assert results() == [(0, False), (0, True)]
     await turns()
-    broker.host.clock.advance(SLOW_MS)
+    broker.host.clock.advance(READER_WAIT_MS_MAX)
     assert results() == [(RETRY, False), (0, True)]
     assert (await broker.list_offset(1_010)).error_code == RETRY
     waiting = broker.begin_fetch(0)

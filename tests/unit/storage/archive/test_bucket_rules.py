@@ -11,7 +11,7 @@ from collections.abc import Iterator
 import pytest
 
 from storage.archive import cloud_clients
-from storage.archive.folder_store import INCOMPLETE, FolderStore
+from storage.archive.folder_store import INCOMPLETE_FOLDER, FolderStore
 from storage.archive.store import StoreError
 from storage.archive.stores import open_store
 from storage.vfs import OsVfs
@@ -21,7 +21,7 @@ from tests.support.in_loop import in_loop
 
 @pytest.fixture
 def bucket(monkeypatch) -> Iterator[FakeS3]:
-    monkeypatch.setitem(cloud_clients._RETRIES, "max_retries", 0)
+    monkeypatch.setitem(cloud_clients._RETRY_CONFIG, "max_retries", 0)
     with fake_s3(monkeypatch) as running:
         yield running
 
@@ -107,4 +107,4 @@ async def test_a_write_once_folder_accepts_only_the_same_bytes_again(tmp_path):
         await store.put("id/a", [b"ab", b"c"])
     with pytest.raises(StoreError, match="not permitted"):
         await store.put("id/a", [b"abd"])
-    assert not os.listdir(tmp_path / INCOMPLETE)
+    assert not os.listdir(tmp_path / INCOMPLETE_FOLDER)

@@ -70,7 +70,7 @@ class Handler(BaseHTTPRequestHandler):
 def server(monkeypatch, tmp_path) -> Iterator[Server]:
     monkeypatch.setenv("HOME", str(tmp_path))
     quick = {"init_backoff": timedelta(milliseconds=1), "max_backoff": timedelta(milliseconds=2)}
-    monkeypatch.setitem(cloud_clients._RETRIES, "backoff", quick | {"base": 2})
+    monkeypatch.setitem(cloud_clients._RETRY_CONFIG, "backoff", quick | {"base": 2})
     with Server(monkeypatch) as running:
         threading.Thread(target=running.serve_forever, args=(0.01,), daemon=True).start()
         yield running

@@ -12,8 +12,8 @@ from ottla.record.batch import ATTRIBUTES_POSITION, crc_matches, iter_headers
 from ottla.record.build import build_batch, empty_batch
 from storage.archive import headers
 from storage.archive.headers import batch_positions, iter_runs
-from storage.archive.packing import Scanner
-from storage.archive.seeding import renumbered
+from storage.archive.packing import ExtentScanner
+from storage.archive.seeding import with_derived_producer_ids
 from storage.producers.state import DERIVED_ID_MIN
 
 
@@ -53,9 +53,9 @@ def test_the_loops_end_like_iter_headers_whichever_byte_is_damaged(monkeypatch, 
         assert counted == outcome(count, data)
         if isinstance(outcome(ends, data), str):
             with pytest.raises(DecodeError):
-                Scanner(0).add(data, 0, is_checked=True)
+                ExtentScanner(0).add(data, 0, is_checked=True)
             with pytest.raises(DecodeError):
-                renumbered(data, 0)
+                with_derived_producer_ids(data, 0)
 
 
 def test_a_run_ends_at_a_gap_and_batches_below_the_offset_stand_alone() -> None:
@@ -80,7 +80,7 @@ def test_a_run_is_bounded() -> None:
 def test_an_extent_has_the_largest_timestamp_and_each_rising_leader_epoch() -> None:
     epochs, timestamps_ms = (-1, 2, 2, -1, 4), (5, 9, 7, 8, 6)
     data = b"".join(batch(n, 1, timestamps_ms[n], leader_epoch=epochs[n]) for n in range(5))
-    scanner = Scanner(0)
+    scanner = ExtentScanner(0)
     assert scanner.add(data, 0).max_timestamp == 9
     found = [(one.leader_epoch, one.start_offset) for one in scanner.partition.epochs]
     assert found == [(2, 1), (4, 4)]
@@ -91,7 +91,7 @@ def test_an_extent_has_the_largest_timestamp_and_each_rising_leader_epoch() -> N
 def test_a_restore_changes_only_the_ids_that_a_controller_may_allocate() -> None:
     ids = (0, DERIVED_ID_MIN - 1, DERIVED_ID_MIN + 7)
     data = batch(0) + batch(1) + b"".join(of_producer(2 + n, one) for n, one in enumerate(ids))
-    restored = renumbered(data, 1)
+    restored = with_derived_producer_ids(data, 1)
     found = [*iter_headers(restored)]
     assert [header.producer_id for _, header in found] == [
         -1,
@@ -105,9 +105,9 @@ def test_a_restore_rejects_a_batch_with_a_wrong_crc(second: bytes) -> None:
     for at in range(ATTRIBUTES_POSITION, len(second)):
         damaged = second[:at] + bytes([second[at] ^ 1]) + second[at + 1 :]
         with pytest.raises(DecodeError, match="offset 1 has a wrong CRC"):
-            renumbered(batch(0) + damaged, 0)
+            with_derived_producer_ids(batch(0) + damaged, 0)
 
 
 def test_a_restore_rejects_batches_that_overlap() -> None:
     with pytest.raises(DecodeError, match="offset 1 is out of order"):
-        renumbered(batch(0, 2) + batch(1), 0)
+        with_derived_producer_ids(batch(0, 2) + batch(1), 0)

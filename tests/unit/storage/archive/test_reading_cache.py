@@ -11,7 +11,7 @@ import pytest
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode
 from storage.archive import reading_cache
-from storage.archive.packing import Packer, Scanner
+from storage.archive.packing import ExtentScanner, Packer
 from storage.archive.reading import ArchivedRecords, ArchiveReader
 from storage.lookups import NotDownloaded, run_lookup
 from tests.support.archive.memory_store import MemoryStore
@@ -31,7 +31,7 @@ class Archive:
 
     async def partition(self, extents: int) -> ArchivedRecords:
         key = f"c/data/{len(self.store.objects)}"
-        packer, scanner = Packer(self.store, lambda: key), Scanner(0)
+        packer, scanner = Packer(self.store, lambda: key), ExtentScanner(0)
         for number in range(extents):
             batches = [batch(size=BATCH_BYTES)] * 2
             data = bytes(replicated(*batches, base_offset=2 * number))
@@ -132,7 +132,7 @@ async def test_slow_readers_do_not_exclude_another_for_ever() -> None:
 async def test_a_read_has_each_batch_with_an_offset_in_its_range() -> None:
     archive, spans = Archive(1 << 20), [(0, 3), (5, 7), (7, 8)]
     data = b"".join(replicated(batch(end - base), base_offset=base) for base, end in spans)
-    packer, scanner = Packer(archive.store, lambda: "c/data/0"), Scanner(0)
+    packer, scanner = Packer(archive.store, lambda: "c/data/0"), ExtentScanner(0)
     scanner.add(data, 0).location.CopyFrom(await packer.add(data))
     await packer.finish()
     for offset, end_offset in combinations(range(9), 2):

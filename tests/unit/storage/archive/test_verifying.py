@@ -11,10 +11,10 @@ import pytest
 from ottla.cli.main import run
 from storage.archive import layout
 from storage.archive.manifests import write_message
-from storage.archive.packing import PAGE_EXTENTS, Packer, Scanner, move_to_pages
+from storage.archive.packing import PAGE_EXTENTS, ExtentScanner, Packer, move_to_pages
 from storage.archive.store import ArchiveError, StoreError
 from storage.archive.stores import open_store
-from storage.archive.verifying import LATEST, list_points, verify
+from storage.archive.verifying import LATEST_MANIFEST_NAME, list_points, verify
 from storage.generated.archive_pb2 import Head, Manifest, Member, Partition
 from tests.support.archive.memory_store import MemoryStore
 from tests.support.client.command_line import run_in_process
@@ -43,7 +43,7 @@ class Writer:
         for _ in range(extents):
             offset = self.partition.end_offset
             batches = bytes(replicated(batch(2), base_offset=offset))
-            extent = Scanner(offset).add(batches, 0)
+            extent = ExtentScanner(offset).add(batches, 0)
             extent.location.CopyFrom(await packer.add(change(batches)))
             self.partition.extents.append(extent)
             self.partition.end_offset = extent.end_offset
@@ -126,7 +126,11 @@ async def test_a_lost_manifest_or_head_does_not_hide_other_faults():
     second, head = layout.manifest_key(ID, 2, "x"), layout.head_key(ID, 5)
     del writer.store.objects[second], writer.store.objects[data(3)]
     writer.store.objects[head] = b"junk"
-    assert await faults(writer) == {head: (LATEST,), second: ("2",), data(3): ("3", "named")}
+    assert await faults(writer) == {
+        head: (LATEST_MANIFEST_NAME,),
+        second: ("2",),
+        data(3): ("3", "named"),
+    }
 
 
 @pytest.mark.parametrize(
@@ -215,7 +219,7 @@ async def test_a_topic_that_is_only_tiered_is_checked_in_the_latest_manifest_alo
     await writer.commit()
     assert await faults(writer) == {}
     del writer.store.objects[data(2)]
-    assert await faults(writer) == {data(2): (LATEST,)}
+    assert await faults(writer) == {data(2): (LATEST_MANIFEST_NAME,)}
 
 
 @pytest.mark.parametrize("is_point", [True, False])
@@ -235,7 +239,9 @@ async def test_what_expires_during_the_check_is_no_fault_and_what_stays_is(is_po
     writer.partition.start_offset = 2
     await writer.commit(is_point=is_point)
     released.set()
-    expected = {data(1): ("2",), data(2): ("2",)} if is_point else {data(2): (LATEST,)}
+    expected = (
+        {data(1): ("2",), data(2): ("2",)} if is_point else {data(2): (LATEST_MANIFEST_NAME,)}
+    )
     assert await checking == expected
 
 
