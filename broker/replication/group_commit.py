@@ -75,7 +75,8 @@ class GroupCommit:
                 self._counts.note_flush(time.monotonic_ns() - began_ns)
         except ProtocolError as error:
             partition.note_failure(error)
-            if log.health.usable:  # safe to retry: only file descriptors or space were lacking
+            # The sync only lacked file descriptors or space, so a retry is safe.
+            if log.health.usable:
                 asyncio.get_running_loop().call_later(RETRY_MS / 1000, self.request, partition)
         else:
             self._on_flushed(partition)

@@ -160,8 +160,9 @@ class Admission:
     def may_be_ended_by(self, marker: TransactionMarker) -> bool:
         """Whether `marker` may end the transaction that is being checked.
 
-        A bumped marker ends only a transaction of a lower producer epoch, unless the epoch is
-        already the highest possible.
+        If the coordinator raised the producer epoch for the marker (`is_bumped`), the marker ends
+        only a transaction of a lower epoch. The exception is a transaction with the highest
+        possible epoch, which cannot be raised.
         """
         if marker.is_bumped and marker.producer_epoch <= self.producer_epoch < 2**15 - 1:
             return False

@@ -1,4 +1,4 @@
-"""Sends the ISR changes that this broker's leaders propose to the controller."""
+"""Sends ISR changes to the controller, for the partitions that this broker leads."""
 
 from __future__ import annotations
 

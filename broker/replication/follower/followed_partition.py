@@ -1,4 +1,13 @@
-"""Replication of one partition, on the follower."""
+"""Replication of one partition, on the follower: describes its log to the leader, and adjusts the
+log.
+
+Followers do not fetch. A follower sends a SUBSCRIBE request, and the leader either starts to push
+batches, or responds that the follower must first truncate or empty (RESET) its log.
+
+A log is *unproven* if it may lack records, because no manifest or checkpoint on disk confirms what
+it should contain. `deleted_below` is the offset below which records were deleted on purpose, for
+example by retention.
+"""
 
 from __future__ import annotations
 
@@ -98,8 +107,10 @@ class FollowedPartition:
     def describe(self, broker_epoch: int) -> Subscribe:
         """Build the SUBSCRIBE request, which describes this log to the leader (SAFETY rule 10).
 
-        A leader counts a follower as soon as it accepts the request. For an unproven log, the
-        request is therefore one that no leader accepts, and `resolve_unproven` gets the response.
+        Once a leader accepts the request, it assumes that the follower has all records up to the
+        reported end. An unproven log may not have them, so its request reports NO_OFFSET, which no
+        leader accepts. The leader responds with its log start offset, which is passed to
+        `resolve_unproven`.
 
         Raises NotCached if the request needs bytes that are not in the page cache.
         """
@@ -131,10 +142,11 @@ class FollowedPartition:
         return found
 
     def resolve_unproven(self, leader_start_offset: int) -> bool:
-        """Decide whether an unproven log stays, given the first offset that the leader has.
+        """Return whether an unproven log can be kept, given the leader's log start offset.
 
-        If only its start is unproven, it stays unless the leader has earlier records. Otherwise the
-        replica goes offline to be copied anew, and the result is False.
+        If only the start of the log is in doubt, the log is kept unless the leader has earlier
+        records. In every other case the replica goes offline to be copied again, and the result is
+        False.
         """
         partition = self.partition
         log = partition.usable_log
@@ -145,7 +157,7 @@ class FollowedPartition:
         return True
 
     def note_refused(self, log: Log, position: int, error: ProtocolError) -> None:
-        """Handle the log's refusal of the batches at offset `position`."""
+        """Update the replica after its log has rejected the batches at offset `position`."""
         partition = self.partition
         if log.log_end_offset < position:  # the log was reset for those batches
             partition.on_truncated()
@@ -278,7 +290,7 @@ class FollowedPartition:
             partition.host.log_diverged(partition)
             return
         try:
-            log.rewrites.note_clean_offset(0)  # first, because `reset_to` saves the checkpoints
+            log.rewrites.note_clean_offset(0)  # before `reset_to`, which saves the checkpoints
             log.reset_to(deleted_below)
         except ProtocolError as error:
             partition.note_failure(error)

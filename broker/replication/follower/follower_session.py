@@ -3,6 +3,10 @@
 A *stream* is a connection on which a leader pushes the batches of the partitions to which a
 follower has *subscribed*. A follower has two streams to a leader. The *catch-up stream* carries the
 partitions that are far behind or throttled, and the *in-sync stream* carries all others.
+
+Each message consists of *frames* (stream/frames.py). `deleted_below` is the offset below which
+records were deleted on purpose. A log is *unproven* if no manifest or checkpoint confirms that it
+has all the records that it should have.
 """
 
 from __future__ import annotations
@@ -116,7 +120,7 @@ class FollowerSession:
         self._writer: DirectoryWriter | None = None
         """The writer of the log directory that received the last append."""
         self._timestamp_ms = 0
-        """The wall time of all appends of one message."""
+        """The wall time at which the current message arrived. All its appends use this time."""
         self.is_heard = False
         """Whether the leader has sent a message. Each message sets this flag and `heard_ms`."""
         self.heard_ms = self._sent_ms = clock.now_ms()
@@ -191,8 +195,10 @@ class FollowerSession:
             self._send(frames.frame(frames.HEARTBEAT, 0))
 
     def on_transit(self) -> None:
-        """Respond to a part of a message, so that the leader does not time this follower out while
-        the rest crosses a slow link.
+        """Handle the arrival of a part of a message, by sending a heartbeat if one is due.
+
+        The leader then does not time this follower out while the rest of the message crosses a slow
+        network link.
         """
         self.receive(b"")
 

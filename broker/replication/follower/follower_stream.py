@@ -40,7 +40,9 @@ from ottla.core.errors import DecodeError
 logger = logging.getLogger(__name__)
 
 YIELD_TO_CLIENTS_MS = 1_000
-"""For this long after an append to another log, a catch-up stream leaves time for clients."""
+"""For this long after an append to another log, a catch-up stream pauses between messages, so that
+the broker has time for client requests.
+"""
 PAUSE_MS_MAX = 100
 SILENT_KEEPALIVES_MAX = 10
 """The follower reconnects after this many keep-alive intervals without a byte."""
@@ -235,8 +237,12 @@ class FollowerStream:
     def _on_welcome_part(
         self, stream: ReplicaStream, waiting: asyncio.Timeout, parts: Iterator[int]
     ) -> None:
-        """Extend the handshake's time-outs while the padded welcome arrives (SAFETY rule 52).
-        The first part proves nothing, since it may be the only packet that is small enough."""
+        """Extend the handshake's time-outs while the leader's StreamWelcome is arriving (SAFETY
+        rule 52).
+
+        That message is padded to several packets, to detect a network that drops large packets. The
+        first part is ignored, since it may be the only packet that is small enough to get through.
+        """
         if not next(parts) or waiting.expired():
             return
         self._is_heard = True

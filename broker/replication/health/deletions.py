@@ -1,4 +1,7 @@
-"""Plans the smallest deletion that frees a full disk, or none if no deletion is enough (rule 63).
+"""Advises an operator which records to delete so that a full disk has space again (SAFETY rule 63).
+
+This module deletes nothing itself. It returns the smallest sufficient plan as *steps*, which are
+commands for the operator, or no steps if no deletion is enough.
 
 A deletion removes records on all replicas. The first of these plans that frees enough is chosen:
 
@@ -6,8 +9,9 @@ A deletion removes records on all replicas. The first of these plans that frees 
 2. All records of a few topics.
 3. A few whole topics. That is the only way for a compacted topic.
 
-Internal, protected and mirrored topics are left alone, and so are restored topics before their
-release. No plan deletes a record that the archive still needs, or a record of a tiered topic.
+Internal, protected and mirrored topics are left alone, and so are topics restored from a backup
+that the operator has not yet released. No plan deletes a record that the archive still needs, or a
+record of a tiered topic.
 """
 
 from __future__ import annotations
@@ -97,12 +101,14 @@ def unsaved_index_inodes(logs: Iterable[Log]) -> DiskSpace:
 def deletable_segments(logs: LogManager, log: Log) -> Iterator[tuple[int, DiskSpace]]:
     """Yield (end offset, what its deletion frees) for each deletable segment, oldest first.
 
-    Only committed records that the archive does not need count.
+    A segment is deletable if its records are committed, and the archive (backups and tiered
+    storage) does not still have to read them.
     """
     end_offset = min(logs.high_watermark(log), logs.hold(log).end_offset)
     for segment in log.segments:
         if segment.next_offset <= end_offset:
-            if segment.size:  # an empty segment replaces the active one
+            # Deleting the active segment frees no inodes, since a new one replaces it.
+            if segment.size:
                 inodes = 0 if segment is log.active_segment else _SEGMENT_INODES
                 yield segment.next_offset, DiskSpace(segment.size, inodes)
             continue
@@ -134,8 +140,8 @@ def deletion_steps(
 ) -> list[Step]:
     """Return steps that free `lacking` by deleting records of `replicas`, or [] if none do.
 
-    The chosen partitions also free `margin` if they can, so that the disk does not fill
-    again at once. No further partition loses records for that.
+    The chosen partitions also free `margin` if they can, so that the disk does not fill again at
+    once. No additional partition is chosen just to free the margin.
     """
     topics: dict[str, list[Log]] = {}
     for log in replicas:
@@ -171,7 +177,8 @@ def deletion_steps(
     topic_sizes = {topic: size_of(topic_logs) for topic, topic_logs in archived.items()}
     return [
         _empty_topic_step(archived[topic], state)
-        # A topic stays if emptying it frees as much. It then keeps the inodes of its folders.
+        # Keep the topic and delete only its records, if that frees as many bytes. If inodes are
+        # lacking, delete the topic, since its folders use inodes.
         if not lacking.inodes
         and records.get(topic, DiskSpace()).size_bytes == topic_sizes[topic].size_bytes
         else _delete_topic_step(archived[topic], state, lacking)
@@ -247,7 +254,8 @@ def _empty_topic_step(topic_logs: Sequence[Log], state: ClusterState) -> Step:
 
 
 def _delete_topic_step(topic_logs: Sequence[Log], state: ClusterState, lacking: DiskSpace) -> Step:
-    # A broker erases the logs of deleted topics early only if it lacks bytes.
+    # Without --purge, a deleted topic's logs are kept for an undelete. The broker erases them early
+    # if it lacks bytes, but not if it lacks inodes.
     options = ["--purge"] if lacking.inodes else []
     return command_step(
         f"give up a whole topic with all its records ({_topic_size_text(topic_logs, state)}) "

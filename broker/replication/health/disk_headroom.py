@@ -1,4 +1,9 @@
-"""Computes the usable space of a log directory, allowing for replicas that are being copied in."""
+"""Computes the usable space of a log directory, allowing for replicas that are being copied in.
+
+A directory's *headroom* is the space that producers can still fill. Replicas that are still being
+copied to the directory will need some of the free space, so their remaining bytes are reported with
+it.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +25,7 @@ def headroom_of(
     space = directory.free_space
     incoming = incoming_bytes(logs, directory, state, broker_id)
     appendable_bytes = space.free - space.reserve
-    if not space.full:  # `left` also counts the appends since the measurement
+    if not space.full:  # `left` also subtracts the appends since the last measurement
         appendable_bytes = min(appendable_bytes, space.left)
     return Headroom(
         directory.path,
@@ -35,10 +40,11 @@ def headroom_of(
 def incoming_bytes(
     logs: LogManager, directory: LogDirectory, state: ClusterState, broker_id: int
 ) -> dict[tuple[Uuid, int], int]:
-    """Return how much each unfinished copy in `directory` lacks, and forget the finished ones.
+    """Return how many bytes each unfinished copy in `directory` has yet to receive. Finished copies
+    are removed from `directory.incoming`.
 
     A copy is a replica outside the ISR, or a log that moves here from another log directory. The
-    leader reports its size when the replica subscribes.
+    leader reports the size of its log when the replica subscribes.
     """
     incoming, remaining = directory.incoming, {}
     for move in logs.moving.pending.all():

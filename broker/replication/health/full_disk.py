@@ -1,8 +1,12 @@
 """Builds the advice that an operator receives for a disk that is nearly or completely full.
 
-Each alternative is offered only if it frees enough bytes and inodes by itself. Those that lose
-nothing come first. A deletion (deletions.py) is the last one, and only for a disk that is full.
-A folder that was set aside is offered for removal only if an open log has all its records.
+The advice is a `Problem` whose steps list alternative ways to free space. An alternative is offered
+only if it frees enough bytes and inodes by itself. Alternatives that lose no records come first.
+Deleting records (deletions.py) comes last, and is offered only for a disk that is full.
+
+A *move* is a reassignment of a replica. A *set-aside folder* is a log folder that the broker has
+renamed out of use but kept. It is *redundant*, and offered for removal, only if an open log has all
+its records.
 """
 
 from __future__ import annotations
@@ -110,7 +114,10 @@ class _DiskAdvisor:
         )
 
     def full(self, below_limit: DiskSpace) -> Problem:
-        """Return the problem of a full disk. Freeing `below_limit` would also end `disk_low`."""
+        """Return the problem of a full disk.
+
+        `below_limit` is how much must be freed for the milder `disk_low` warning to end as well.
+        """
         space, inodes = self._directory.free_space, self._directory.free_space.capacity.inodes
         lacking_inodes = 0 if inodes is None else max(0, RESUME_INODES - inodes.free)
         cause = f"the disk of log directory {self._directory.path} is full"
@@ -128,7 +135,8 @@ class _DiskAdvisor:
             )
         if lacking_inodes:
             cause += " because its inodes are used up"
-        # Space that copies or indexes fill again at once does not end the outage.
+        # Unfinished replica copies and unsaved indexes would use freed space at once, so their
+        # needs are added to the amount that must be freed.
         lacking = DiskSpace(space.lacking_bytes, lacking_inodes)
         if lacking.size_bytes:
             lacking += DiskSpace(sum(self._incoming.values()))
@@ -246,7 +254,9 @@ class _DiskAdvisor:
             yield from _alternative("as a last resort", [*harmless, *steps])
 
     def _remove_redundant_steps(self) -> list[Step]:
-        """Return steps that delete the largest redundant folders. The next report names others."""
+        """Return steps that delete the largest redundant folders. Any further folders are listed
+        once these are gone.
+        """
         return [
             manual_step(
                 Action.DELETE_FILES,
@@ -267,7 +277,8 @@ class _DiskAdvisor:
         return size_of(copies) + DiskSpace(sum(self._incoming.get(key, 0) for key in keys))
 
     def _cancel_move_steps(self) -> list[Step]:
-        """Return steps that cancel the largest moves to this disk. The next report names others.
+        """Return steps that cancel the largest moves to this disk. Any further moves are listed
+        once these are cancelled.
 
         Each step names its partitions, so that the topic's moves to other disks continue.
         """

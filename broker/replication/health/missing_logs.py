@@ -3,8 +3,8 @@
 The folder may have been removed by hand or to free a full disk. The replica must not lead with an
 empty log, so it creates no log at first:
 
-1. While the replica is in the ISR or the ELR, the broker reports it as damaged. The controller
-   removes it from both, and elects another replica.
+1. While the replica is in the ISR or among the eligible leader replicas (ELR), the broker reports
+   it as damaged. The controller removes it from both, and elects another replica.
 2. Once another broker leads, the replica copies the leader's log.
 3. If no other broker can lead, only an operator's unclean election makes the replica lead, with an
    empty log.

@@ -2,9 +2,9 @@
 
 Leaders send keep-alive messages and followers respond. A follower is *silent* once it has sent
 nothing for `ReplicationSettings.silence_ms_max`. A leader is silent after half that time, so that
-its followers notice a broken connection before the leader reacts to it. A part of a message counts
-like a whole one, so a slow line is not silent. A long line extends the time
-(controller/distance.py).
+its followers notice a broken connection before the leader reacts to it. Receiving any part of a
+message resets the timer, so a broker behind a slow network link is not mistaken for silent. On
+links with a long round-trip time, the limit is raised (controller/distance.py).
 
 This broker reacts to silence as follows:
 
@@ -17,16 +17,16 @@ This broker reacts to silence as follows:
   from this broker. This broker then does not add B to the ISR of a partition whose preferred leader
   is B. Otherwise B would be elected, be unreachable for its followers and give up the leadership,
   again and again. B stays silent until it responds, even if it is fenced or restarts meanwhile.
-  From level 31 on, the controller learns this from heartbeats and does not return partitions to B.
-  B then joins an ISR that is below its minimum.
+  From metadata.version 31 on, this broker's heartbeats report B as unreachable, and the controller
+  does not move leaderships back to B. B may then join an ISR that is below min.insync.replicas.
 
 Silence is measured per broker, not per partition, and excludes time in which this process is paused
 or overloaded. The time-out restarts when the peer registers again, and a follower's time-out also
 restarts with each new leader epoch.
 
-Silence changes ISRs only from metadata.version 27 on: older followers send nothing while idle.
-From level 31 on, a connection that loses only large packets is silent too, because the handshake is
-padded (controller/channels.py).
+Silence changes ISRs only from metadata.version 27 on: older followers send nothing while idle. From
+metadata.version 31 on, a connection that loses only large packets also counts as silent, because
+the handshake is padded to need large packets (controller/channels.py).
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
-"""Checks for lagging followers and damaged logs, and exchanges the progress of compaction.
+"""Periodically checks for lagging followers and damaged logs, and exchanges compaction progress.
 
-Only time reveals that a follower lags or that a tombstone has expired. An idle and healthy replica
-costs nothing all the same: a check examines only the replicas that have changed, and repeats until
-they have *settled*, which means that time alone cannot change their state.
+No event signals that a follower has begun to lag or that a tombstone has expired, so a timer has to
+look. To keep idle replicas free of cost, only replicas that have changed are checked. A replica is
+checked repeatedly until it has *settled*, which means that the passing of time alone cannot change
+its state.
 """
 
 from __future__ import annotations
@@ -21,7 +22,9 @@ from storage.process.slicing import for_each
 
 TICK_MS_MAX = 1_000
 TICK_REPLICAS_MIN = 500
-"""A tick checks at least this many of the due replicas. If more are due, they take turns."""
+"""A tick checks at least this many of the due replicas. If more are due, they are spread over
+several ticks.
+"""
 ROUND_MS_MAX = 10_000
 """The longest time between two checks of an unsettled replica. If a third of
 replica.lag.time.max.ms is shorter, that is the limit."""
@@ -31,7 +34,8 @@ class PeriodicChecks:
     """Checks the replicas that have changed or are not settled.
 
     Each tick first passes the due replicas to `on_tick`. `replicas` are all replicas of this
-    broker, and only the checked mode reads them.
+    broker, and are read only if self-checks are on (`checked.is_on`), to verify that no unsettled
+    replica is overlooked.
     """
 
     def __init__(
@@ -77,7 +81,7 @@ class PeriodicChecks:
 
     def _check(self, replica: Partition) -> None:
         if not replica.machine.is_settled:
-            replica.tick()  # this counts as a change
+            replica.tick()  # this marks the replica as changed, so it is checked again
         if replica.log is not None and (replica.log.config.compacts or replica in self.deadlines):
             replica.compaction.exchange(replica.log)
             self.plan_exchange(replica)

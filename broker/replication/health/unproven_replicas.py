@@ -1,4 +1,9 @@
-"""Guards against a leader that has lost records in a crash."""
+"""Keeps a replica that may have lost records in a crash from leading with a shortened log.
+
+A crash can lose records that were not yet synced to disk. Such a replica is *unproven* until it has
+been in sync again. It can still be elected if it is an *eligible leader replica* (ELR, KIP-966):
+one that had all committed records when it left the ISR.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +29,7 @@ class UnprovenReplicas:
     a replica is elected while others are eligible too, it is *on probation*: before serving, it
     waits to compare its log with another eligible replica's (state/probation.py).
 
-    A clean stop whose checkpoints are lost or older counts as a crash here.
+    A clean shutdown is treated as a crash if its checkpoint files are missing or out of date.
 
     If the elected replica has the shorter log, the broker reports it as offline until the
     controller has removed it from the ISR and the ELR. The replica then follows the new leader.

@@ -1,4 +1,11 @@
-"""Finds the batches that a leader sends next to a follower."""
+"""Finds the batches that a leader sends next to a follower.
+
+The leader pushes batches over a *stream*, a connection that many partitions share. A *subscription*
+is the follower's standing request for one partition. Each follower has a *catch-up stream* for
+partitions that are far behind or throttled, and an *in-sync stream* for all others. *Credit* is the
+limit on bytes that are sent but not yet acknowledged. A *cold read* is a read of data outside the
+page cache.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +77,8 @@ class BatchSource:
         """
         machine = subscription.partition.machine
         bytes_max = min(available, self._partition_credit_bytes - subscription.in_flight_bytes)
-        # If a catch-up stream used every remainder of its credit, its frames would keep shrinking.
+        # A catch-up stream waits until half of its credit is free. If it sent whenever a little
+        # credit is free, its frames would keep shrinking.
         bytes_min = min(available, self._partition_credit_bytes // 2) if self._catch_up else 1
         if bytes_max < bytes_min and subscription.in_flight_bytes and subscription.is_behind:
             return None  # the next acknowledgement requeues the subscription

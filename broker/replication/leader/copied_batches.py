@@ -21,7 +21,10 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 RUN_BYTES_MIN: Final = 16 * 1024
-"""Fewer bytes are cheaper to append batch by batch than as a run."""
+"""From this size on, batches are appended as one *run*, without being checked one by one.
+
+Fewer bytes are cheaper to append batch by batch.
+"""
 
 
 def append_mirrored(partition: Partition, batches: bytearray, record_count: int) -> None:
@@ -33,12 +36,14 @@ def append_mirrored(partition: Partition, batches: bytearray, record_count: int)
     partition.serving.check_leader(-1)
     log, view = partition.usable_log, memoryview(batches)
     base_offset = log.log_end_offset
-    # A compacted log would record a gap in its manifest for each run, although a copy has none.
+    # Never append a run to a compacted log. The log would record in its manifest that each run may
+    # contain a gap in the offsets, although mirrored batches have none.
     is_run = len(view) >= RUN_BYTES_MIN and not log.config.compacts
     try:
         log.append_as_follower(view, is_checked=is_run)
     except ProtocolError as error:
-        log.begin_epoch(partition.leader_epoch, log.log_end_offset)  # appends drop an empty epoch
+        # The append removes a leader epoch that has no records yet, so add it again.
+        log.begin_epoch(partition.leader_epoch, log.log_end_offset)
         partition.on_written()  # the disk may have accepted the first batches
         partition.note_failure(error)
         raise
@@ -66,7 +71,7 @@ def begin_at(partition: Partition, offset: int) -> None:
     )
     try:
         log.reset_to(offset)
-        log.advance_log_start(offset)  # the source has deleted what lies below
+        log.advance_log_start(offset)  # the source has deleted the earlier offsets
     except ProtocolError as error:
         partition.note_failure(error)
         raise

@@ -1,9 +1,13 @@
-"""Decides whether a leader overrules a follower whose last batch differs (SAFETY rule 49).
+"""Decides whose log is right if a follower's last batch differs from the leader's (SAFETY rule 49).
 
-If the batches differ, the follower sets its log aside. But if the leader has crashed too, its own
-batch may be the foreign one. While that leader is alone in the ISR, nothing shows which log is
-right. The follower then keeps its log and waits, and the leader keeps serving. The wait ends when
-another follower joins the ISR, or an operator removes one of the two folders.
+After a crash, the end of a log may contain a batch that does not belong to it, so a follower
+compares its last batch with the leader's. If they differ, the leader normally *overrules* the
+follower, which renames its log out of use and copies the leader's.
+
+But if the leader has crashed too, the leader's batch may be the wrong one. While that leader is
+alone in the ISR, nothing shows which log is right. The follower then keeps its log and waits, and
+the leader keeps serving. The wait ends when another follower joins the ISR, or an operator removes
+one of the two folders.
 """
 
 from __future__ import annotations
@@ -22,9 +26,9 @@ if TYPE_CHECKING:
 
 
 def check_may_overrule(leader: Partition, follower_id: int, offset: int) -> None:
-    """Check that the leader's batch at `offset` counts as right, although the follower's differs.
+    """Check that the leader's batch at `offset` can be trusted, although the follower's differs.
 
-    Raises NOT_LEADER_OR_FOLLOWER if it does not, so that the follower asks again later.
+    Raises NOT_LEADER_OR_FOLLOWER if it cannot, so that the follower asks again later.
     """
     serving = leader.serving
     if serving.has_unchecked_tail and offset < serving.opened_end_offset and len(leader.isr) == 1:

@@ -1,8 +1,12 @@
 """The leader's end of a replication stream.
 
-A follower has two streams to a leader. The *catch-up stream* carries the partitions that are far
-behind or throttled, and the *in-sync stream* carries all others. Each message on a stream consists
-of *frames* (stream/frames.py).
+A *stream* is a connection on which the leader pushes the batches of many partitions. A follower has
+two streams to a leader. The *catch-up stream* carries the partitions that are far behind or
+throttled, and the *in-sync stream* carries all others. Each message on a stream consists of
+*frames* (stream/frames.py).
+
+`deleted_below` is the offset below which a partition's records were deleted on purpose, for example
+by retention or DeleteRecords.
 """
 
 from __future__ import annotations
@@ -121,7 +125,10 @@ class LeaderSession:
         )
         self.on_appended = self._queue.on_appended
         self._now_ms = self._last_message_ms = clock.now_ms()
-        """The time, which is read once for each message, and when the last message was sent."""
+        """`_now_ms` is the clock, read once for each message.
+
+        `_last_message_ms` is when the last message was sent.
+        """
 
     # ---- from the follower
 
@@ -159,8 +166,9 @@ class LeaderSession:
             subscription
         ):
             self._queue.add(subscription)
-        # If a follower could join the ISR on the catch-up stream, acks=all would wait for a stream
-        # that carries backlogs and throttled data.
+        # Progress on the catch-up stream is not recorded, so that the follower cannot join the ISR
+        # there. Otherwise acks=all would wait for a stream that carries backlogs and throttled
+        # data.
         if self.catch_up:
             return
         if effects := machine.on_progress(self.follower_id, end_offset, self._now_ms):
@@ -222,8 +230,9 @@ class LeaderSession:
     def _subscribe_after_load(
         self, request: int, subscribe: Subscribe, loads: int, missing: NotCached
     ) -> None:
-        """Load bytes into the page cache in a thread, and then handle the request like one that
-        arrives late."""
+        """Load the missing bytes into the page cache in a thread, and then handle the SUBSCRIBE
+        request again, as if it had just arrived.
+        """
         if self._cold_requests >= COLD_REQUESTS_MAX:
             self._refuse(request, ErrorCode.REQUEST_TIMED_OUT)
             return
@@ -386,7 +395,7 @@ class LeaderSession:
         return frames.DATA_FIELDS.pack(True, checksum(batches), level=level)
 
     def _requeue(self, subscription: Subscription) -> None:
-        subscription.linger_until_ms = 0  # a follower that lags has nothing to wait for
+        subscription.linger_until_ms = 0  # more data is ready, so do not delay it for batching
         if subscription.throttled:
             self._requeue_throttled(subscription)
         else:

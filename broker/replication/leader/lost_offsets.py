@@ -1,9 +1,11 @@
 """Keeps a leader from assigning the offsets of lost records again (SAFETY rule 62).
 
-After an accepted loss, a group may have committed any offset up to the lost log's end. The leader
-fills those offsets with empty batches, as `ottla scrub give-up` does. A consumer at any of them
-then continues with the first new record. A raised log start offset would not do: the consumer
-would follow its `auto.offset.reset`, and `latest` skips records.
+After an unclean election, a leader may have to continue without the partition's records. A consumer
+group may have committed any offset up to the end of the lost log, and would skip new records that
+reused these offsets. The leader fills those offsets with empty batches, as `ottla scrub give-up`
+does. A consumer at any of them then continues with the first new record. Raising the log start
+offset instead would not work: the consumer would be out of range and follow its
+`auto.offset.reset`, and `latest` skips records.
 """
 
 from __future__ import annotations
@@ -30,8 +32,8 @@ def skip_lost_offsets(
     """Extend the log of a serving leader to `resume_offset`. Other replicas are left alone.
 
     Internal topics are also left alone, because no group reads them. So are mirrors, whose offsets
-    are the source's. A leader that continues from the archive serves only after its download, so it
-    skips only the remaining offsets.
+    are the source's. A leader that is downloading records from the archive is not serving yet. It
+    is extended after the download, so only the offsets that the archive lacks are skipped.
 
     `is_automatic` means that the topic allows unclean elections, so that no operator knows of the
     loss.

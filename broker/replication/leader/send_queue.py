@@ -1,4 +1,5 @@
-"""Scheduling and batching of a leader's replication stream.
+"""Scheduling and batching of a *stream*: the connection on which a leader pushes batches to a
+follower.
 
 Each message to the follower consists of *frames*. A data frame has the batches of one
 *subscription*, that is, of one partition that the follower replicates. Partitions that are far
@@ -242,7 +243,7 @@ class SendQueue:
             self._wake_later()
 
     def _should_linger(self, now_ms: int) -> bool:
-        """Whether small batches go on waiting for the acknowledgement of the last message."""
+        """Whether small batches should keep waiting until the previous message is acknowledged."""
         is_due = self._gathered_bytes >= LINGER_BYTES or now_ms - self._sent_ms >= LINGER_MS_MAX
         if is_due or self._catch_up:
             return False
@@ -273,7 +274,7 @@ class SendQueue:
         if self._throttled and size < bytes_max:
             size += self._send_throttled(bytes_max - size, now_ms)
         if size:
-            # Data that did not fit into this message does not linger.
+            # If some data did not fit into this message, it is sent next without waiting for more.
             self._gathered_bytes = LINGER_BYTES if is_cut_short or self._large else 0
             self.wake_if_waiting()
 
@@ -291,7 +292,7 @@ class SendQueue:
             elif subscription.is_throttled():
                 size += self._send(subscription, min(bytes_max - size, credit - in_flight_bytes))
             else:
-                self.add(subscription)  # to another group
+                self.add(subscription)  # not throttled any more, so it joins another group
         return size
 
     def _must_wait_for_throttle(self, now_ms: int) -> bool:

@@ -1,8 +1,9 @@
 """Accepts replication streams on the leader, and runs a LeaderSession for each.
 
-Within 5 s of opening a stream, the follower must send a handshake message with this cluster's id
-and this leader's broker id. Otherwise the stream is refused before any data is sent or state is
-kept.
+A *stream* is a connection that a follower opens, and on which the leader pushes the batches of many
+partitions. Within 5 s of opening a stream, the follower must send a handshake message with this
+cluster's id and this leader's broker id. Otherwise the stream is refused before any data is sent or
+state is kept.
 
 A follower opens at most one stream of each *kind*. The *catch-up stream* carries the partitions
 that are far behind or throttled, and the *in-sync stream* carries all others.
@@ -60,7 +61,7 @@ class ReplicationService:
     """Accepts and serves the replication streams that followers open to this broker.
 
     `find(topic_id, index)` returns this broker's replica of a partition, or raises ProtocolError.
-    `level` returns the cluster's level of metadata.version.
+    `level` returns the cluster's finalized metadata.version.
     """
 
     def __init__(
@@ -129,7 +130,9 @@ class ReplicationService:
             pass
 
     async def serve(self, stream: ReplicaStream, caller: Caller) -> None:
-        """Serve one stream until it ends. A failed handshake raises Refused or StreamClosed."""
+        """Serve one stream until it ends. A failed handshake raises HandshakeRefused or
+        StreamClosed.
+        """
         hello = await self._handshake(stream, caller)
         settings = self._settings
         sender, is_closed = Sender(stream), asyncio.Event()

@@ -1,7 +1,9 @@
 """Replication of one partition to one follower, on the leader.
 
-A follower has two streams to a leader. The *catch-up stream* carries the partitions that are far
-behind or throttled, and the *in-sync stream* carries all others.
+Followers do not fetch. A follower *subscribes* to a partition, and the leader then pushes batches
+over a *stream*, a connection that many partitions share. A follower has two streams to a leader.
+The *catch-up stream* carries the partitions that are far behind or throttled, and the *in-sync
+stream* carries all others.
 """
 
 from __future__ import annotations
@@ -159,10 +161,11 @@ class Subscription:
         `request` is the sequence number of `subscribe`.
 
         Return Matched if the follower's log is a prefix of the leader's, Diverging if the follower
-        must truncate its log, or ResetTo if it must start again with an empty log. A follower is
-        never reset over records whose deletion the leader cannot prove: it sets its log aside.
-        It does the same if the epochs match, but the leader `has_other_batch` where the follower's
-        log ends.
+        must truncate its log, or ResetTo if it must start again with an empty log. In two cases the
+        result is Diverging with SET_ASIDE, which makes the follower keep its log in a renamed
+        folder and copy the leader's. Either a reset would discard records that the leader has lost
+        rather than deleted. Or the epochs match, but the follower's last batch differs from the
+        leader's batch at that offset (`has_other_batch`).
 
         Raises:
         - INVALID_UPDATE_VERSION if a newer request from the follower has already arrived.
@@ -346,9 +349,9 @@ class Subscription:
         An ISR member stays on the in-sync stream, because acks=all waits for it. For any other
         follower, the lag in bytes decides:
 
-        - An unthrottled follower moves to the catch-up stream above BACKLOG_BYTES. It returns with
-          all that the log had then, and a lag of CAUGHT_UP_BYTES or less. Once it has returned, it
-          moves again only above FAR_BEHIND_BYTES.
+        - An unthrottled follower moves to the catch-up stream above BACKLOG_BYTES. It returns once
+          it has been sent everything that the log had at that time, and lags by CAUGHT_UP_BYTES or
+          less. Once it has returned, it moves again only above FAR_BEHIND_BYTES.
         - A throttled follower moves there above THROTTLED_CAUGHT_UP_BYTES, and returns at that lag
           or less. Once it has returned, it moves again only above the larger CAUGHT_UP_BYTES, so
           that it has time to join the ISR.

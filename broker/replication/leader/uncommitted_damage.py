@@ -1,12 +1,14 @@
 """Decides what a leader does when damage that it cannot repair blocks a follower.
 
-Usually the leader sends a placeholder. The high watermark then passes the damaged offsets, and
-consumers wait there until a copy is found or an operator gives the records up.
+Usually the leader sends a *placeholder*: a batch that marks the offsets as damaged in the
+follower's log. The high watermark then passes the damaged offsets, and consumers wait there until a
+copy is found or an operator accepts the loss.
 
-That wait is needless if the records were never committed. Every replica in the ISR or the ELR has
-all committed records. So if such a replica's log ends inside the damaged range, the leader resigns.
-The rest is an ordinary failover: as a follower, the former leader truncates what its successor
-lacks, and producers send their unacknowledged batches again.
+That wait is needless if the records were never committed. Every replica in the ISR or among the
+eligible leader replicas (ELR) has all committed records. If such a replica's log ends inside the
+damaged range, the rest of the range was never committed, and the leader resigns. The rest is an
+ordinary failover: as a follower, the former leader truncates what its successor lacks, and
+producers send their unacknowledged batches again.
 
 Intact records after the range are truncated too. Keeping them would put a producer's later batches
 before its retry of the damaged one. They may have been acknowledged with acks=1, so the replica
@@ -23,9 +25,11 @@ from controller.metadata.state import ClusterState
 from storage.damage.log_damage import Damage
 
 ELIGIBLE_WAIT_MS: Final = 30_000
-"""How long after finding the damage a leader waits for an eligible replica that has not subscribed.
-Its broker may be starting too. A placeholder would let another follower join the ISR, which empties
-the ELR."""
+"""How long after finding the damage a leader waits for an ISR or ELR member that has not connected.
+
+That replica's broker may still be starting. Sending a placeholder early would let another follower
+join the ISR. That empties the ELR, so the awaited replica could not be elected any more.
+"""
 
 
 class Action(Enum):
@@ -41,8 +45,8 @@ def decide_at_damage(leader: Partition, damage: Damage, state: ClusterState) -> 
     if info is None or info.partition_epoch != machine.partition_epoch or machine.pending_change:
         return Action.WAIT  # the ISR is changing, so a follower may no longer be eligible
     eligible = {*info.isr, *info.elr} - {machine.node_id}
-    # A log ends at or below the position of its subscription. Unlike the follower's log end offset,
-    # the leader knows the position on the catch-up stream too.
+    # `position` is the next offset to send, so the follower's log ends at or below it. It is used
+    # because the leader does not track the log end offset of a follower that is still catching up.
     subscribed = [
         subscription
         for subscription in leader.feed.subscriptions
