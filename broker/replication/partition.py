@@ -388,7 +388,7 @@ class Partition:
                 ErrorCode.NOT_LEADER_OR_FOLLOWER, f"the leader epoch is {machine.leader_epoch} now"
             )
         if checked.is_on:
-            machine.check_cached_isr_state()
+            machine.compare_cached_isr_state()
         if acks == ACKS_ALL and not machine.enough_replicas:
             raise ProtocolError(
                 ErrorCode.NOT_ENOUGH_REPLICAS,

@@ -169,7 +169,7 @@ class PartitionMachine:
         )
         return maximal, len(self.isr_state.members) >= required, tuple(counted)
 
-    def check_cached_isr_state(self) -> None:
+    def compare_cached_isr_state(self) -> None:
         kept = self.maximal_isr, self.enough_replicas, self._awaited_followers
         checked.compare("the ISR", kept, self._compute_isr_state())
 
@@ -680,7 +680,7 @@ class PartitionMachine:
                 return
             lowest = min(lowest, follower.log_end_offset)
         if checked.is_on:
-            self.check_cached_isr_state()
+            self.compare_cached_isr_state()
         if len(self.followers) > len(self._awaited_followers):
             lowest = min(lowest, self._lowest_end_of_joining(now_ms))
         if lowest <= self.high_watermark or not (self.role is Role.LEADER and self.enough_replicas):
