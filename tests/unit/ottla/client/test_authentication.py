@@ -201,7 +201,7 @@ def test_messages_of_a_strange_broker_are_errors(
             yield b""
             yield message
 
-        monkeypatch.setattr(kafka, "_scram_exchange", lambda name, strange=strange: strange())
+        monkeypatch.setattr(kafka, "_scram", lambda name, strange=strange: strange())
         with pytest.raises(OttlaError, match="cannot be trusted"):
             topics(kafka, ALICE)
 

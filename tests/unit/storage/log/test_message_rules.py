@@ -140,7 +140,7 @@ def test_the_answer_names_a_thousand_records_at_most() -> None:
 
 
 def test_a_refusal_does_not_search_a_huge_batch(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("storage.log.message_rules._OVERDUE_SEARCH_RECORDS_MAX", 2)
+    monkeypatch.setattr("storage.log.message_rules._RECORDS_SEARCHED_MAX", 2)
     keys = [b"k", None, b"k", None]
     batch = memoryview(build_batch([(key, b"", (), NOW) for key in keys]))
     assert named(refusal(batch, COMPACTED)) == [1]
