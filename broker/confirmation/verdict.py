@@ -130,7 +130,7 @@ class Verdict:
 
     @property
     def refusal_causes(self) -> Hashable:
-        """A value that changes whenever `covers` may return a different result for some partition."""
+        """A value that changes whenever `covers` may return another result for some partition."""
         offsets = frozenset(
             (broker_id, report.offset) for broker_id, report in self.reports.items()
         )
