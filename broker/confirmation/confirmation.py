@@ -113,6 +113,7 @@ class Confirmation:
 
     @property
     def is_isolated(self) -> bool:
+        """Whether this broker may be cut off, and no other replica confirms a partition of it."""
         return self.survey.is_isolated
 
     def is_confirmed(self) -> bool:

@@ -104,6 +104,7 @@ class Verdict:
         return is_reported and not self._is_contradicted(partition)
 
     def _is_contradicted(self, partition: PartitionMetadata) -> bool:
+        """Whether newer metadata on another broker shows that this leader was replaced."""
         key = (partition.topic_id, partition.index)
         return partition.leader_id == self.node_id and any(
             report.offset > self.offset and report.leader_epochs.get(key) != partition.leader_epoch
@@ -114,6 +115,7 @@ class Verdict:
 
     @property
     def is_metadata_current(self) -> bool:
+        """Whether this broker is not cut off, and no responding broker has newer metadata."""
         is_behind = any(report.offset > self.offset for report in self.reports.values())
         return not (self.is_cut_off or is_behind)
 
@@ -130,7 +132,7 @@ class Verdict:
 
     @property
     def refusal_causes(self) -> Hashable:
-        """A value that changes whenever `covers` may return another result for some partition."""
+        """A value that changes whenever the result of `covers` may change for a partition."""
         offsets = frozenset(
             (broker_id, report.offset) for broker_id, report in self.reports.items()
         )

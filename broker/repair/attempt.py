@@ -60,6 +60,7 @@ class RepairFailure:
 
     @property
     def absent(self) -> list[int]:
+        """The sources that may have a copy, but could not provide it."""
         return sorted(
             {source for part in self.lacking for source in part.sources_with_outcome(UNAVAILABLE)}
         )

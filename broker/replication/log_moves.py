@@ -1,4 +1,8 @@
-"""Moves of replicas between log directories."""
+"""Moves replicas between this broker's log directories, for example to another disk.
+
+A move builds a *copy* of the log in the target directory while the replica keeps serving. Its last
+step, the *swap*, replaces the log with the copy.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +51,7 @@ class _CopyAbandoned(Exception):
 
 
 def _has_all_files(copy: Log) -> bool:
-    """Whether every segment with records still has its file. Blocks."""
+    """Whether every segment with records still has its file. This blocks on the disk."""
     paths = (segment.file_path(LOG_SUFFIX) for segment in copy.segments if segment.size)
     return all(map(copy.vfs.exists, paths))
 
@@ -65,9 +69,10 @@ class LogMoves:
     complete, it is synced to disk. The broker then adds the newest batches and replaces the log
     with the copy. It does both without yielding to the event loop, so no append comes in between.
 
-    A move is stored before it is acknowledged (storage/manager/pending_moves.py). It ends early if
-    it is cancelled, the replica leaves the broker, or the target directory fails or is missing. A
-    move to such a directory would be invisible in DescribeLogDirs, so no tool could cancel it.
+    A move is saved to disk before the request is acknowledged (storage/manager/pending_moves.py).
+    It ends early if it is cancelled, the replica leaves the broker, or the target directory fails
+    or is missing. A move to a failed or missing directory cannot be left waiting: it would be
+    invisible in DescribeLogDirs, so no tool could cancel it.
 
     A move is restarted or delayed in these cases:
 
@@ -80,8 +85,8 @@ class LogMoves:
     - A throttle of 0 pauses all moves.
     - The swap waits until the controller knows of the move (control/directory_reports.py).
     - A damaged log moves only after it is repaired, or `ottla scrub give-up` accepts the loss.
-    - A log that is not SOUND moves only after it is compared with the leader's, because its copy
-      would look sound.
+    - A log that may have lost records (its LogTrust is not SOUND) moves only after it is compared
+      with the leader's. Otherwise the copy would be trusted although it lacks the same records.
     """
 
     def __init__(
@@ -138,15 +143,16 @@ class LogMoves:
         return directory
 
     async def save(self) -> None:
-        """Store the requested moves and cancellations, as far as the disks allow."""
+        """Save the requested moves and cancellations to disk. This can fail: see `confirm`."""
         async with self._saving:
             if self._pending.needs_save:
                 await asyncio.to_thread(self._pending.save)
 
     def confirm(self, key: PartitionKey, target: LogDirectory | None) -> bool:
-        """Return whether `save` has stored the request for which `request` returned `target`.
+        """Return whether a request is on disk, so that it may be acknowledged.
 
-        If not, a new move is withdrawn. A cancellation stays in force, and is stored later.
+        `target` is what `request` returned. If `save` failed to store a new move, the move is
+        withdrawn. An unsaved cancellation stays in force, and is stored later.
         """
         if self._pending.stored_target(key) is target:
             return True
@@ -196,7 +202,8 @@ class LogMoves:
             if not (self._pending or self._pending.needs_save):
                 await self._woken.wait()
                 continue
-            # Wake periodically to retry failed moves, and sooner for logs that a start will open.
+            # Wake periodically to retry failed moves. Wake sooner while a log has yet to be opened,
+            # as after a broker restart.
             are_open = all(
                 self._logs.get_log(*move.key) is not None for move in self._pending.all()
             )
@@ -232,7 +239,8 @@ class LogMoves:
             self._end(move)
             return
         partition = self._find(key)
-        if partition is None:  # it is not assigned yet, or it has left while the broker was down
+        # The replica is not open yet, or it was reassigned while the broker was down.
+        if partition is None:
             if not await asyncio.to_thread(self._pending.has_source, move):
                 self._end(move)
             return
@@ -351,7 +359,7 @@ class LogMoves:
                 unsynced = 0
                 await asyncio.to_thread(copy.flush)
             check()
-            # In short steps, so that a new rate or a cancellation ends a long wait.
+            # Sleep in short steps, so that a new rate or a cancellation ends a long wait.
             while wait_ms := self._throttle.wait_ms(self._clock.now_ms()):
                 await asyncio.sleep(min(wait_ms, THROTTLE_CHECK_MS) / 1_000)
                 check()

@@ -1,4 +1,8 @@
-"""The entry point of replication."""
+"""The entry point of replication: `ReplicaManager`, through which the broker finds its replicas.
+
+Unlike Kafka's, Ottla's followers do not fetch. A follower opens a *stream* to each leader, and the
+leader pushes batches over it. README.md describes the design.
+"""
 
 from __future__ import annotations
 
@@ -231,7 +235,8 @@ class ReplicaManager:
             return KEEP_ALL
         limits = partition.compaction.exchange(log)
         self._checks.plan_exchange(partition)
-        if key in self._logs.moving.copies:  # removing a tombstone would restart the move
+        # Removing a tombstone would restart the log's move to another disk.
+        if key in self._logs.moving.copies:
             return limits._replace(agreed_offset=0, overdue_offset=0)
         return limits
 

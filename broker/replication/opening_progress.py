@@ -1,4 +1,4 @@
-"""Lets requests and the broker's start wait for logs that have yet to open."""
+"""Lets client requests and the broker's startup wait for logs that are still being opened."""
 
 from __future__ import annotations
 
@@ -55,7 +55,8 @@ class OpeningProgress:
     def is_opening_to_lead(self, key: PartitionKey) -> bool:
         """Whether the metadata names this broker as leader, and the log has yet to open.
 
-        A log that must first be restored does not count, and neither does a missing one.
+        Returns False for a log that will not open soon: one that must first be restored from the
+        archive, has failed to open, or has lost its folder.
         """
         info = self._metadata.state.partition(*key)
         if info is None or info.leader_id != self._node_id:

@@ -1,4 +1,10 @@
-"""This broker's replica of a partition: it connects the state machine with the log."""
+"""This broker's replica of a partition: it connects the state machine with the log.
+
+The state machine (state/partition_machine.py) decides the role, the ISR and the high watermark, and
+returns *effects*: actions that `Partition.run` carries out. Followers do not fetch: they
+*subscribe*, and the leader pushes batches to them. A *marker* is the record that commits or aborts
+a transaction.
+"""
 
 from __future__ import annotations
 
@@ -208,6 +214,7 @@ class Partition:
             self.use_log(log)
 
     def use_log(self, log: Log) -> None:
+        """Start to use `log`, when the replica is created or has moved to another log directory."""
         if self.log is not log:
             self.host.watch_disks(self)  # the log has moved to another disk
             log.note_high_watermark(self.high_watermark)
@@ -283,8 +290,10 @@ class Partition:
 
     @property
     def is_unproven(self) -> bool:
-        """Whether the log may be replaced once it is compared with the leader's (SAFETY
-        rule 49)."""
+        """Whether no manifest or checkpoint confirms that the log is complete.
+
+        Such a log may be replaced once it is compared with the leader's (SAFETY rule 49).
+        """
         return self.log is not None and self.log.facts.trust >= LogTrust.START_UNPROVEN
 
     @property
@@ -548,10 +557,12 @@ class Partition:
     # ---- metadata and time
 
     def check_soon(self) -> None:
+        """Include this replica in the next periodic check (health/periodic_checks.py)."""
         self.host.due_checks[self] = None
 
     @no_pauses
     def apply(self, view: PartitionView) -> None:
+        """Apply the partition's new leader, replicas and ISR."""
         log = self.log
         end = 0 if log is None else log.written_end_offset
         before, proposed = self.isr, self.machine.isr_state
@@ -597,6 +608,7 @@ class Partition:
         self.run(self.machine.on_min_insync_replicas(value, self.host.clock.now_ms()))
 
     def tick(self) -> None:
+        """Check whether the ISR must change because a follower lags or a disk is slow."""
         machine = self.machine
         machine.on_disk_delay(machine.node_id, self.host.disk_delay(self))
         self.run(machine.on_tick(self.host.clock.now_ms()))
@@ -736,7 +748,8 @@ class Partition:
                 case WaitersReleased():
                     self.requests.release(effect.waiters)
                 case WaitersFailed():
-                    # The failed request's connection may go on to a fetch, before `wake_fetchers`.
+                    # Failing a request can make its connection run the next fetch at once, before
+                    # `wake_fetchers` is called. That fetch must not see stale cached offsets.
                     self.consumer_view.invalidate_offsets()
                     self.requests.fail(effect.waiters, effect.code)
                 case ProposeIsr():
@@ -754,8 +767,9 @@ class Partition:
 
     def _become_leader(self, effect: BecameLeader) -> None:
         self.feed.cancel_all(ErrorCode.FENCED_LEADER_EPOCH)
-        # A log that is not SOUND leads only if no other can. The tail stays unchecked, since this
-        # leader may fail its probation.
+        # A log that may lack records is elected only if no other replica can lead, so it is trusted
+        # from here on. `has_unchecked_tail` stays set, since this leader may still have to resign
+        # (state/probation.py).
         self.usable_log.facts.note_compared()
         self.usable_log.begin_epoch(effect.leader_epoch, effect.start_offset)
         self.compaction.on_new_epoch()
@@ -763,7 +777,8 @@ class Partition:
             # An unclean election can choose a replica that was still copying the log.
             self.usable_log.deletions.note_complete_from(effect.start_offset)
         if self.durable and self.counted_end < self.log_end_offset:
-            self.request_flush()  # inherited records count only once they are synced
+            # The records from earlier epochs can be committed only once they are synced.
+            self.request_flush()
         if any(self.host.disk_delay(self)):
             self.host.watch_disks(self)
         self._report_leadership(True)

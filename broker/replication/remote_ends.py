@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 PARTITIONS_MAX: Final = 20_000
-"""The most partitions whose offsets are queried at a time. The others' lag stays unknown."""
+"""The most partitions whose offsets are queried at a time. Further partitions report no lag."""
 PARTITIONS_PER_CALL: Final = 1_000
 CALL_SECONDS_MAX: Final = 2.0
 _PARTITIONS_PER_PAUSE: Final = 500
@@ -35,7 +35,11 @@ TopicPartition: TypeAlias = tuple[str, int]
 OffsetBounds: TypeAlias = tuple[int, int]
 """A log start offset (inclusive) and a high watermark (exclusive)."""
 OffsetReport: TypeAlias = tuple[int, int, int]
-"""(log start offset, high watermark, bit mask of the recent markers and aborted records)."""
+"""(log start offset, high watermark, bit mask).
+
+The mask marks the recent offsets that are transaction markers or aborted records, which consumer
+lag omits.
+"""
 NOT_LEADER_OFFSET: Final = -1
 
 

@@ -56,15 +56,23 @@ class ReplicationSettings:
     batch_bytes_max: int = 100 * MEBIBYTE
     """The largest batch that a follower accepts."""
     credit_bytes: int = 16 * MEBIBYTE
+    """The most bytes that a leader sends on a stream without an acknowledgement."""
     partition_credit_bytes: int = 4 * MEBIBYTE
+    """The most bytes of one partition that a leader sends without an acknowledgement."""
     catch_up_credit_bytes: int = 4 * MEBIBYTE
+    """Like `credit_bytes`, for the separate stream of partitions that are far behind."""
     catch_up_partition_credit_bytes: int = 2 * MEBIBYTE
     """The most bytes per partition that a leader sends, without an acknowledgement, to a follower
-    that is catching up. A higher limit would delay the traffic of in-sync replicas."""
+    that is catching up. A higher limit would delay the traffic of in-sync replicas.
+    """
     throttled_rate_out: int = run_time_setting(LEADER_THROTTLED_RATE)
+    """The limit on what this broker sends to throttled replicas, in bytes per second."""
     throttled_rate_in: int = run_time_setting(FOLLOWER_THROTTLED_RATE)
+    """The limit on what this broker's throttled replicas receive, in bytes per second."""
     log_dirs_rate: int = run_time_setting(ALTER_LOG_DIRS_RATE)
+    """The limit on copying between this broker's log directories, in bytes per second."""
     tail_bytes: int = 32 * MEBIBYTE
+    """The memory for caching the newest batches of all partitions (feed.py)."""
     idle_ms_max: int = 10_000
     """A follower closes a stream once it has had no partitions on it for this long."""
     reconnect_ms_min: int = 50

@@ -118,8 +118,8 @@ def effective_throttled_replicas(
 ) -> ThrottledReplicas:
     """Return which replicas of a partition are throttled.
 
-    Normally the topic's settings decide. While a self-healing move, or a move with its own rate, is
-    copying, these rules apply instead:
+    Normally the topic's settings decide. Other rules apply during a reassignment that has its own
+    rate, or that the controller started to replace a dead broker's replicas:
 
     - The replicas that are being added are throttled.
     - The leader is throttled only if the ISR meets min.insync.replicas and contains every existing

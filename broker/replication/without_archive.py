@@ -1,7 +1,8 @@
 """The fallback for a broker that has tiered topics but no `ottla.archive.url` setting.
 
-The missing setting is an operator's mistake. The broker deletes no records of these topics and
-serves the records on its own disks. Requests for records in object storage get a retriable error.
+The *archive* is the object storage that holds the older records of tiered topics. The missing
+setting is an operator's mistake. The broker deletes no records of these topics and serves the
+records on its own disks. Requests for records in object storage get a retriable error.
 """
 
 from __future__ import annotations
@@ -23,10 +24,16 @@ if TYPE_CHECKING:
 
 
 class NoRemoteTier:
+    """The RemoteTier of a broker without an archive."""
+
     def __init__(self, metadata: MetadataCache) -> None:
         self._metadata = metadata
 
     def hold(self, log: Log) -> ArchiveHold:
+        """Return which records retention and compaction must keep.
+
+        They are suspended for a topic that is restored from a backup.
+        """
         return ArchiveHold(is_suspended=log.topic_id in self._metadata.state.restores)
 
     def open(self, log: Log, *, is_leader: bool = False) -> LocalTier:
@@ -66,6 +73,7 @@ class LocalTier:
         self.aborted_transactions = log.aborted_transactions
 
     def check_known(self) -> None:
+        """Raise NotDownloaded if the archive may have records below the start of the local log."""
         if self._log.log_start_offset:
             raise NotDownloaded("the topic is tiered, and this broker has no archive", {}, 0)
 

@@ -215,8 +215,8 @@ def _larger_segment_steps(chosen: Sequence[Log], state: ClusterState) -> list[St
     """Return steps that keep topics with tiny segments from using up the inodes again."""
     steps = {}
     for log in chosen:
-        topic_logs = state.configs.get((TOPIC, log.topic), {})
-        names = [name for name in ("segment.ms", "segment.bytes") if name in topic_logs]
+        topic_configs = state.configs.get((TOPIC, log.topic), {})
+        names = [name for name in ("segment.ms", "segment.bytes") if name in topic_configs]
         if names and log.size_bytes < len(log.segment_list) * SMALL_SEGMENT_BYTES:
             steps[log.topic] = command_step(
                 "let segments grow with {}", "config", "unset", *names, "--topic", log.topic

@@ -336,4 +336,5 @@ def _size_of_folders(folders: Sequence[SetAsideFolder]) -> DiskSpace:
 
 
 def _alternative(condition: str, steps: Sequence[Step]) -> list[Step]:
+    """Return `steps` as one alternative remedy, whose first step is introduced by `condition`."""
     return [steps[0].only_if(condition), *steps[1:]] if steps else []

@@ -210,19 +210,19 @@ class LeaderSession:
             if subscribe.last_batch is not None and (log := subscription.partition.log) is not None:
                 compare = partial(has_other_batch, log, subscribe)
                 differs = run_from_page_cache(compare) if loads < LOADS_MAX else compare()
-            verdict = subscription.admit(subscribe, request, has_other_batch=differs)
+            comparison = subscription.admit(subscribe, request, has_other_batch=differs)
         except NotCached as missing:
             self._subscribe_after_load(request, subscribe, loads, missing)
             return
         except ProtocolError as error:
             self._refuse(request, error.code)
             return
-        match verdict:
+        match comparison:
             case Diverging():
-                body = frames.DIVERGING_BODY.pack(verdict.leader_epoch, verdict.end_offset)
+                body = frames.DIVERGING_BODY.pack(comparison.leader_epoch, comparison.end_offset)
                 self._send(frames.frame(frames.DIVERGING, request, body))
             case ResetTo():
-                body = frames.OFFSET_BODY.pack(verdict.log_start_offset)
+                body = frames.OFFSET_BODY.pack(comparison.log_start_offset)
                 self._send(frames.frame(frames.RESET, request, body))
             case Matched():
                 self._start_subscription(request, subscribe, subscription)

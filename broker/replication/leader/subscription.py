@@ -193,13 +193,13 @@ class Subscription:
                 dissents=has_other_batch and isinstance(self._compare(subscribe), Matched),
             )
         partition.serving.check_leader(subscribe.leader_epoch)
-        log, verdict = partition.usable_log, self._compare(subscribe)
-        if isinstance(verdict, ResetTo) and self.has_lost_records(subscribe):
+        log, comparison = partition.usable_log, self._compare(subscribe)
+        if isinstance(comparison, ResetTo) and self.has_lost_records(subscribe):
             return Diverging(SET_ASIDE, log.deleted_below)
-        if isinstance(verdict, Matched) and has_other_batch:
+        if isinstance(comparison, Matched) and has_other_batch:
             check_may_overrule(partition, self.follower_id, subscribe.log_end_offset - 1)
             return Diverging(SET_ASIDE, subscribe.log_end_offset - 1)
-        return verdict
+        return comparison
 
     def _compare(self, subscribe: Subscribe) -> LogComparison:
         log = self.partition.usable_log
@@ -267,6 +267,7 @@ class Subscription:
 
     @property
     def is_behind(self) -> bool:
+        """Whether the leader has records that it has not sent to the follower."""
         return self.position < self.partition.machine.log_end_offset
 
     def find(self, bytes_max: int) -> Batches | LogSlice | None:

@@ -45,8 +45,8 @@ a margin. The margin is half of that setting, but at least this many bytes."""
 class FolderStatus(Enum):
     """A partition's status in the metadata, which decides whether this broker keeps its folder.
 
-    RESTORABLE means that the topic is deleted, but can still be undeleted. GIVEN_UP means that
-    the partition has moved, and may lack records of this folder.
+    RESTORABLE means that the topic is deleted, but can still be undeleted. GIVEN_UP means that the
+    partition has moved to other brokers, whose logs may lack records that this folder has.
     """
 
     ASSIGNED = auto()
@@ -109,7 +109,7 @@ class FolderCleanup:
 
     async def _clean_up_folder(self, unknown: list[UnusedFolder], folder: UnusedFolder) -> None:
         unused, in_thread = self._unused, asyncio.to_thread
-        match fate := self._folder_status(folder):
+        match status := self._folder_status(folder):
             case FolderStatus.ASSIGNED:
                 pass
             case FolderStatus.MOVED | FolderStatus.GIVEN_UP:
@@ -128,7 +128,7 @@ class FolderCleanup:
                 elif folder.topic_id != NIL_UUID or await in_thread(unused.has_records, folder):
                     unknown.append(folder)
             case _:
-                assert_never(fate)
+                assert_never(status)
 
     async def _watch_space(self) -> None:
         """Until the next scan, free nearly full disks by removing the folders of deleted topics."""
@@ -143,7 +143,8 @@ class FolderCleanup:
                 async with asyncio.timeout(SPACE_CHECK_MS / 1000):
                     await self.is_due.wait()
                     return
-        # An exhausted quota shows only as refused appends, not in the free space.
+        # An exhausted disk quota does not show in the free space, only in failed appends. So also
+        # free the directories that have rejected appends at two checks in a row.
         full = {folder.directory for folder in self._kept if folder.directory.free_space.full}
         for directory in full & self._full:
             await self._remove_oldest(directory)

@@ -44,7 +44,7 @@ class LogRemoval:
             log is not None
             and Level.REPAIRS
             <= finalized_level(state)
-            < Level.PROOFS  # a proof makes this needless
+            < Level.PROOFS  # from PROOFS on, the other replicas are verified first
             and folder_status_of(state, self._node_id, *key) is FolderStatus.MOVED
             and self.leaving_logs.keep(log, is_copied=is_copied)
         ):
@@ -64,11 +64,11 @@ class LogRemoval:
         metadata.version 27, any topic that is missing from the metadata counts as deleted.
         """
         state = self._metadata.state
-        fate = folder_status_of(state, self._node_id, *key)
-        if fate is FolderStatus.MOVED:
+        status = folder_status_of(state, self._node_id, *key)
+        if status is FolderStatus.MOVED:
             self._logs.delete_log(*key, "its partition has moved to other brokers")
-        elif fate is FolderStatus.DELETED or (
-            fate is FolderStatus.UNKNOWN and finalized_level(state) < Level.DELETED_TOPICS
+        elif status is FolderStatus.DELETED or (
+            status is FolderStatus.UNKNOWN and finalized_level(state) < Level.DELETED_TOPICS
         ):
             self._logs.delete_log(*key, "its topic is deleted")
         else:

@@ -1,7 +1,10 @@
-"""The state of a replica whose log is not in use, and its transitions. No I/O.
+"""The states through which a replica with a damaged or doubtful log returns to service. No I/O.
 
-A replica whose log is in use, or only waits to be opened, has no state. *Known* means that the
-metadata lists the replica as offline, so it is neither in sync nor eligible.
+A replica whose log is in use, or only waits to be opened, has no state. In the table, *known* means
+that the controller has recorded the replica as offline, so that it is not in the ISR and cannot be
+elected. The last column is the next state. A folder is *set aside* when it is renamed out of use
+but kept. GIVEN_UP means that an operator has accepted the loss of the records, and that the log
+waits in the queue of logs to open.
 
     state       entered when                        left when                    for
     SUSPECT     the log may lack records            known                        in use, same log
@@ -26,7 +29,7 @@ from storage.names import DAMAGED_ENDING, DIVERGED_ENDING
 
 
 class LogState(Enum):
-    """What must happen before a replica has a log again. The module has the transitions."""
+    """What must happen before a replica has a log again. See the module's table."""
 
     SUSPECT = auto()
     DIVERGED = auto()
@@ -49,8 +52,9 @@ class LogState(Enum):
     def ending(self, *, is_unmatched: bool) -> str:
         """Return the suffix that the folder gets when it is set aside.
 
-        The damaged log of an unmatched replica may have records that the leader lacks, so it counts
-        as diverged.
+        `is_unmatched` means that the replica has not been in sync since an election that may have
+        lost records. Its log may then have records that the leader lacks, so it gets the suffix of
+        a diverged log.
         """
         return DIVERGED_ENDING if self is LogState.DIVERGED or is_unmatched else DAMAGED_ENDING
 

@@ -1,4 +1,9 @@
-"""Opens the logs of replicas."""
+"""Opens the logs of this broker's replicas, and handles logs that are damaged or fail to open.
+
+A log that may have lost records is not deleted. It is *set aside*: its folder is renamed, and the
+replica copies the leader's log. To *seed* a replica is to build its folder from the archive (object
+storage) during a restore from a backup.
+"""
 
 from __future__ import annotations
 
@@ -87,8 +92,9 @@ class ReplicaLogs:
     - Damaged: the log may have lost records, or it has committed records that the leader lacks (it
       has *diverged*). log_state.py has the states of such a replica.
 
-    A log that recovery does not rate as SOUND is reported as damaged once, and then used
-    again. The follower compares it with the leader's before it joins the ISR.
+    A log that opens but may lack records (its LogTrust is not SOUND) is reported as damaged once,
+    so that it leaves the ISR, and is then used again. The follower compares it with the leader's
+    before it joins the ISR.
 
     To replace a damaged log, the replica starts an empty one and copies the leader's. It first
     waits until the controller knows of the damage and another broker leads. Otherwise the replica
@@ -119,7 +125,9 @@ class ReplicaLogs:
         self.without_descriptors: dict[PartitionKey, str] = {}
         """The error message for each log that failed to open because file descriptors ran out."""
         self.resume_offsets: dict[PartitionKey, int] = {}
-        """The offsets that leaders skip to after an accepted loss (leader/lost_offsets.py)."""
+        """After a loss of records is accepted, the offset at which each leader continues, so that
+        it does not reuse the lost offsets (leader/lost_offsets.py).
+        """
         self.unseeded: dict[PartitionKey, None] = {}
         self.on_unseeded: Callable[[PartitionKey], object] | None = None
         """Called when a replica starts or stops waiting to be restored from the archive. None if
@@ -262,7 +270,7 @@ class ReplicaLogs:
             self.resume_offsets[key] = resume_offset
         before = self._states.pop(key, None)
         if before is LogState.RENAMED:
-            # A new log has nothing to prove, and is not replaced again.
+            # This log is new and empty, so mark it as trusted, or it would be replaced again.
             outcome.facts.note_compared()
         if outcome.facts.trust is LogTrust.SOUND or (before is not None and before.is_readable):
             return outcome
@@ -330,7 +338,9 @@ class ReplicaLogs:
             topic = self._host.assigned_topic(key)
             is_damaged = key in self._states and self._states[key].has_old_folder
             if is_damaged and batch:
-                break  # a batch can end early, so only its first log is sure to open after a rename
+                # A damaged log must be the first of its batch. A batch can end early, and a log
+                # whose folder was renamed must not be left unopened.
+                break
             if topic is None or (is_damaged and not await self._set_folder_aside(topic, key)):
                 del queue[key]
             else:
@@ -351,7 +361,9 @@ class ReplicaLogs:
         self._logs.notify_placement()
 
     def _may_reopen(self, key: PartitionKey) -> bool:
-        """Whether a log has opened as suspect while the metadata already lists it as offline."""
+        """Whether a log that has just opened as SUSPECT can be put to use at once, because the
+        metadata already lists its replica as offline.
+        """
         if self._states.get(key) is not LogState.SUSPECT:
             return False
         topic = self._host.assigned_topic(key)

@@ -1,4 +1,7 @@
-"""What consumers see of a replica."""
+"""What consumers see of a replica: its offsets, its newest batches, and the fetches that wait.
+
+For a tiered topic, consumers also see the older records in the *archive* (object storage).
+"""
 
 from __future__ import annotations
 
@@ -113,7 +116,9 @@ class ConsumerView:
     def proven_start_offset(self) -> int:
         """The start offset that Fetch reports. All records below it were deleted on purpose.
 
-        A mirror deletes its copies below this offset, so a start that was lost must not raise it.
+        A cluster that mirrors this partition deletes its own records below this offset. If this log
+        has lost its first segments by accident, the result therefore stays below the log's real
+        start.
         """
         log = self._usable_log
         if log.config.is_tiered and (start_offset := self.start_offset) != log.log_start_offset:
@@ -226,7 +231,8 @@ class ConsumerView:
             self._recent.append_replicated(batches, self._host.clock.now_ms())
         else:
             self.has_readers, self._unread_appends = False, 0
-            self._recent.clear()  # it would miss the next abort marker
+            # The cache is not updated any more, so it would miss an abort marker.
+            self._recent.clear()
 
     # ---- waiting fetches
 

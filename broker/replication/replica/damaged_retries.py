@@ -1,4 +1,9 @@
-"""Handles a producer's retry of a batch whose stored copy is damaged."""
+"""Handles a producer's retry of a batch whose stored copy is damaged.
+
+A leader normally recognizes the retry of an idempotent producer by its sequence number. If a stored
+batch could not be read when the log was opened, its sequence numbers are missing from the producer
+state. Batches that may be such retries get a retriable error while the log is being repaired.
+"""
 
 from __future__ import annotations
 
@@ -24,12 +29,13 @@ def check_not_retry_of_damaged(log: Log, batch: memoryview, *, has_followers: bo
     the log's producer state.
 
     Even a committed batch is retried if its response was lost. The sequence check would misjudge
-    such a retry. Before a later batch of its producer, it seems out of order, which is fatal for
-    librdkafka. Otherwise it seems new, and the repair would make it a duplicate.
+    such a retry. If the log has a later batch of the same producer, the retry would seem out of
+    order, which is fatal for librdkafka. Otherwise it would seem new and be appended, and the log
+    would contain it twice after the repair.
 
-    A batch that seems new may really be new, so it waits only for a limited time. It waits only if
-    it fits into the damaged ranges after its producer's last batch, and if another replica may have
-    a copy.
+    A batch that seems new may really be new, so it is rejected only for a limited time. It is
+    rejected only if it fits into the damaged ranges after its producer's last batch, and if another
+    replica may have a copy.
     """
     try:
         header = read_header(batch)
@@ -48,7 +54,8 @@ def check_not_retry_of_damaged(log: Log, batch: memoryview, *, has_followers: bo
             if last_offset is None or last_offset < damage.end_offset
         )
         fits = header.last_offset_delta < offset_count
-        # The HTTP API builds the batch anew for a retry, so its timestamps show no age.
+        # The HTTP API builds a new batch for each retry, so the timestamps of its batches do not
+        # show when they were first sent.
         max_timestamp = None if header.producer_id >= DERIVED_ID_MIN else header.max_timestamp
         must_wait = fits and has_followers and log.damage.should_delay_producer(max_timestamp)
     if must_wait:

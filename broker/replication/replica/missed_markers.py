@@ -1,4 +1,8 @@
-"""The markers of transactions that ended while their topic was deleted."""
+"""Appends the commit and abort markers that a partition missed while its topic was deleted.
+
+A deleted topic can be restored with `ottla topic undelete`. The markers of transactions that ended
+in between are kept in the cluster metadata until then.
+"""
 
 from __future__ import annotations
 

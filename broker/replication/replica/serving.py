@@ -1,4 +1,9 @@
-"""Decides whether a replica may serve a client's request."""
+"""Decides whether a replica may serve a client's request.
+
+A crash can leave the end of a log (its *tail*) incomplete or wrong. A follower therefore serves no
+consumers until it has compared its log with the leader's. A leader that was elected after a crash
+is *on probation*: it waits to compare its log with another replica's (state/probation.py).
+"""
 
 from __future__ import annotations
 
@@ -89,8 +94,13 @@ class ServingState:
             )
 
     def check_can_serve(self, fetch_offset: int) -> None:
-        """Raise NOT_LEADER_OR_FOLLOWER if the leader may have records that this follower lacks, and
-        the consumer would either wait here in vain or give up its position (SAFETY rule 56)."""
+        """Raise NOT_LEADER_OR_FOLLOWER if this follower lags too much to serve a consumer (SAFETY
+        rule 56).
+
+        That is the case if it has left the ISR, or if `fetch_offset` is beyond its log end. The
+        consumer would otherwise wait here for records that only the leader has, or reset its
+        position.
+        """
         if self._machine.is_leader:
             return
         if not self.has_left_isr:
@@ -112,7 +122,10 @@ class ServingState:
 
     @property
     def _awaits_comparison(self) -> bool:
-        """Whether the log may have a foreign tail, or records whose deletion it has forgotten."""
+        """Whether the log must be compared with the leader's before consumers may read it.
+
+        It may end in batches that do not belong to it, or contain records that had been deleted.
+        """
         log = self.log
         return self.has_unchecked_tail or (
             log is not None and log.facts.trust is not LogTrust.SOUND
@@ -120,9 +133,11 @@ class ServingState:
 
 
 def _has_tail_outside_manifest(log: Log) -> bool:
-    """Whether the log ends in records that no manifest covers.
+    """Whether the log ends in records that its manifest, the file that lists its segments, does not
+    cover.
 
-    Only a clean stop records the content of the last segment, even if all of it is synced.
+    The manifest describes the last segment only after a clean shutdown. After a crash, even a fully
+    synced segment is not covered.
     """
     has_crashed = log.directory.stop_state is not StopState.CLEAN
     return log.scanned_bytes > 0 or (has_crashed and log.size_bytes > 0)

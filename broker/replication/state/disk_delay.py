@@ -47,6 +47,8 @@ _DELAY_MS_MAX: Final = 1 << 20
 
 
 class DiskDelay(NamedTuple):
+    """How long a disk's writes take. `now_ms` is the current delay, not a point in time."""
+
     now_ms: int = 0
     recent_ms: int = 0
     """The delay that decides whether a replica may join the ISR. It equals the current delay,

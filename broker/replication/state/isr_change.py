@@ -23,12 +23,13 @@ members are left out for two reasons:
 - The successor cannot resign to a member of its ISR in turn.
 
 The followers may have left the ISR before they fell silent, for example because they were fenced.
-From level 31 on, the successor is then an eligible leader replica (ELR). If all brokers are cut off
-from each other, such resignations could circle, so they back off (resignation_pause.py).
+From metadata.version 31 on, the successor is then an eligible leader replica (ELR): one that is
+outside the ISR but has all committed records. If all brokers are cut off from each other, each new
+leader would resign in turn, so repeated resignations are delayed (resignation_pause.py).
 
-An old leader that still reaches its successor can follow it, and so counts towards the minimum. If
-one of three replicas is dead and the other is silent, the leader therefore first shrinks the ISR,
-and then resigns to the silent replica.
+An old leader that can still connect to its successor can follow it, and so helps the successor to
+meet min.insync.replicas. If one of three replicas is dead and the other is silent, the leader
+therefore first shrinks the ISR, and then resigns to the silent replica.
 """
 
 from __future__ import annotations
@@ -66,11 +67,15 @@ class IsrFacts:
     slow: int | None = None
     """The ISR member to remove because of its slow disk, if any."""
     silent_brokers: frozenset[int] = frozenset()
-    """The live brokers that do not respond as followers at present. Empty below level 31."""
+    """The live brokers that do not respond as followers at present. Empty below metadata.version
+    31.
+    """
     electable: tuple[int, ...] = ()
     """The eligible leader replicas to which the leader may resign now."""
     is_unreachable_reported: bool = False
-    """Whether the controller knows `unreachable`, and returns no partition to those brokers."""
+    """Whether the controller is told of `unreachable`, and so moves no leadership back to those
+    brokers.
+    """
 
 
 def decide_isr_change(
@@ -160,8 +165,8 @@ def _choose_elr_successor(
 ) -> tuple[int, ...]:
     """Choose an eligible leader replica that takes over from a leader with too few followers.
 
-    The silent brokers must be enough for min.insync.replicas, together with this broker if it
-    reaches the successor.
+    The successor must be able to meet min.insync.replicas with the silent brokers. This broker is
+    counted too if it can connect to the successor.
 
     The search begins after the leader, so that repeated resignations try every replica. Return ()
     if the leader should stay, for example because enough followers can still rejoin its ISR.

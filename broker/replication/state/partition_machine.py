@@ -535,15 +535,18 @@ class PartitionMachine:
 
     def on_silent_brokers(self, broker_ids: frozenset[int]) -> None:
         """Record which live brokers do not respond as followers at present. If the ISR is too small
-        without them, `on_tick` resigns in favour of one that is an eligible leader replica."""
+        without them, `on_tick` proposes to hand the leadership to one of them that has all
+        committed records (an eligible leader replica, KIP-966).
+        """
         self._silent_brokers = broker_ids
 
     def on_unreachable(self, replicas: frozenset[int], *, is_reported: bool) -> None:
         """Record which brokers do not respond when this broker connects to follow their partitions.
 
         If this partition's preferred leader is among them, it is kept out of the ISR. Otherwise it
-        would be elected, and this broker could not follow it. With `is_reported`, the controller
-        does not elect it, so it joins an ISR that is below its minimum.
+        would be elected, and this broker could not follow it. `is_reported` means that the
+        controller knows these brokers and does not elect them. The preferred leader may then join
+        if the ISR is below min.insync.replicas.
         """
         self._unreachable = replicas
         self._is_unreachable_reported = is_reported

@@ -1,4 +1,9 @@
-"""Checks that a leader elected after a crash has all committed records."""
+"""Checks that a leader elected after a crash has all committed records.
+
+A replica can be elected from outside the ISR if it is an *eligible leader replica* (ELR, KIP-966):
+one that had all committed records when it left the ISR. If it has crashed since, it is *on
+probation* until its log is compared with another replica's. No I/O.
+"""
 
 from __future__ import annotations
 
@@ -37,8 +42,9 @@ class Probation:
     - Otherwise the leader lacks nothing, and starts to serve.
 
     A follower *dissents* if its leader epochs match but its last batch does not. One of the two
-    logs then has a foreign tail. If two followers dissent, the leader resigns. If only the witness
-    does, the leader waits as if the witness were absent.
+    logs then ends in a batch that does not belong to the partition's history. If two followers
+    dissent, the leader resigns. If only the witness dissents, the leader waits as if the witness
+    were absent.
 
     A leader that resigns keeps its log. The log may be intact, since the witness's extra records
     may be uncommitted.

@@ -1,4 +1,9 @@
-"""The state machine's view of a partition, the brokers and each follower's progress."""
+"""The inputs of the partition state machine: metadata, broker registrations and followers'
+progress.
+
+A follower does not fetch. It *subscribes* to a partition, and then acknowledges the batches that
+the leader pushes.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +25,7 @@ class PartitionView:
     full_replicas: tuple[int, ...] = ()
     """The replicas whose disk is full."""
     elr: tuple[int, ...] = ()
+    """The eligible leader replicas (KIP-966): outside the ISR, but with all committed records."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +52,7 @@ class FollowerProgress:
     never reaches the current log end. None while the follower is fully caught up or
     unsubscribed."""
     cannot_append: bool = False
+    """True from when the follower reports a full or failed disk until it subscribes again."""
     silent: bool = False
     """True from when the follower stops responding until it subscribes again."""
     log_start_offset: int | None = None
@@ -59,6 +66,7 @@ class FollowerProgress:
     asked: tuple[int, int] = (-1, -1)
     """(broker epoch, request number) of the follower's newest SUBSCRIBE."""
     disk: DiskDelay = NO_DELAY
+    """How long the follower's disk writes take."""
 
     def subscribe(self, broker_epoch: int, leader_end: int, now_ms: int) -> None:
         self.broker_epoch = broker_epoch

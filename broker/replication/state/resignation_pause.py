@@ -1,4 +1,9 @@
-"""Keeps the leadership of a partition from circling among brokers that are all cut off. No I/O."""
+"""Keeps the leadership of a partition from passing endlessly between disconnected brokers. No I/O.
+
+A leader that too few followers reach *resigns*: it hands the leadership to another replica that has
+all committed records (an *eligible leader replica*). If all brokers are cut off from each other,
+each new leader would do the same. A pause between resignations slows this down.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +16,10 @@ PAUSE_MS_MAX: Final = 300_000
 
 @dataclass(frozen=True, slots=True)
 class ResignationPause:
-    """The time in which a replica does not resign to an eligible leader replica again.
+    """The time during which a replica that has resigned does not resign again.
 
-    It doubles with each resignation, and is forgotten once the partition has enough members in
-    sync.
+    The pause doubles with each resignation, and is reset once the partition has enough in-sync
+    replicas.
     """
 
     until_ms: int = 0

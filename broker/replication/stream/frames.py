@@ -1,8 +1,11 @@
 """Encodes and decodes the frames of a replication stream.
 
-Each message on the stream is a sequence of *frames*, such as SUBSCRIBE, DATA or ACKNOWLEDGE.
-proto/replication.proto specifies the format. Receivers skip frames of unknown kinds, so that newer
-brokers can add kinds. They also accept trailing fields (layout.py).
+A *stream* is the connection on which a leader pushes batches to a follower. Each message on it is a
+sequence of *frames*, such as SUBSCRIBE, DATA or ACKNOWLEDGE. proto/replication.proto specifies the
+format. Receivers skip frames of unknown kinds, so that newer brokers can add kinds. They also
+accept extra fields at the end of a body (layout.py).
+
+`deleted_below` is the offset below which the leader's records were deleted on purpose.
 """
 
 from __future__ import annotations
@@ -42,7 +45,11 @@ LONG_DATA = int(replication_pb2.LONG_DATA)
 
 HEADER = struct.Struct(">BII")
 SUBSCRIBE_BODY = FrameLayout("16siiqqiq", optional="II", trailing=("?qiI",))
-"""The fields of Subscribe. The groups are DiskDelay, and LastBatch after a flag that it is set."""
+"""The fields of Subscribe.
+
+The optional part is DiskDelay. The trailing part is a flag for whether `last_batch` is set,
+followed by LastBatch.
+"""
 OFFSET_BODY = FrameLayout("q")
 DELAY_BODY = FrameLayout("II")
 CODE_BODY = FrameLayout("h")
@@ -60,7 +67,9 @@ DATA_PREFIX = struct.Struct(">qqq")
 high watermark and `deleted_below`. Whole record batches follow."""
 DATA_FIELDS = FrameLayout("", trailing=("?I",))
 """The trailing fields of DATA: whether the leader has checked the batches, and then the CRC-32C of
-all their bytes. A frame that has any is sent as LONG_DATA, where they precede the batches."""
+all their bytes. A frame with these fields is sent as the kind LONG_DATA, in which the fields
+precede the batches.
+"""
 
 _FIELDS_SIZE = struct.Struct(">H")
 _ACKNOWLEDGEMENT = struct.Struct(HEADER.format + OFFSET_BODY.format)

@@ -1,12 +1,14 @@
 """Compares a follower's last batch with the leader's batch at that offset (SAFETY rule 49).
 
-Leader epochs prove a common history only if the files are the ones that the broker wrote. After a
-crash, no manifest covers the unsynced tail of a log. The tail could be a foreign file with the same
-offsets and epochs, or end in a batch with a wrong offset or leader epoch, which no CRC covers.
+Matching leader epochs prove that two logs are equal only if the files are the ones that the brokers
+wrote. After a crash, nothing on disk records what the unsynced end of a log should contain. That
+end could be a file from another log with the same offsets and epochs. It could also be a batch with
+a damaged offset or leader epoch, two fields that the CRC does not cover.
 
-Only an *original* batch is the same on all replicas. Compaction shortens, rewrites and removes
-batches on each replica at its own time, and fillers and given-up ranges have no records. Such a
-batch proves nothing, and neither does a damaged or deleted one.
+Only an *original* batch, one that still has all its records, is the same on all replicas.
+Compaction shortens, rewrites and removes batches on each replica at a different time. Empty batches
+only fill offsets whose records are gone. A follower sends its last batch only if it is an intact
+original.
 
 Both functions read the log, so the event loop must call them through `run_from_page_cache`.
 """
@@ -26,13 +28,16 @@ if TYPE_CHECKING:
 
 def last_batch_of(log: Log) -> LastBatch | None:
     """Describe the last batch of a follower's log. Returns None unless it is an intact original."""
-    # Nothing follows this batch. Without a limit, the read need not look up where it ends.
+    # This is the last batch, so no size limit is needed. Without one, the read does not have to
+    # look up where the batch ends.
     header = _header_at(log, log.log_end_offset - 1, max_bytes=sys.maxsize)
     return _to_last_batch(header) if header is not None and _is_original(header) else None
 
 
 def has_other_batch(log: Log, subscribe: Subscribe) -> bool:
-    """Whether the leader's `log` has another intact batch where the follower's log ends."""
+    """Whether the leader's `log` has an intact batch at the follower's last offset that differs
+    from the follower's last batch.
+    """
     follower_batch = subscribe.last_batch
     header = (
         None

@@ -1,4 +1,8 @@
-"""The layout of a frame's body, which can grow without a new metadata.version level."""
+"""Packs and unpacks the body of a *frame*, one unit of a replication message (frames.py).
+
+Fields can be added at the end of a body without a new metadata.version, because receivers ignore
+fields that they do not know.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,8 @@ class FrameLayout:
     bytes after the last group that it knows.
 
     Release 0.4.0 knows `required` and `optional`, and rejects a longer body. The `trailing` groups
-    are therefore sent only from Level.TRAILING_FIELDS on. A released group never changes.
+    are therefore sent only once metadata.version has reached Level.TRAILING_FIELDS. A released
+    group never changes.
     """
 
     __slots__ = ("_ends", "_ends_without_trailing", "_struct", "_zeros", "format", "size")

@@ -1,4 +1,8 @@
-"""The send loop and the periodic timer that both ends of a replication stream use."""
+"""The send loop and the periodic timer that both ends of a replication stream use.
+
+A *stream* is the connection on which a leader pushes batches to a follower. Each end has a
+*session*, which builds the messages but does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,7 @@ class Sender:
         self._next_message: NextMessage = lambda: None
         self._stream = stream
         self._loop = asyncio.get_running_loop()
-        self._is_due = True  # nothing is scheduled before `run`
+        self._is_due = True  # keeps `wake` from scheduling a send before `run` starts
         self._timer: asyncio.TimerHandle | None = None
         self._unsent: asyncio.Future[Sequence[Buffer]] = self._loop.create_future()
         """The future through which `_flush` hands `run` a message whose write would block. While
@@ -73,7 +77,7 @@ class Sender:
 
 
 async def run_ticks(tick: Callable[[], int], period_ms: int) -> None:
-    """Call `tick` until it raises or the task is cancelled. It returns the next period.
+    """Call `tick` until it raises or the task is cancelled. `tick` returns the next period in ms.
 
     Each call comes when the clock reaches a multiple of the period, so streams with the same period
     share one wake-up of the event loop. A timer costs a fraction of a task that sleeps.

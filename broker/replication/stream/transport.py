@@ -1,7 +1,7 @@
 """The gRPC transport of a replication stream.
 
-Each stream is one bidirectional gRPC call. Its messages are raw bytes, because a serializer would
-copy every batch.
+A *stream* is the connection on which a leader pushes batches to a follower. Each stream is one
+bidirectional gRPC call. Its messages are raw bytes, because a serializer would copy every batch.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class ReplicaStream(Protocol):
     """Either end of a message stream between two brokers."""
 
     on_transit: Callable[[], object] | None = None
-    """Called while the bytes of an incomplete message arrive. They are a sign of life."""
+    """Called while the bytes of an incomplete message arrive, to show that the peer is alive."""
 
     async def read(self) -> Message:
         """Return the next message, or raise StreamClosed."""
