@@ -32,7 +32,7 @@ class NoRemoteTier:
     def hold(self, log: Log) -> ArchiveHold:
         """Return which records retention and compaction must keep.
 
-        They are suspended for a topic that is restored from a backup.
+        Retention and compaction are suspended for a topic that is restored from a backup.
         """
         return ArchiveHold(is_suspended=log.topic_id in self._metadata.state.restores)
 
