@@ -1,9 +1,10 @@
 """Change the settings of resources, for IncrementalAlterConfigs and AlterConfigs.
 
 Each resource has its own result. Either all of its changes are applied, or none. The controller
-validates the changes, since it alone sees concurrent requests in order. This module makes the
-checks that need no state. It also enforces the limits of group settings, which are settings of this
-broker (group_bounds.py). The levels of loggers are not metadata, and change only in this process.
+validates the changes, since only the controller processes concurrent requests in one order. This
+module makes the checks that need no state. It also checks a group's settings against the bounds in
+this broker's settings file (group_bounds.py). Log levels are not cluster metadata, so they change
+only in this process.
 """
 
 from __future__ import annotations
@@ -63,9 +64,10 @@ async def alter_resources(
 ) -> list[Outcome]:
     """Change the resources, and return an outcome for each, in their order.
 
-    If the request names a resource twice, both entries are refused. If `wanted` has a ProtocolError
-    instead of changes, that error is the outcome. `check_access` receives the type and the name of
-    a resource, and raises a ProtocolError if the client may not alter it.
+    If the request names a resource twice, both entries are refused. `wanted` pairs each resource
+    with its changes, or with a ProtocolError that becomes its outcome. With `replace_all`, the
+    settings that the changes omit are removed. `check_access` receives the type and the name of a
+    resource, and raises a ProtocolError if the client may not alter it.
 
     Raises POLICY_VIOLATION if there are too many resources.
     """

@@ -9,9 +9,10 @@ sources are (org.apache.kafka.clients.admin.ConfigEntry):
     4  this broker's settings file
     5  the default
 
-A topic's setting may depend on a broker's setting with another name. Its synonyms then have that
-name. Values are reported in their canonical form, even if an earlier release stored them as they
-were typed. A value that is too long for Kafka's clients is cut.
+A topic's setting may fall back to a broker's setting with another name. The synonyms that come from
+the broker then carry the name of the broker's setting. Values are reported in their canonical form,
+even if an earlier release stored them as they were typed. A value that is too long for Kafka's
+clients is truncated.
 """
 
 from __future__ import annotations
@@ -51,8 +52,11 @@ _SOURCE_DEFAULT: Final = 5
 VERSION: Final = "ottla.version"
 LEVEL_MIN: Final = "ottla.level.min"
 LEVEL_MAX: Final = "ottla.level.max"
-"""The names of entries that are not settings, but have no other place in Kafka's protocol. Brokers
-report their levels in ApiVersions, so only the levels of controllers are reported here.
+"""The names of pseudo-settings that report a node's software, for which Kafka's protocol has no
+other field.
+
+A *level* is a value of `metadata.version`. Brokers report their supported levels in ApiVersions, so
+only the levels of controllers are reported here.
 """
 _STRING_TYPE: Final = 2
 _PASSWORD_TYPE: Final = 9  # ConfigEntry's type of values that are never reported
@@ -63,7 +67,9 @@ _DERIVED_NAMES: Final = {
     for name, (ours, factor) in KAFKA_ALIASES.items()
     if factor > 1 or name == "broker.id"
 }
-"""Kafka's other names of numbers, such as log.retention.hours. Monitoring tools read them."""
+"""Maps Kafka's alternative names of numeric settings, such as log.retention.hours, to the canonical
+names. Monitoring tools read the alternative names.
+"""
 _THROTTLE_SETTINGS: Final = frozenset(
     config.name for config in (LEADER_THROTTLED_RATE, FOLLOWER_THROTTLED_RATE, ALTER_LOG_DIRS_RATE)
 )
@@ -72,7 +78,7 @@ Synonyms = list[DescribeConfigsSynonym]
 
 
 def report_entry(name: str, text: str) -> DescribeConfigsResourceResult:
-    """Return a state of this node, in the form of a read-only setting."""
+    """Return a piece of this node's status, in the form of a read-only setting."""
     return DescribeConfigsResourceResult(
         name=name,
         value=text,
@@ -85,9 +91,9 @@ def report_entry(name: str, text: str) -> DescribeConfigsResourceResult:
 def controller_entries(
     software: control_pb2.Software, names: Iterable[str] | None
 ) -> list[DescribeConfigsResourceResult]:
-    """Return the version and the levels of a node without a broker.
+    """Return the version and the range of `metadata.version` of a controller-only node.
 
-    The settings of such a node are only in its file.
+    The real settings of such a node are only in its file, and are not reported.
     """
     entries = (
         (VERSION, software.version, ConfigType.STRING, "The version of Ottla that this node runs."),
@@ -145,7 +151,8 @@ class ConfigView:
                 MIN_INSYNC_REPLICAS, str(state.default_min_insync_replicas)
             )
         for name in (*self._broker_overrides, *self._cluster_values, CORDONED_LOG_DIRS.name):
-            if name not in self._file_settings:  # it exists only at run time, or only in Kafka
+            # The setting exists only at run time, or only in Kafka.
+            if name not in self._file_settings:
                 self._file_settings[name] = _default_setting(RUN_TIME_BROKER_CONFIGS[name])
         self._file_settings[VERSION] = BrokerSetting(
             VERSION, "The version of Ottla that this node runs.", _STRING_TYPE, __version__, None
@@ -156,8 +163,10 @@ class ConfigView:
     def resource_entry(
         self, config: ConfigSpec, values: Mapping[str, str], source: int
     ) -> DescribeConfigsResourceResult:
-        """Return a setting of a resource that has its own `values`, such as a topic. `source` is
-        the source of these values.
+        """Return the entry for one setting of a topic, a group or a subscription.
+
+        `values` has the settings that are set on the resource itself. `source` is the config source
+        to report for such a value.
         """
         synonyms: Synonyms = []
         if config.name in values:
@@ -179,8 +188,8 @@ class ConfigView:
     def broker_entries(self, names: Iterable[str] | None) -> list[DescribeConfigsResourceResult]:
         """Return the settings of this broker: all, or those of `names` that exist.
 
-        As in Kafka, the full list omits a throttle that nobody has set. Tools would mistake its
-        default for a throttle that is left over.
+        As in Kafka, the full list omits a throttle that nobody has set. Otherwise tools would
+        mistake the default value for a throttle that somebody forgot to remove.
         """
         known = self._file_settings.keys() | {
             name
@@ -248,10 +257,10 @@ class ConfigView:
         )
 
     def _derived_entry(self, name: str) -> DescribeConfigsResourceResult:
-        """Return the entry for Kafka's other name of a setting.
+        """Return the entry for an alternative name of a setting, such as log.retention.hours.
 
-        It is never reported as a run-time value, because tools send such values back when they
-        change another setting.
+        The entry is read-only, and its source is never a run-time value. A tool that changes one
+        setting sends all run-time values back, and would then include this name.
         """
         canonical_name, factor = KAFKA_ALIASES[name]
         entry = self._broker_entry(self._file_settings[canonical_name])
@@ -297,8 +306,9 @@ def _public_text(value: object) -> str | None:
 
 
 def _broker_values(state: ClusterState, name: str) -> dict[str, str]:
-    """Return the values that were set at run time, without settings that only a later release
-    knows.
+    """Return the run-time settings of the broker `name`, or of `ALL_BROKERS`.
+
+    Settings that only a later release of Ottla defines are omitted.
     """
     return {
         key: _reported_value(RUN_TIME_BROKER_CONFIGS[key], value)

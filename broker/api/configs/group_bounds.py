@@ -1,6 +1,7 @@
-"""The bounds that this broker's settings set for the settings of groups.
+"""Checks a group's settings against the minimums and maximums in this broker's settings file.
 
-The controller cannot check them, because its decisions must not depend on a node's settings file.
+The controller cannot check these bounds, because its decisions must not depend on a node's settings
+file.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ _TIMEOUT_AND_HEARTBEAT_NAMES: Final = tuple(
 
 
 class GroupBounds:
-    """Checks the changes of one request. `settings` is an object of a settings class."""
+    """Checks the changes of one request. `settings` holds the settings from this node's file."""
 
     def __init__(self, settings: object) -> None:
         self._settings = settings
@@ -60,9 +61,12 @@ class GroupBounds:
         return values(self._settings)
 
     def check(self, changes: Sequence[ConfigChange], kept: Mapping[str, str]) -> None:
-        """Raise INVALID_CONFIG if a change sets a value outside its bounds, or if members would
-        time out between their heartbeats. `kept` has the group's values that the request does not
-        remove as a whole."""
+        """Raise INVALID_CONFIG if a change sets a value outside its bounds.
+
+        Also raises INVALID_CONFIG if the session time-out would expire between two heartbeats.
+        `kept` has the group's stored settings to which the changes apply. It is empty if the
+        request replaces all settings.
+        """
         after = dict(kept)
         for change in changes:
             after.pop(change.key, None)
@@ -70,7 +74,7 @@ class GroupBounds:
                 config = group_configs.GROUP_CONFIGS[change.key]
                 after[change.key] = text = config.canonical(change.value or "")
                 if config.fault(text) is not None:
-                    return  # the controller reports what is wrong
+                    return  # the value is malformed, and the controller reports that error
                 self._check_value(change.key, int(text))
         for names in _TIMEOUT_AND_HEARTBEAT_NAMES:
             if any(change.key in names for change in changes):

@@ -1,4 +1,8 @@
-"""Reports the facts about this node's host that the doctor checks, such as volatile disks."""
+"""Collects the facts about this node's host that `ottla doctor` checks.
+
+DescribeConfigs returns them as a pseudo-setting. A folder is *volatile* if it is on a file system
+that may lose its contents, such as tmpfs or a container's overlay.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,7 @@ async def host_report(folders: tuple[str, ...], settings: ControllerSettings) ->
 def _find_volatile_folders(folders: tuple[str, ...]) -> Future[tuple[str, ...]]:
     """Find the folders on volatile file systems, in a thread.
 
-    This runs only once, so that a disk that hangs occupies only one thread.
+    The future is cached, so that a disk that hangs occupies only one thread.
     """
     thread = ThreadPoolExecutor(1, "host")
     found = thread.submit(lambda: tuple(filter(_is_volatile, folders)))

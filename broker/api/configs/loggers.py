@@ -1,12 +1,12 @@
 """The levels of this node's loggers, as settings of the resource BROKER_LOGGER (KIP-412).
 
 Python's loggers are the only state, so a level lasts until the process ends. A logger has the name
-of its package or module, and without a level of its own it has that of its parent:
+of its package or module, and without a level of its own it inherits its parent's level:
 
     root  →  kafka  →  broker, controller, storage  →  broker.replication, …
 
-`kafka` is the parent of all of Ottla's loggers, as it is in Kafka. Some other names of Kafka are
-aliases of the logger that reports the same events here.
+`kafka` is the parent of all of Ottla's loggers, as it is in Kafka. `ALIASES` maps some more of
+Kafka's logger names to the Ottla logger that reports the same events.
 """
 
 from __future__ import annotations
@@ -75,10 +75,11 @@ def describe_loggers(
 def alter_loggers(
     node_id: int, resource_name: str, changes: Sequence[ConfigChange], *, validate_only: bool
 ) -> None:
-    """Apply all changes, or none. A logger whose level is deleted follows its parent again.
+    """Apply all changes, or none. A logger whose level is deleted inherits its parent's level
+    again.
 
-    Raises INVALID_CONFIG for an unknown logger or level. Raises INVALID_REQUEST for another node,
-    an operation for lists, or the deletion of the root's level.
+    Raises INVALID_CONFIG for an unknown logger or level. Raises INVALID_REQUEST if the request
+    names another node, uses APPEND or SUBTRACT, or deletes the root's level.
     """
     _check_node(node_id, resource_name)
     loggers = _loggers()

@@ -2,7 +2,8 @@
 
 A request identifies a resource by its type and name. The name of a broker is its id, and an empty
 name means all brokers. A group can have settings before it exists. For client metrics (KIP-714),
-the name is that of the subscription. The loggers of a broker have its id as their name.
+the name is that of the subscription. The resource that holds a broker's loggers is also named by
+the broker's id.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ KINDS_BY_TYPE: Final = {
 
 
 def kind_of(resource_type: int) -> str:
-    """Return the kind of a resource type.
+    """Return Ottla's name for one of Kafka's numeric resource types.
 
     Raises INVALID_REQUEST if the type has no settings here.
     """
@@ -65,7 +66,7 @@ def check_access(
 ) -> None:
     """Raise TOPIC_, GROUP_ or CLUSTER_AUTHORIZATION_FAILED if the client lacks the right.
 
-    Brokers, loggers and subscriptions are protected as parts of the cluster.
+    Brokers, loggers and subscriptions need the right on the cluster resource.
     """
     protected = {TOPIC_TYPE: ResourceType.TOPIC, GROUP_TYPE: ResourceType.GROUP}.get(resource_type)
     if protected is None:

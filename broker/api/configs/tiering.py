@@ -1,6 +1,8 @@
-"""The conditions for tiering a topic that depend on a broker's settings file.
+"""Checks whether a topic may enable tiered storage (`remote.storage.enable`).
 
-The controller checks the others. Its decisions must not depend on such a file.
+A tiered topic keeps its old records in the *archive*, the cluster's folder or bucket for backups
+and tiered records. This module checks the conditions that depend on the broker's settings file. The
+controller checks all other conditions, but its decisions must not depend on such a file.
 """
 
 from __future__ import annotations
@@ -44,9 +46,10 @@ class Broker(Protocol):
 def check_tiering(
     broker: Broker, topic: str, changed: Mapping[str, str | None], *, replace_all: bool
 ) -> None:
-    """Raise INVALID_CONFIG if the changes tier a topic that cannot be tiered.
+    """Raise INVALID_CONFIG if the changes enable tiering without an archive, or with compaction.
 
-    In `changed`, None deletes a value.
+    In `changed`, None deletes a value. With `replace_all`, `changed` replaces all of the topic's
+    settings.
     """
     if not is_tiered({REMOTE_STORAGE_ENABLE: changed.get(REMOTE_STORAGE_ENABLE) or ""}):
         return

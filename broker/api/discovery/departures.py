@@ -1,4 +1,8 @@
-"""Brokers that left a moment ago, and how Metadata responses report them. Pure."""
+"""Tracks brokers that left a moment ago, so that Metadata responses help clients fail over.
+
+The module does no I/O and reads no clock. To *fence* a broker means that the controller stops using
+it until it registers again. peer_check.py finds the brokers that refuse connections.
+"""
 
 from __future__ import annotations
 
@@ -9,12 +13,19 @@ if TYPE_CHECKING:
     from controller.metadata.state import ClusterState
 
 LINGER_MS: Final = 5_000
+"""How long responses still list a broker after it was fenced."""
 DEAD_MS_MAX: Final = 3_000
-"""How long a broker counts as dead. The refusal may come from the network and not from the host, so
-after this time only the controller decides."""
+"""How long a broker counts as dead after its first refused connection.
+
+The refusal may come from a firewall, while the broker is alive. After this time, the broker counts
+as alive again unless the controller has fenced it.
+"""
 RECOVERED_MS: Final = 60_000
-"""A process that has outlived a refusal can count as dead again once it has refused nothing for
-this long. A firewall that limits its rate refuses only some connections."""
+"""How long a process must refuse no connection before a new refusal marks it as dead again.
+
+A firewall that limits the rate of connections refuses only some of them. Without this delay, a live
+broker behind such a firewall would count as dead again and again.
+"""
 _NO_BROKERS: Final[frozenset[int]] = frozenset()
 
 
@@ -49,7 +60,7 @@ class Departures:
         """The broker epoch of each process that has refused a connection, and when it last did."""
 
     def note_metadata(self, state: ClusterState, broker_ids: Iterable[int], now_ms: int) -> None:
-        """Apply the registrations of these brokers, which may have changed."""
+        """Update which of `broker_ids` are fenced, after a change of the metadata."""
         for broker_id in broker_ids:
             broker = state.brokers.get(broker_id)
             if broker is not None and not broker.fenced:
@@ -60,8 +71,10 @@ class Departures:
                 self._fenced_ms[broker_id] = now_ms
 
     def note_dead(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
-        """Record that the process with `broker_epoch` refuses connections. Only its first refusal
-        counts.
+        """Record that the broker's process with `broker_epoch` has refused a connection.
+
+        The first refusal marks the broker as dead for `DEAD_MS_MAX`. Further refusals do not extend
+        that time.
         """
         if (
             broker_id not in self._last_refusals
@@ -71,7 +84,7 @@ class Departures:
         self._last_refusals[broker_id] = (broker_epoch, now_ms)
 
     def note_not_refused(self, broker_id: int, now_ms: int) -> None:
-        """Record that the broker has accepted a connection, or has been silent."""
+        """Record that the broker has accepted a connection, or that the attempt got no reply."""
         if (
             broker_id in self._last_refusals
             and now_ms - self._last_refusals[broker_id][1] >= RECOVERED_MS

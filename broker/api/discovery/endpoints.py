@@ -1,8 +1,8 @@
 """The brokers that responses report to a client, and their addresses.
 
 Responses report only live brokers, which are registered and not fenced (departures.py has the
-exceptions). The address is that of the listener that received the request, since the client may be
-unable to reach other listeners.
+exceptions). Each broker's address is taken from the listener with the same name as the one that
+received the request, since the client may be unable to reach other listeners.
 """
 
 from __future__ import annotations
@@ -49,9 +49,9 @@ def last_endpoint(state: ClusterState, broker_id: int, listener_name: str) -> En
 def controller_for_clients(state: ClusterState, listener_name: str) -> int:
     """Return the broker to which clients send admin requests, or -1 if no broker is alive.
 
-    Every broker forwards these requests. The result is the active controller's node if that is a
-    live broker, or else the live broker with the lowest id. It is never a node without a broker,
-    since clients cannot connect to it.
+    Every broker forwards these requests to the active controller. The result is the active
+    controller's node if that is a live broker, or else the live broker with the lowest id. It is
+    never a node without a broker, since clients cannot connect to it.
     """
     active = state.controller_id
     if active is not None and live_endpoint(state, active, listener_name) is not None:
@@ -65,8 +65,9 @@ def controller_for_clients(state: ClusterState, listener_name: str) -> int:
 def leader_hint(
     state: ClusterState, listener_name: str, topic: str | Uuid, index: int
 ) -> LeaderHint | None:
-    """Return the leader for a client that sent a request to the wrong broker, or None if it is
-    unknown.
+    """Return a partition's current leader, for a client that sent its request to the wrong broker.
+
+    Returns None if the partition is unknown or has no leader.
     """
     topic_id = state.topic_ids.get(topic) if isinstance(topic, str) else topic
     partition = None if topic_id is None else state.partition(topic_id, index)

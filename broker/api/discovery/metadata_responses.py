@@ -3,9 +3,11 @@
 Many clients send the same request, and encoding a response with a thousand partitions takes
 milliseconds. The key contains everything on which a response depends, such as the version, the
 listener and the requested topics. Only responses that are the same for all users are cached. All
-entries are removed when the metadata offset changes. Their number and their bytes are limited.
+entries are removed when the *metadata offset* changes, which is this broker's position in the
+cluster's metadata log. The number and the total size of the entries are limited.
 
-A large response is made in slices. Clients that send the same request meanwhile wait for it.
+While a large response is encoded, the encoding pauses so that other tasks can run. Clients that
+send the same request during a pause wait for that response.
 """
 
 from __future__ import annotations
@@ -50,7 +52,7 @@ class MetadataResponseCache:
     def shared(
         self, metadata_offset: int, key: Hashable, make: Callable[[], bytes]
     ) -> bytes | asyncio.Future[bytes]:
-        """Return the cached response, or call `make`, which may pause.
+        """Return the cached response, or encode it with `make`, which may let other tasks run.
 
         Returns a future if the same response is already being made.
         """
@@ -84,7 +86,7 @@ class MetadataResponseCache:
         return self._responses.get(key)
 
     def put(self, metadata_offset: int, key: Hashable, response: bytes) -> None:
-        """Cache an encoded response. If there is no space for it, remove all others first."""
+        """Cache an encoded response. If there is no space for it, empty the cache first."""
         if metadata_offset != self._offset:
             self._clear()
             self._offset = metadata_offset

@@ -1,4 +1,8 @@
-"""Check that leaders accept connections before a Metadata response names them."""
+"""Check that leaders accept connections before a Metadata response names them.
+
+To *fence* a broker means that the controller stops using it and elects new leaders for its
+partitions. This module covers the time between a broker's death and its fencing.
+"""
 
 from __future__ import annotations
 
@@ -20,9 +24,9 @@ if TYPE_CHECKING:
 CHECK_VALID_MS: Final = 20
 """How long the result of a check is valid."""
 DIAL_MS_MAX: Final = 50
-"""How long a response waits for a silent host."""
+"""How long a response waits for a host that neither accepts nor refuses the connection."""
 FENCE_WAIT_MS_MAX: Final = 100
-"""How long responses wait until a broker is fenced, from the time when it was found dead."""
+"""How long responses wait for the controller to fence a broker, counted from its refusal."""
 
 
 class PeerCheck:
@@ -33,14 +37,15 @@ class PeerCheck:
     leader again, librdkafka retries only at its next refresh of all topics, up to a second later.
 
     This broker therefore connects to each leader before it responds. After a refused connection,
-    the leader counts as dead for a few seconds (departures.py). Silence or a slow response proves
-    nothing. If a leader is dead, the response waits briefly until the
+    the leader counts as dead for a few seconds (departures.py). A host that replies slowly or not
+    at all does not count as dead. If a leader is dead, the response waits briefly until the
     controller has fenced it, so that the response can name the new leader.
 
-    Metadata requests are rare. If there are many, each broker is checked once in `CHECK_VALID_MS`.
+    Metadata requests are rare. If there are many, the result of a broker's check is reused for
+    `CHECK_VALID_MS`.
 
-    `refuses` takes at most `DIAL_MS_MAX`. Dead brokers are noted in
-    `departures`.
+    The argument `refuses` tries one connection, takes at most `DIAL_MS_MAX`, and returns whether
+    the host refused. Dead brokers are recorded in `departures`.
     """
 
     __slots__ = (
@@ -128,7 +133,10 @@ class PeerCheck:
 
 ADDRESS_TTL_MS: Final = 5_000
 LOOK_UP_MS_MAX: Final = 50
-"""How long a check waits for a look-up. A slower look-up continues, for the next check."""
+"""How long a check waits for a DNS look-up.
+
+A slower look-up continues in the background, and the next check uses its result.
+"""
 
 
 class CachingRefusalProbe:
@@ -139,7 +147,7 @@ class CachingRefusalProbe:
     one may belong to another host. The name is then looked up again, and its current addresses are
     checked.
 
-    `refuses` checks one address.
+    The argument `refuses` returns whether one IP address refuses a connection.
     """
 
     __slots__ = ("_address_cache", "_clock", "_look_ups", "_refuses")

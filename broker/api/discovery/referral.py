@@ -1,12 +1,18 @@
-"""The Metadata response of a broker that no controller confirms.
+"""Sends clients to other brokers while this broker's metadata may be out of date.
 
-The response names no leader for the partitions that this broker may have lost. An error alone moves
-no client, since each asks the same broker again. The handler therefore also closes the connection,
-because librdkafka prefers an open one. A broker that serves no partition lists only the others.
+The active controller normally *confirms* a broker: it promises that no other broker has taken over
+its partitions. A broker without this promise asks the other brokers. Their responses are the
+`Verdict`, and a broker that does not respond is *silent*.
 
-Brokers that have missed the same election confirm each other's old metadata. A client would then
-alternate between them for ever, although it may reach the new leader, which they do not. A broker
-therefore also closes the connection of a client that keeps asking about such a partition.
+The Metadata response then names no leader for the partitions that this broker may have lost. An
+error alone is not enough, because clients ask the same broker again. The handler therefore also
+closes the connection, since librdkafka prefers a broker to which it is connected. A broker that is
+cut off and serves no partition also omits itself from the list of brokers.
+
+Several brokers may have missed the same election, and then confirm each other's old metadata. A
+client would alternate between these brokers for ever, even if it could reach the new leader, which
+they cannot reach. A broker therefore also closes the connection of a client that keeps asking about
+a partition that a silent broker may lead.
 """
 
 from __future__ import annotations
@@ -32,6 +38,7 @@ CLOSE_DELAY_MS: Final = 250
 kafka-python discards a response if it reads the end of the connection together with it.
 """
 REPEATS_MAX: Final = 5
+"""The number of Metadata requests in quick succession at which the connection is closed."""
 REPEAT_GAP_MS_MAX: Final = 2_000
 """The longest gap at which a request counts as a repeat. Clients back off for at most a second."""
 
@@ -48,9 +55,11 @@ def disconnect_stuck_client(
     verdict: Verdict,
     now_ms: int,
 ) -> None:
-    """Count a Metadata request, and close the connection if a silent broker may lead instead.
+    """Count a Metadata request, and close the connection at the `REPEATS_MAX`th in quick
+    succession.
 
-    A client that is served asks rarely, so it keeps its connection.
+    A request counts only if a silent broker may have become the leader of one of its partitions. A
+    client whose other requests succeed rarely asks for metadata, so it keeps its connection.
     """
     if not any(
         partition.leader_id not in verdict.silent
@@ -71,7 +80,11 @@ def disconnect_stuck_client(
 def refer_to_others(
     response: MetadataResponse, state: ClusterState, verdict: Verdict, *, serves_partition: bool
 ) -> bool:
-    """Remove unconfirmed facts from `response`. Return whether the client must ask elsewhere."""
+    """Put LEADER_NOT_AVAILABLE into `response` where this broker's metadata may be out of date.
+
+    Returns whether the client must ask another broker. `serves_partition` is whether clients can
+    still read at least one partition that this broker leads.
+    """
     is_useless = verdict.is_cut_off and not serves_partition
     must_leave = is_useless
     for topic in paced(response.topics):

@@ -138,7 +138,7 @@ async def preload_handlers() -> None:
         try:
             await compute_in_thread(handler.load)
         except Exception:
-            # The node serves all other APIs. A request for this one tries again.
+            # The node serves all other APIs. A request for the failed API retries the import.
             logger.exception("cannot load the handler of %s", handler.api_key.name)
         if isinstance(handler, LazyHandler):
             await asyncio.sleep(PRELOAD_PAUSE_SECONDS)

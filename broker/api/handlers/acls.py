@@ -2,12 +2,14 @@
 
 Version 1 has prefixed patterns (KIP-290), version 3 the resource type USER (KIP-373).
 
-Without an authorizer the code is SECURITY_DISABLED. It tells a console or an operator that this
-cluster has no ACLs, so that it hides its page or skips its work. Kafka reports the error once in
-DescribeAcls, but for each ACL in CreateAcls and for each filter in DeleteAcls.
+Without an authorizer the code is SECURITY_DISABLED. From this code, a web console or a Kubernetes
+operator learns that the cluster has no ACLs, and hides its ACL page or skips its work. Kafka
+reports the error once in DescribeAcls, but for each ACL in CreateAcls and for each filter in
+DeleteAcls.
 
-Kafka has no resource type SUBJECT, and its clients fail on a response with an unknown type. A
-filter for any type therefore selects subjects only for Ottla's own clients.
+Ottla adds the resource type SUBJECT, for the subjects of its schema registry. Kafka's clients fail
+on a response with an unknown type. A filter for any type therefore selects subjects only for
+Ottla's own clients.
 """
 
 from __future__ import annotations
@@ -90,8 +92,8 @@ async def create(
     call = services.controller.acls.create(
         [acl for acl in acls if isinstance(acl, Acl)], CONTROLLER_TIMEOUT_MS
     )
-    decided = iter(await await_controller(call, CONTROLLER_TIMEOUT_MS))
-    results = [next(decided) if isinstance(acl, Acl) else acl for acl in acls]
+    controller_results = iter(await await_controller(call, CONTROLLER_TIMEOUT_MS))
+    results = [next(controller_results) if isinstance(acl, Acl) else acl for acl in acls]
     return CreateAclsResponse(
         results=[AclCreationResult(int(result.code), result.message) for result in results]
     )
@@ -133,9 +135,10 @@ async def delete(
         outcomes[index] = worst._replace(
             removed=(*outcomes[index].removed, *subject_result.removed)
         )
-    decided = iter(outcomes)
+    controller_results = iter(outcomes)
     results = [
-        next(decided) if isinstance(acl_filter, AclFilter) else acl_filter for acl_filter in filters
+        next(controller_results) if isinstance(acl_filter, AclFilter) else acl_filter
+        for acl_filter in filters
     ]
     return DeleteAclsResponse(
         filter_results=[
@@ -155,7 +158,7 @@ def fail_delete(
 
 
 def _knows_subjects(session: Session) -> bool:
-    """Whether the client is the console, or Ottla's client from version 0.3 on."""
+    """Whether the client can read SUBJECT: Ottla's web console, or its client from version 0.3."""
     if session.mechanism == "HTTP":
         return True
     found = re.match(r"ottla-python/([0-9]{1,4})\.([0-9]{1,4})", session.client_software)

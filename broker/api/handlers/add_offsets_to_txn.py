@@ -2,8 +2,9 @@
 
 2   PRODUCER_FENCED (KIP-588) instead of INVALID_PRODUCER_EPOCH
 
-The group's partition of __consumer_offsets is added to the transaction, so that it also receives
-the marker. A producer of librdkafka that then sends no offsets is woken (librdkafka.py).
+The group's partition of __consumer_offsets is added to the transaction, so that this partition also
+receives the commit or abort marker. A librdkafka producer can hang after this request, and never
+send its offsets. The broker then closes its connection, which makes it continue (librdkafka.py).
 """
 
 from __future__ import annotations

@@ -89,11 +89,11 @@ def _transactions(
 def _add_partitions(
     services: BrokerServices, context: RequestContext, requested: AddPartitionsToTxnTransaction
 ) -> Coroutine[object, object, AddPartitionsToTxnResult]:
-    """Add the partitions before returning. Only the wait for the commit happens later.
+    """Add the partitions at once, and return a coroutine that waits until the change is committed.
 
     A client that aborts sends EndTxn without waiting for this response. If the partitions were
-    added later, EndTxn would find no transaction. INVALID_TXN_STATE would then end the producer for
-    good.
+    added later, EndTxn would find no transaction. It would fail with INVALID_TXN_STATE, which is
+    fatal for the producer.
     """
     partitions = _partitions(requested.topics)
     faults = _authorization_errors(services, context, requested, partitions) or _unknown_partitions(
@@ -105,7 +105,7 @@ def _add_partitions(
         identity = ProducerIdentity(requested.producer_id, requested.producer_epoch)
         if (
             context.api_version < _BATCHED_VERSION
-        ):  # a broker's connection never replaces the producer's
+        ):  # only a producer's own requests count as its newest connection
             check_not_late(transactions.connections, context, requested.transactional_id, identity)
         added = transactions.add_partitions(
             requested.transactional_id, identity, partitions, verify_only=requested.verify_only
@@ -130,7 +130,7 @@ async def _await_result(
         code = fenced_code_for_version(error.code, is_new=version >= _PRODUCER_FENCED_VERSION)
         services.errors.on_error(ApiKey.ADD_PARTITIONS_TO_TXN, code, requested.transactional_id)
         return _result(requested, dict.fromkeys(partitions, code))
-    # A partition that fails the verification has Kafka's code.
+    # Kafka reports a partition that fails the verification as TRANSACTION_ABORTABLE.
     added_codes = [
         ErrorCode.TRANSACTION_ABORTABLE if code is ErrorCode.INVALID_TXN_STATE else code
         for code in added_codes

@@ -21,7 +21,10 @@ if TYPE_CHECKING:
 CONTROLLER_TIMEOUT_MS: Final = 30_000
 """How long a response waits for the controller. The request has no time-out of its own."""
 _ENTITY_PARTS_MAX: Final = len(QUOTA_TYPES) + 1
-"""The most parts of an entity that are forwarded. The controller refuses any entity with so many.
+"""How many parts of an entity are forwarded to the controller.
+
+A valid entity has fewer parts, so the controller still refuses an entity that was truncated to this
+length.
 """
 _DUPLICATE_QUOTA_ERROR: Final = (
     ErrorCode.INVALID_REQUEST,

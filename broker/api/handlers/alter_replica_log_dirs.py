@@ -5,8 +5,8 @@ cancellation. DescribeLogDirs reports the progress.
 
 If the broker does not have the replica, the error is REPLICA_NOT_AVAILABLE, or
 UNKNOWN_TOPIC_OR_PARTITION if no broker has one. In both cases the broker remembers the directory,
-and creates the replica there if it gets one later. This is how a reassignment between brokers
-chooses directories.
+and creates the replica there if the partition is assigned to it later. This is how a reassignment
+between brokers chooses directories.
 """
 
 from __future__ import annotations

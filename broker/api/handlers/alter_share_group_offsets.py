@@ -1,7 +1,8 @@
-"""AlterShareGroupOffsets (key 91), version 0: set where a share group without members continues.
+"""AlterShareGroupOffsets (key 91), version 0: set the start offsets of an empty share group.
 
-A partition loses its acknowledgements and delivery counts. With the start offset -1,
-share.auto.offset.reset decides again. A group that does not exist is created.
+The group's acknowledgements and delivery counts in each named partition are discarded. The start
+offset -1 makes the group start where share.auto.offset.reset specifies. A group that does not exist
+is created.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """AlterUserScramCredentials (key 51), version 0: set and remove passwords of users (KIP-554).
 
-The request has salted passwords. The broker derives the keys that the cluster stores, so that
-no other component sees what a client needs to authenticate.
+The request has salted passwords. A salted password is enough to log in, so the broker does not
+forward it. It derives the keys that the cluster stores, and sends only those to the controller.
 """
 
 from __future__ import annotations

@@ -8,11 +8,12 @@ A client that expects another cluster or node receives REBOOTSTRAP_REQUIRED. It 
 metadata and starts again from its bootstrap addresses.
 
 The APIs of client telemetry (KIP-714) are reported only while a subscription requests metrics,
-since librdkafka logs a line on each connection that offers them. Kafka reports them only if it has
-a receiver for metrics. They are always served, so a client that learned of them earlier can
-continue.
+since librdkafka logs a line on each connection that offers them. Kafka reports these APIs only if
+it has a receiver for metrics. The broker serves them even while it does not report them, so a
+client that learned of them earlier can continue.
 
-OttlaCall is reported only to a client that asks for it (`ottla.protocol.calls.call`).
+OttlaCall, the API for Ottla's own admin requests, is reported only to a client that asks for it
+(`ottla.protocol.calls.call`).
 
 If the version of the request is not supported, the response body has *version 0*. It contains
 UNSUPPORTED_VERSION and the supported versions of this API alone, so that a newer client can retry.
@@ -64,7 +65,7 @@ _SOFTWARE_PATTERN: Final = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9]
 
 
 def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
-    """Return the handler that reports `others` and itself."""
+    """Return the ApiVersions handler. It reports the APIs of `others`, and ApiVersions itself."""
     table = [(spec.api_key, spec.min_version, spec.max_version) for spec in others]
     table.append((ApiKey.API_VERSIONS, MIN_VERSION, MAX_VERSION))
     with_ottla_call = [ApiVersion(int(key), low, high) for key, low, high in sorted(table)]
@@ -85,8 +86,12 @@ def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
             return ApiVersionsResponse(error_code=int(code))
         # Clients below version 4 fail on a supported feature whose range begins with 0.
         accepts_level_zero = context.api_version >= 4
-        changed = services.metadata.state.features
-        levels = {**finalized_levels(changed), **dependent_levels(changed), **IMPLIED_LEVELS}
+        stored_features = services.metadata.state.features
+        levels = {
+            **finalized_levels(stored_features),
+            **dependent_levels(stored_features),
+            **IMPLIED_LEVELS,
+        }
         telemetry = services.telemetry
         is_subscribed = telemetry is not None and telemetry.instances.has_subscriptions
         offered = kafka_apis if is_subscribed else without_telemetry

@@ -2,8 +2,9 @@
 
 1   whether a member speaks the classic or the consumer protocol (KIP-1099)
 
-For a classic group, the error is GROUP_ID_NOT_FOUND. Tools then send DescribeGroups. A group whose
-members have a topic that the client may not describe is not described at all, as in Kafka.
+For a classic group, the error is GROUP_ID_NOT_FOUND. Tools then send DescribeGroups. If a member is
+assigned a topic that the client may not describe, the whole group gets TOPIC_AUTHORIZATION_FAILED,
+as in Kafka.
 """
 
 from __future__ import annotations
@@ -111,7 +112,7 @@ def _member(services: BrokerServices, member: DescribedConsumer) -> Member:
 
 
 def _assigned_topics(group: DescribedGroup) -> set[str]:
-    """Return the topics that members have or are going to have."""
+    """Return the topics in the current and target assignments of the members."""
     return {
         topic.topic_name
         for member in group.members

@@ -6,8 +6,8 @@
     7   topic ids
 
 The request is forwarded to the controller. The response is sent when every live broker has applied
-the change, or when the client's time-out expires. The request also undeletes topics
-(deleted_topics.py).
+the change, or when the client's time-out expires. With a special topic setting, the request
+recovers a deleted topic instead (deleted_topics.py).
 """
 
 from __future__ import annotations
@@ -133,7 +133,7 @@ def _new_topic(topic: CreatableTopic) -> NewTopic:
             raise ProtocolError(
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT, "the assignment names a partition twice"
             )
-    # If a setting is given twice, its last value counts, as in Kafka.
+    # If a setting is given twice, its last value applies, as in Kafka.
     return NewTopic(
         topic.name,
         topic.num_partitions,

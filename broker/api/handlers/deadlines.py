@@ -1,9 +1,12 @@
-"""The time-outs of waiting requests, on one timer.
+"""Expires waiting requests, such as Produce, with one timer for all of them.
 
-Nearly every request is served long before its deadline. The timer therefore stays when a request
-leaves, and a single request neither starts nor cancels a timer. Clients use few different
-time-outs, and requests with the same one expire in the order of their arrival. A search for expired
-requests therefore visits no others.
+Nearly every request is served long before its deadline, so a timer for each request would be
+wasted. The shared timer keeps running when a request is removed. It is restarted only if a new
+request is due earlier.
+
+Requests are queued by the length of their time-out, and clients use few different lengths. The
+requests of one queue expire in the order of their arrival. When the timer fires, it therefore looks
+only at the front of each queue.
 """
 
 from __future__ import annotations
@@ -14,9 +17,9 @@ from collections import OrderedDict, defaultdict
 from typing import Final, Protocol
 
 INTERVAL_S_MIN: Final = 0.01
-"""The shortest time between two searches for expired requests, and so the most that one is late."""
+"""The shortest time between two checks for expired requests. A request expires at most so late."""
 INTERVAL_S_MAX: Final = 5.0
-"""The longest time between two searches. A search also drops time-outs that no request uses."""
+"""The longest time between two checks. A check also removes the queues that are empty."""
 
 
 class Expiring(Protocol):
@@ -28,7 +31,7 @@ class Expiring(Protocol):
 class Deadlines:
     """The deadlines of waiting requests.
 
-    They use the time of the running event loop, which counts whole milliseconds in uvloop.
+    The deadlines use the time of the running event loop, which counts whole milliseconds in uvloop.
     """
 
     __slots__ = ("_by_timeout", "_due_s", "_timer")
@@ -53,9 +56,7 @@ class Deadlines:
             self._by_timeout[timeout_ms].pop(request, None)
 
     def left_ms(self, request: Expiring, timeout_ms: int) -> int:
-        """Return the rest of a request's time-out, or all of it if the request does not
-        wait here.
-        """
+        """Return the time until the request expires, or `timeout_ms` if it is not queued."""
         if request not in self._by_timeout.get(timeout_ms, ()):
             return timeout_ms
         deadline_s = self._by_timeout[timeout_ms][request]

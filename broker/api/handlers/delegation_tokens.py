@@ -4,8 +4,8 @@ A client that has not authenticated gets DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, a
 that authenticated with a token: nobody can prolong its access by a chain of tokens. Without
 `delegation.token.secret.key` the error is DELEGATION_TOKEN_AUTH_DISABLED.
 
-Unlike in Kafka, a token ends no later than the OAuth token or the certificate that created it, and
-a super user may renew and expire every token.
+Unlike in Kafka, a delegation token expires no later than the OAuth token or the certificate with
+which its creator logged in, and a super user may renew and expire every token.
 
 Versions from 3 on name the owner and the requester of a token separately.
 """
@@ -158,9 +158,10 @@ def fail_expire(
 def describe(
     services: BrokerServices, context: RequestContext, request: DescribeDelegationTokenRequest
 ) -> DescribeDelegationTokenResponse:
-    """Describe the tokens that concern the requested principals, or all tokens.
+    """Describe the tokens that involve the requested principals, or all tokens.
 
-    A client sees the tokens that concern itself, and those that it may describe.
+    A client receives the tokens of which it is the owner, the requester or a renewer, and the
+    tokens that ACLs let it describe.
     """
     _check_allowed(context)
     tokens = _require_tokens(services)
@@ -176,9 +177,9 @@ def describe(
     for token in paced(list(services.metadata.state.delegation_tokens.values())):
         if owners is not None and owners.isdisjoint(token.principals):
             continue
-        is_own = session.principal in token.principals
+        involves_client = session.principal in token.principals
         if (
-            is_own
+            involves_client
             or may_describe_token.covers(token.token_id)
             or may_describe_owner.covers(token.owner)
         ):
@@ -192,9 +193,9 @@ def _lifetime_ms(session: Session, wanted_ms: int, clock: Clock) -> int:
 
     A lifetime of 0 or less means as long as possible.
     """
-    if session.sasl is None:  # the session ends with its certificate
+    if session.sasl is None:  # without SASL, the session expires when its certificate does
         left_ms = None if session.expires_ms is None else session.expires_ms - clock.now_ms()
-    else:  # the session may end earlier, for connections.max.reauth.ms
+    else:  # use the credential's expiry; connections.max.reauth.ms may end the session earlier
         proof = session.sasl.proof
         end_ms = None if proof is None else proof.expires_timestamp_ms
         left_ms = None if end_ms is None else end_ms - client_timestamp_ms(clock)
@@ -213,7 +214,8 @@ async def _acting_principal(
         return services.authorizer.decide(session, *right).rule is Rule.SUPER_USER
 
     if session.principal not in (token.owner, *token.renewers) and is_super_user():
-        # The client may have left a group of super users (forwarded.py).
+        # The client may just have been removed from a group of super users. Check again with the
+        # controller's latest metadata (forwarded.py).
         await services.controller.catch_up.wait(CONTROLLER_TIMEOUT_MS)
         if is_super_user():
             return token.owner

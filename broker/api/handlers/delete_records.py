@@ -2,14 +2,17 @@
 
 The offset is the first one kept; -1 means the high watermark. The log start moves at once. The
 response waits until no live replica has the records any more, not even after a crash. It reports
-the low watermark: the least log start among them.
+the low watermark: the lowest log start offset of the live replicas.
 
-`timeout_ms` bounds the wait for other brokers, as in Kafka. If they are done, or there are none,
-the response waits for this broker's own disk, whatever the time-out is; Kafka responds before the
-log start is on disk. After REQUEST_TIMED_OUT, the deletion still continues.
+`timeout_ms` bounds the wait for other brokers, as in Kafka. Once no other broker is awaited, the
+response waits for this broker's own disk, up to `_LOCAL_DISK_WAIT_MS_MAX` beyond the time-out.
+Kafka, in contrast, responds before the log start is on disk. After REQUEST_TIMED_OUT, the deletion
+still continues.
 
-For a tiered topic, the controller first stores the offset as the partition's floor. The local log
-follows only then: otherwise the archive would serve the deleted records again.
+A tiered topic also has records in the archive, the cluster's remote storage. For such a topic, the
+controller first stores the offset as the partition's *floor*, below which the archive serves no
+records. Only then are the local records deleted. Otherwise the archive would serve the deleted
+records again.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""DeleteShareGroupOffsets (key 92), version 0: a share group without members forgets topics.
+"""DeleteShareGroupOffsets (key 92), version 0: delete an empty share group's offsets in topics.
 
 If members subscribe to such a topic again, share.auto.offset.reset decides where they start.
 """

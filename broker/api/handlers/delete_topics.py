@@ -3,7 +3,8 @@
 5   error messages; THROTTLING_QUOTA_EXCEEDED (KIP-599)
 6   topics by id as well as by name (KIP-516)
 
-A name of the form NAME/ID purges a deleted topic, and needs the right to delete NAME.
+Ottla can keep a deleted topic for a while, so that it can be undeleted. A name of the form NAME/ID
+removes such a topic for good, and needs the right to delete NAME.
 """
 
 from __future__ import annotations
@@ -106,9 +107,10 @@ def _find_topic(services: BrokerServices, name: str | Uuid) -> TopicMetadata | N
 def _check_access(services: BrokerServices, context: RequestContext, name: str | Uuid) -> None:
     """Raise TOPIC_AUTHORIZATION_FAILED if the client may not delete the topic.
 
-    The controller may have a topic that this broker does not know, so deleting an unknown topic
-    needs the right too (SAFETY.md, rule 26). Without the right, this broker reports the topic as
-    unknown: an id to every client, and a name to a client that may describe it.
+    A topic that is missing from this broker's metadata may already exist on the controller.
+    Deleting an unknown topic therefore needs the right too (SAFETY.md, rule 26). Without the right,
+    the request is not forwarded. An unknown id then gets UNKNOWN_TOPIC_ID. An unknown name gets
+    UNKNOWN_TOPIC_OR_PARTITION if the client may describe it.
     """
     may_delete = Permission(services.authorizer, context.session, _DELETE)
     if isinstance(name, str) and (deleted := parse_deleted_name(name)) is not None:

@@ -1,4 +1,8 @@
-"""CreateTopics for deleted topics (`ottla.protocol.extensions.deleted_topics`).
+"""Checks a CreateTopics request that undeletes a topic
+(`ottla.protocol.extensions.deleted_topics`).
+
+Ottla can keep a deleted topic for a while. To recover it, a client creates a topic whose setting
+`UNDELETE` is the id of the deleted topic. The client needs these rights:
 
     to undelete it                Create on the name that it gets, Delete on the name that it had
     under another name            also Read on the name that it had, since other rights apply then
@@ -27,10 +31,12 @@ _READ: Final = Access(Operation.READ, ResourceType.TOPIC)
 
 
 def undeletion_of(services: BrokerServices, session: Session, topic: NewTopic) -> NewTopic:
-    """Turn a new topic with the setting `UNDELETE` into an undeletion that the client may make.
+    """Check the client's rights, and convert a topic with the setting `UNDELETE` to an undeletion.
 
-    A topic that this broker does not know as deleted is never forwarded (SAFETY.md, rule 26).
-    Raises INVALID_REQUEST, INVALID_CONFIG, TOPIC_ALREADY_EXISTS or TOPIC_AUTHORIZATION_FAILED.
+    If this broker's metadata does not list the topic as deleted, the rights on its former name
+    cannot be checked. The request is then refused, and not forwarded to the controller (SAFETY.md,
+    rule 26). Raises INVALID_REQUEST, INVALID_CONFIG, TOPIC_ALREADY_EXISTS or
+    TOPIC_AUTHORIZATION_FAILED.
     """
     if topic != NewTopic(topic.name, configs={UNDELETE: topic.configs[UNDELETE]}):
         raise ProtocolError(

@@ -4,18 +4,18 @@ client metrics, this broker and its loggers.
     1   where a value comes from, and its synonyms (KIP-226)
     3   types and documentation
 
-Each setting has its value and its synonyms, the values that compete for it (configs/entries.py). A
-broker reports only its own settings. An empty name requests the settings that were changed for all
-brokers at run time. Settings that a node reads from its file when it starts are read-only. The
-value of a secret is never reported.
+Each setting has its value and its synonyms, which are all of its values in order of precedence
+(configs/entries.py). A broker reports only its own settings. An empty broker name requests the
+settings that were changed for all brokers at run time. Settings that a node reads from its file
+when it starts are read-only. The value of a secret is never reported.
 
-Clients cannot reach a controller that is no broker. Any broker reports which program it runs: the
-broker asks the active controller, which knows the program of each voter.
+Clients cannot connect to a controller-only node. They can ask any broker for the software version
+of such a node. The broker asks the active controller, which tracks the version of each voter.
 
-A request for a group can also name entries with its records in flight (`InFlightEntries`),
-and entries that show whether its members read (silence.py).
-Some reserved names of topics and brokers are Ottla's own calls in their old form
-(calls/old_form.py).
+A request for a group can also name pseudo-settings. They report a share group's unfinished
+deliveries (`InFlightEntries`), or how long a consumer has been idle (silence.py). Some reserved
+names of topics and brokers select admin requests that only Ottla has, which older clients send in
+this form (calls/old_form.py).
 """
 
 from __future__ import annotations
@@ -85,7 +85,8 @@ class InFlightEntries:
 
     The entries show a group's progress, so they also need the rights of DescribeShareGroupOffsets:
     Describe on the group and on the topic. An entry is left out, like an unknown name, if a right
-    is missing or this broker does not lead the partition. A request never loads a share partition.
+    is missing or this broker does not lead the partition. The request reports only the share state
+    that is in memory, and never loads it.
     """
 
     def __init__(self, services: BrokerServices, session: Session) -> None:
@@ -94,7 +95,10 @@ class InFlightEntries:
         self._count = 0
 
     def of_group(self, group_id: str, names: Iterable[str]) -> list[DescribeConfigsResourceResult]:
-        """Return the entries among `names`. Raises INVALID_REQUEST if the request has too many."""
+        """Return an entry for each of `names` that asks for a partition's records in flight.
+
+        Raises INVALID_REQUEST if the whole request asks for too many partitions.
+        """
         entries = []
         for name in names:
             partition = partition_named(name)
@@ -148,10 +152,13 @@ _BROKER_TYPE: Final = 4
 _HIDDEN_CHECK_RESOURCE: Final = (_BROKER_TYPE, HIDDEN)
 _CALL_RESOURCES: Final = ((_TOPIC_TYPE, LISTING), (_BROKER_TYPE, USERS), (_BROKER_TYPE, REGISTRY))
 VoterReports: TypeAlias = "Mapping[str, tuple[control_pb2.Software, str | None]]"
-"""Each voter's software by node id, with its problems if it is the active controller."""
+"""Each voter's software version by node id. The active controller's entry also has its problems."""
 
 DefaultEntries: TypeAlias = dict[tuple[str, str], DescribeConfigsResourceResult]
-"""The entries that the resources of one response share, by kind of resource and setting."""
+"""The entries of settings that have their default value, by kind of resource and name of setting.
+
+All resources of one response share them.
+"""
 _CONFIGS_AND_SOURCE_BY_KIND: Final = {
     TOPIC: (TOPIC_CONFIGS, SOURCE_TOPIC),
     GROUP: (GROUP_CONFIGS, SOURCE_GROUP),

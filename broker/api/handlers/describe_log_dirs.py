@@ -4,9 +4,9 @@
 4   total and usable bytes of the disk (KIP-827)
 5   cordoned directories (KIP-1066)
 
-Each accepted move (AlterReplicaLogDirs) is a future log in its target directory, also while it
-waits for its turn. Kafka's tool cancels only the moves that it finds here. Only a future log has an
-offset lag, in Kafka too.
+Each accepted move (AlterReplicaLogDirs) is reported as a future log in its target directory, even
+if the copying has not begun. This matters because Kafka's reassignment tool cancels only the moves
+that this response lists. As in Kafka, only a future log has an offset lag.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ async def handle(
     ]
     if context.api_version >= 4:
         for result, directory in zip(results, logs.directories, strict=True):
-            with contextlib.suppress(OSError):  # its size stays unknown
+            with contextlib.suppress(OSError):  # the disk's size is then reported as unknown
                 result.total_bytes, result.usable_bytes = await asyncio.to_thread(
                     logs.disk_space, directory
                 )

@@ -2,8 +2,9 @@
 
 Followers respond too: `kafka-transactions find-hanging` asks one broker about all its replicas.
 
-The response has the first offset of each producer's open transaction. If no coordinator knows the
-transaction, it hangs, and WriteTxnMarkers ends it.
+The response has the first offset of each producer's open transaction. If no coordinator has a
+record of that transaction, the transaction is *hanging*. An administrator can end it with
+WriteTxnMarkers.
 """
 
 from __future__ import annotations

@@ -3,8 +3,8 @@
 1   times when a voter last fetched and was last caught up with the leader (KIP-836)
 2   directory ids, addresses of the voters, messages with errors (KIP-853)
 
-Here, voters do not fetch, since the leader sends them the entries that they lack. The time of the
-last fetch is the time of the voter's last response to the leader.
+In Ottla, voters do not fetch, since the leader sends them the entries that they lack. The time of
+the last fetch is the time of the voter's last response to the leader.
 """
 
 from __future__ import annotations

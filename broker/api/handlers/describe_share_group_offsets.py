@@ -3,7 +3,8 @@
 1   the lag (KIP-1226): the unfinished offsets below the high watermark
 
 A partition without a start offset has -1 and no error, even if the group or the topic is unknown.
-The lag is also -1 if the partition's leader does not respond. A repeated group is described once.
+The lag is also -1 if the partition's leader does not respond. A group that the request names twice
+is described once.
 """
 
 from __future__ import annotations
@@ -100,7 +101,7 @@ async def _describe_topics(
 async def _log_bounds(
     services: BrokerServices, partitions: Iterable[TopicPartition]
 ) -> Mapping[TopicPartition, OffsetBounds]:
-    """Return the bounds of the logs, as their leaders report them."""
+    """Return each partition's log start offset and high watermark, as its leader reports them."""
     bounds, remote = {}, []
     for partition in paced(partitions):
         replica = services.replicas.maybe_partition(*partition)

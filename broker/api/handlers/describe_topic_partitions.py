@@ -59,13 +59,13 @@ def handle(
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE)
     for name, start in _topics_from_cursor(services, request):
         if not may_describe.covers(name):
-            if request.topics:  # a list of all topics omits it
+            if request.topics:  # a request for all topics omits this topic instead
                 code = int(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
                 response.topics.append(DescribeTopicPartitionsResponseTopic(code, name))
             continue
         topic = state.topic_named(name)
         if topic is None:
-            if request.topics:  # else it was deleted during a pause
+            if request.topics:  # otherwise the topic was deleted while other tasks ran
                 response.topics.append(_unknown_topic_entry(name))
             continue
         if partitions_left == 0:
@@ -157,9 +157,9 @@ def _describe_partition(
 def _last_known_elr(partition: PartitionMetadata) -> list[int]:
     """Return the value of the field LastKnownElr.
 
-    As in Kafka, the field has only the last leader, and only while the partition has no leader. If
-    the metadata lacks that broker, as below level 29, the field has the replicas that may have lost
-    data.
+    As in Kafka, the field has only the last leader, and only while the partition has no leader.
+    Below `metadata.version` 29, the metadata does not record the last leader. If it is not
+    recorded, the field has the replicas that may have lost data.
     """
     if partition.leader_id is not None:
         return []

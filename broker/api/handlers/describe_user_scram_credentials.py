@@ -45,7 +45,7 @@ def handle(
             )
         else:
             result = _describe_user(state, user)
-        if names or not result.error_code:  # else the user was deleted during a pause
+        if names or not result.error_code:  # otherwise the user was deleted while other tasks ran
             results[user] = result
     return DescribeUserScramCredentialsResponse(error_message=None, results=[*results.values()])
 

@@ -3,7 +3,8 @@
 2   PRODUCER_FENCED (KIP-588) instead of INVALID_PRODUCER_EPOCH
 5   the response contains the producer's next epoch (KIP-890)
 
-The response is sent once the decision is committed. The markers are written afterwards.
+The response is sent once the coordinator has committed the outcome to its own log. The commit or
+abort markers are written to the partitions afterwards.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 async def handle(
     services: BrokerServices, context: RequestContext, request: EndTxnRequest
 ) -> EndTxnResponse:
-    bumps = context.api_version >= 5
+    bumps_epoch = context.api_version >= 5
     identity = ProducerIdentity(request.producer_id, request.producer_epoch)
     try:
         check_not_late(
@@ -37,12 +38,12 @@ async def handle(
             request.transactional_id,
             identity,
             is_commit=request.committed,
-            client_version=TRANSACTION_VERSION_2 if bumps else TRANSACTION_VERSION_0,
+            client_version=TRANSACTION_VERSION_2 if bumps_epoch else TRANSACTION_VERSION_0,
         )
     except ProtocolError as error:
         code = fenced_code_for_version(error.code, is_new=context.api_version >= 2)
         return EndTxnResponse(error_code=int(code))
-    if not bumps:
+    if not bumps_epoch:
         return EndTxnResponse()
     return EndTxnResponse(producer_id=identity.producer_id, producer_epoch=identity.producer_epoch)
 

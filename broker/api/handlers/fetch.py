@@ -13,22 +13,29 @@
 The first partition with records returns at least one whole batch, even if that exceeds all limits
 (KIP-74). Further batches are returned as far as the limits allow. An offset between the high
 watermark and the log end has no records yet. OFFSET_OUT_OF_RANGE is returned only for an offset
-outside the log. Beyond the log end, only a confirmed leader returns it, since the consumer then
-gives up its position. A follower outside the ISR sends its consumers to the leader.
+outside the log. That error makes the consumer reset its position. For an offset beyond the log end,
+the broker therefore first confirms with the cluster that no other broker has become the leader. A
+follower outside the ISR sends its consumers to the leader.
 
-A fetch reads only the partitions of its session that changed (fetching/fetched_partitions.py). The
-usual fetch never reaches this handler (network/direct_fetch.py).
+A fetch reads only the partitions of its session that changed (fetching/fetched_partitions.py). Most
+fetches take a fast path that bypasses `handle` (network/direct_fetch.py).
 
 A response with fewer than `min_bytes` waits up to `max_wait_ms` (fetching/poll.py). An error ends
-the wait at once, and so can the connection's next request (network/order.py). As in Kafka, what
-counts is the data that the log has, up to the limits of the request, and not the whole batches that
-fit. A fetch also does not wait if one of its partitions has a backlog in an older segment, or if
-all of them have more than fits.
+the wait at once, and so can the connection's next request (network/order.py). As in Kafka,
+`min_bytes` is compared with the bytes available in the log, up to the limits of the request. The
+response may be smaller, because it holds only whole batches. A fetch also does not wait if one of
+its partitions has unread records in an older segment, or if every partition has more records than
+fit.
 
-Records that only the archive has are downloaded in the background. Until then their partition
-counts as one without new records, so it never delays the others. If the archive is slow or fails,
-the partition has the error REPLICA_NOT_AVAILABLE, which does not end the wait. The same holds for
-a damaged batch until it is repaired. Old records are checked just before the response is created.
+Tiered records that exist only in the *archive*, the remote storage, are downloaded in the
+background. Until they arrive, their partition is treated as having no new records, so it never
+delays the other partitions. If the archive is slow or fails, the partition has the error
+REPLICA_NOT_AVAILABLE, which does not end the wait. The same holds for a damaged batch until it is
+repaired. Old records are checked for damage just before the response is created.
+
+A `Work` runs a long function in slices, and lets other tasks run at each `pause`. A fetch begins
+without one. Code that would have to pause then raises `TooLong`, and the fetch is repeated inside a
+`Work`.
 """
 
 from __future__ import annotations
@@ -73,13 +80,17 @@ if TYPE_CHECKING:
     from storage.log.log import LogSlice
 
 _PARTITIONS_PER_READ: Final = 32
-"""The number of partitions that are read in one look-up."""
+"""The number of partitions that are read together, between two chances to pause."""
 _SMALL_SESSION_MAX: Final = 256
+"""The most partitions of a session that are read outside a `Work`."""
 _REMOTE_BYTES_MAX: Final = 8 << 20
-"""The size limit of a response once it has downloaded records, which are copied into it."""
+"""The size limit of a response that contains records from the archive.
+
+Such records are copied into the response in memory.
+"""
 _CHECK_MS_MAX: Final = 250
 _CHECKED_BYTES_MIN: Final = 8 << 20
-"""The bytes of old records that a fetch may check however long that takes.
+"""The bytes of old records that a fetch may check for damage, however long that takes.
 
 Once a check has reached both this size and `_CHECK_MS_MAX`, the old records of further partitions
 wait for the next fetch.
@@ -119,7 +130,11 @@ def serve(
     fetched: FetchContext,
     finish: Callable[[FetchResponse], FetchResponse] = lambda response: response,
 ) -> FetchResponse | asyncio.Future[FetchResponse]:
-    """Serve a request that its session has applied. `finish` may pause if the response is large."""
+    """Serve a request whose partitions have already been applied to its fetch session.
+
+    `finish` receives the complete response, and returns the response to send. It may pause if the
+    response is large.
+    """
     poll = DelayedFetch(
         Fetch(services, context, request, fetched, finish), fetched.session, context.session
     )
@@ -131,9 +146,10 @@ def serve(
     reply = start(poll.begin)
     if not isinstance(reply, Coroutine):
         return reply
-    # A lost connection cancels a future, but would let a coroutine wait for `max_wait_ms`.
+    # When the connection is lost, a returned future is cancelled. A returned coroutine would keep
+    # waiting for `max_wait_ms`, so it is wrapped in a task.
     task = asyncio.create_task(_await_response(reply))
-    task.add_done_callback(lambda _: fetched.session.leave(poll))  # also if it never began
+    task.add_done_callback(lambda _: fetched.session.leave(poll))  # even if the task never ran
     named = request if isinstance(request, FetchRequest) else FetchRequest()
     return respond_when_done(
         task, lambda response: response, partial(fail, named, context.api_version)
@@ -261,7 +277,7 @@ class Fetch:
         if (offset if read.records is None else read.records.end_offset) >= end:
             return None
         if offset < partition.usable_log.active_segment.base_offset:
-            return self.min_bytes  # a read ends with its segment
+            return self.min_bytes  # a read stops at the end of its segment, so waiting adds nothing
         return max(read.size, min(read.requested.bytes_max, bytes_max))
 
     def _read_records(
@@ -299,7 +315,7 @@ class Fetch:
         )
         count = (
             1 if self._version <= MESSAGE_SET_VERSION_MAX else _PARTITIONS_PER_READ
-        )  # a conversion takes longer
+        )  # converting records to the old formats takes longer
         while group := changed[read_count : read_count + count]:
             pause(_PARTITIONS_PER_READ)
             try:
@@ -364,7 +380,7 @@ class Fetch:
         return are_full
 
     def check(self, reads: list[PartitionRead]) -> bool:
-        """Check the old records. Return False if an error has replaced some of them."""
+        """Check old records for damage. Return False if a partition's records became an error."""
         self._confirm_log_ends(reads)
         unchecked = [read for read in paced(reads) if read.records and needs_check(read.records)]
         if not unchecked:
@@ -386,7 +402,13 @@ class Fetch:
         return are_intact
 
     def _confirm_log_ends(self, reads: list[PartitionRead]) -> None:
-        """Withdraw each OFFSET_OUT_OF_RANGE that a newer leader could contradict (rule 56)."""
+        """Withdraw each OFFSET_OUT_OF_RANGE beyond the log end, unless this broker surely still
+        leads.
+
+        A newer leader may have the offset, and the consumer would reset its position needlessly
+        (SAFETY.md, rule 56). If no controller confirms this broker, the responses of the other
+        brokers (the *verdict*) decide. A withdrawn error becomes NOT_LEADER_OR_FOLLOWER.
+        """
         claims = [(read, *read.out_of_range_replica) for read in reads if read.out_of_range_replica]
         if not claims or (confirmation := self._services.confirmation) is None:
             return
@@ -486,7 +508,8 @@ class Fetch:
             data.error_code = int(read.error.code)
             subject = (read.requested.topic, read.requested.index)
             self._services.errors.note(ApiKey.FETCH, read.error.code, subject)
-            # Earlier versions lack the leader's address. kafka-python then stops fetching from it.
+            # Versions below 16 cannot carry the new leader's address. If kafka-python receives a
+            # leader without its address, it stops fetching from that leader.
             if read.error.code in _NEW_LEADER_CODES and self._version >= 16:
                 self._add_leader_hint(read.requested, data, endpoints)
         return data
@@ -499,10 +522,12 @@ class Fetch:
         )
         is_refusal = data.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
         if hint is None or (is_refusal and hint.leader_id == self._services.node_id):
-            return  # the client would ask this broker again, instead of asking for metadata
+            return  # a hint that names this broker would keep the client from asking for metadata
         data.current_leader = LeaderIdAndEpoch(hint.leader_id, hint.leader_epoch)
         if is_refusal and hint.leader_epoch == requested.current_leader_epoch:
-            # The client reads from this follower. franz-go ignores a leader that it already knows.
+            # The client was reading from this broker as a follower, and already knows the leader.
+            # franz-go ignores such a hint, so the leader is also named as the preferred read
+            # replica.
             data.preferred_read_replica = hint.leader_id
         if hint.endpoint is not None:
             endpoints[hint.leader_id] = NodeEndpoint(

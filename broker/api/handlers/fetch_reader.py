@@ -1,4 +1,4 @@
-"""The identity and the limits that all reads of a consumer have in common."""
+"""`Reader`: the rights and limits that apply to all partitions of a consumer's Fetch request."""
 
 from __future__ import annotations
 
@@ -30,7 +30,8 @@ READ_TOPIC: Final = Access(Operation.READ, ResourceType.TOPIC, checked_by_handle
 class Reader:
     """A consumer's rights and limits, from its request, the broker's settings and its quota.
 
-    A connection keeps its reader while the options and `resolved.generation` stay the same.
+    A connection reuses its `Reader` while the request's options and `resolved.generation` stay the
+    same. That counter increases whenever rights or quotas change.
     """
 
     def __init__(
@@ -72,7 +73,7 @@ class Reader:
         return self._session.limit_wait_ms(self.options.max_wait_ms, now_ms)
 
     def limits(self) -> tuple[object, ...]:
-        """Return the values that the checked mode compares."""
+        """Return the cached values, which a debugging mode compares with a new `Reader`."""
         return self.key, self.expires, self.rack, self.bytes_max, self.quota_client
 
     def may_read(self, topic: str) -> bool:
@@ -110,7 +111,10 @@ class Reader:
         return preferred_replica(self.rack, fetch_offset, node_id, replicas)
 
     def charge(self, size: int) -> int:
-        """Count the bytes of a response and return 0, or return the client's pause in ms."""
+        """Charge a response's bytes to the fetch quota, and return 0.
+
+        If the client is over its quota, charge nothing and return the throttle time in ms.
+        """
         quotas = self.services.quotas
         if quotas is None or self.quota_client is None:
             return 0
@@ -122,12 +126,12 @@ def reader_key(
 ) -> Hashable:
     """Return everything that the result of a read depends on, besides the partition."""
     return (
-        resolved.generation,  # for the rights
+        resolved.generation,  # changes whenever rights change
         client.principal,
         client.groups,
         client.host,
         version,
         options.isolation_level,
         options.rack_id,
-        services.replicas,  # fault injection in tests replaces it
+        services.replicas,  # fault injection in tests replaces this object
     )

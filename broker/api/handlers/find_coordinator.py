@@ -4,9 +4,10 @@
 4   many keys at once (KIP-699)
 6   the key type of share partitions (KIP-932)
 
-The first permitted request for a key type creates its topic: __consumer_offsets,
-__transaction_state or __share_group_state. The coordinator is the leader of the partition to
-which the key belongs. The response has its address on the listener that received the request.
+The first permitted request for a key type creates the internal topic of that type:
+__consumer_offsets, __transaction_state or __share_group_state. The coordinator is the leader of the
+partition to which the key hashes. The response has that leader's address on the listener that
+received the request.
 """
 
 from __future__ import annotations
@@ -57,7 +58,9 @@ _ACCESS_BY_KEY_TYPE: Final = {
     _SHARE_KEY_TYPE: _CLUSTER_ACTION,
 }
 _CHARACTERS_PER_STEP: Final = 64
-"""The characters of a key that count as one step, since a key is hashed character by character."""
+"""How many characters of a key count as one step of work for `pause`, which lets other tasks run
+after enough steps. A long key is slow, because it is hashed character by character.
+"""
 
 
 def handle(

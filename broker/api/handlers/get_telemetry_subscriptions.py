@@ -2,7 +2,7 @@
 
 A client without an instance id receives one. The broker requests counters as totals, not as
 differences, since it publishes them as totals. ApiVersions reports this API only while there is a
-subscription. Without one, the response requests no metrics.
+subscription. Without a subscription, the response requests no metrics.
 """
 
 from __future__ import annotations

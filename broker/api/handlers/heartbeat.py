@@ -37,7 +37,10 @@ def handle(
 def fail(
     request: HeartbeatRequest, version: int, code: ErrorCode, message: str | None
 ) -> HeartbeatResponse:
-    """Return the error, or none while the coordinator loads: clients know no code for that."""
+    """Return a response with the error, but report success while the coordinator loads its log.
+
+    Clients do not expect COORDINATOR_LOAD_IN_PROGRESS in a Heartbeat response.
+    """
     if code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS:
         return HeartbeatResponse()
     return HeartbeatResponse(error_code=int(code))

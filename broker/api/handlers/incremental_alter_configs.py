@@ -1,8 +1,8 @@
 """IncrementalAlterConfigs (key 44), versions 0–1: set or remove single settings, and change lists
 (KIP-339).
 
-A request for one broker with a reserved name is one of Ottla's own calls in its old form
-(calls/old_form.py).
+A request for one broker with a reserved name changes no settings. It carries an admin request that
+only Ottla has, in the form that older clients send (calls/old_form.py).
 """
 
 from __future__ import annotations

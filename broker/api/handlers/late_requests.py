@@ -1,4 +1,9 @@
-"""Refuses a transaction's request if its producer has replaced the connection."""
+"""Refuses a transactional request that arrives on a producer's older connection.
+
+When a request times out, the producer opens a new connection and sends the request again. The
+original may still arrive afterwards. Such a *late* request could then change the producer's next
+transaction. The broker therefore tracks each producer's newest connection.
+"""
 
 from __future__ import annotations
 
@@ -26,15 +31,17 @@ def check_not_late(
     transactional_id: str,
     identity: ProducerIdentity,
 ) -> None:
-    """Refuse a request that may be late. Do not await between this check and the decision.
+    """Refuse a request that may be late. Do not await between this check and the coordinator's
+    handling of the request.
 
     Raises CloseConnection, because nobody waits for the response to a late request.
 
     A proxy that pools connections also sends current requests on older connections, and the broker
-    cannot distinguish them from late requests. Clients pause for seconds after repeated closes. A
-    producer behind a pool therefore gets a retriable ProtocolError, until a retry arrives on its
-    newest connection. If no retry does, the broker closes connections again, so that the proxy
-    opens a newer one.
+    cannot distinguish them from late requests. Closing these connections would stall the producer,
+    because clients back off for seconds after repeated closes. A producer that seems to be behind a
+    pool therefore gets a retriable ProtocolError, until a retry arrives on its newest connection.
+    If the retries never reach that connection, the broker closes connections again, so that the
+    proxy opens a newer one.
     """
     session = context.session
     if session.is_pooled or connections.admit(transactional_id, identity, session.number):

@@ -1,4 +1,8 @@
-"""Imports and starts `broker.mirror` once the cluster has a link, or a call needs it."""
+"""Imports and starts the mirror service (`broker.mirror`) only when it is needed.
+
+The service copies topics from other clusters, through one *link* for each source cluster. It is
+needed once the cluster has a link, or an admin request for mirrors arrives.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,7 @@ class LazyMirror:
     async def load(self) -> MirrorService:
         if self.service is None:
             await asyncio.to_thread(importlib.import_module, "broker.mirror.service")
-        if self.service is None:  # another call may have been faster
+        if self.service is None:  # another task may have created it during the import
             self.service = self._create()
             self._is_needed.set()
         return self.service

@@ -1,6 +1,6 @@
 """Workarounds for known bugs of librdkafka, which would otherwise stall that client.
 
-docs/develop/clients.md describes the bugs for users. Other clients get none of this.
+docs/develop/clients.md describes the bugs for users. The workarounds do not apply to other clients.
 """
 
 from __future__ import annotations
@@ -28,12 +28,14 @@ class AwaitedOffsets:
     """Wakes producers that announced offsets with AddOffsetsToTxn, and never send them.
 
     librdkafka caches the group's coordinator. If that broker has left the metadata meanwhile, the
-    producer waits for a connection that it has discarded, and ignores its time-out (its issues 5456
-    and 5511). It looks for the coordinator again only when one of its connections opens or closes.
+    producer waits for a connection that it has discarded, and ignores its time-out (librdkafka
+    issues 5456 and 5511). It looks for the coordinator again only when one of its connections opens
+    or closes.
 
     The transaction's coordinator knows whether the offsets were sent, because the group's
-    coordinator verifies them with it (KIP-890). If that does not happen within OFFSETS_WAIT_MS, it
-    closes the producer's connection. A producer that was only slow connects again, and continues.
+    coordinator asks it to verify the transaction when they arrive (KIP-890). If no verification
+    arrives within `OFFSETS_WAIT_MS`, this class closes the producer's connection. A producer that
+    was only slow connects again, and continues.
     """
 
     __slots__ = ("_timers",)
@@ -51,8 +53,9 @@ class AwaitedOffsets:
     ) -> None:
         """Close the producer's connection unless its offsets arrive in time.
 
-        A producer that reconnects searches for the coordinator only briefly. The connection
-        therefore stays open until `has_coordinator` is true, for at most `waits_left` periods.
+        A producer that reconnects searches for the coordinator only briefly. Closing the connection
+        is therefore useless while the group has no coordinator. The close is postponed until
+        `has_coordinator` returns True, for at most `waits_left` periods of `OFFSETS_WAIT_MS`.
         """
 
         def wake() -> None:

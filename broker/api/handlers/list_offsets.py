@@ -14,8 +14,9 @@ Special timestamps, with the first version that supports them:
     -5  the last offset in the archive (9, KIP-1005), or -1 if there is none
     -6  the first offset that is not in the archive (11, KIP-1023)
 
--5 and -6 are -1 unless the topic is tiered. Searches cover both tiers. If they need an archive that
-is slow or fails, the error is REPLICA_NOT_AVAILABLE.
+The *archive* is the remote storage of tiered topics. For other topics, the timestamps -5 and -6
+return the offset -1. A search by timestamp covers both the local log and the archive. If it needs
+the archive, and the archive is slow or fails, the error is REPLICA_NOT_AVAILABLE.
 
 For any other timestamp, the response has the first record at or after it. If there is none, the
 offset is -1.
@@ -49,6 +50,8 @@ if TYPE_CHECKING:
     from broker.replication.partition import Partition
 
 _SEARCH_STEPS: Final = 32
+"""How many steps of work a search by timestamp counts as for `pause`, which lets other tasks run.
+"""
 _DEBUGGING_REPLICA_ID: Final = -2
 _LATEST: Final = -1
 _EARLIEST: Final = -2
@@ -93,7 +96,7 @@ def _partition_result(
     requested: ListOffsetsPartition,
 ) -> ListOffsetsPartitionResponse:
     result = ListOffsetsPartitionResponse(partition_index=requested.partition_index)
-    ends: list[int] = []
+    attempt_end_offsets: list[int] = []
     is_debugging = request.replica_id == _DEBUGGING_REPLICA_ID
 
     def look_up() -> tuple[int, int, int]:
@@ -101,7 +104,9 @@ def _partition_result(
         partition.serving.check_leader(requested.current_leader_epoch, may_follow=is_debugging)
         if is_debugging and requested.timestamp == _LATEST:
             return -1, partition.log_end_offset, partition.leader_epoch
-        return _find_offset(partition, requested, request.isolation_level == 1, version, ends)
+        return _find_offset(
+            partition, requested, request.isolation_level == 1, version, attempt_end_offsets
+        )
 
     if requested.timestamp >= 0 or requested.timestamp == _MAX_TIMESTAMP:
         pause(_SEARCH_STEPS)
@@ -133,12 +138,14 @@ def _find_offset(
     requested: ListOffsetsPartition,
     committed_only: bool,
     version: int,
-    ends: list[int],
+    attempt_end_offsets: list[int],
 ) -> tuple[int, int, int]:
     """Return the timestamp, offset and leader epoch. Each is -1 if there is none.
 
-    `ends` collects the end offsets of all attempts. A search keeps the first end offset, since it
-    would otherwise restart for ever in a partition that grows.
+    A search that has to wait is interrupted, and this function is called again.
+    `attempt_end_offsets` collects the end offset of each attempt, and the search uses the lowest.
+    With a new end offset for each attempt, the search would restart for ever in a partition that
+    grows.
     """
     timestamp = requested.timestamp
     log, tiered = partition.consumer_view.readable_log, partition.consumer_view.tiered_log
@@ -162,8 +169,8 @@ def _find_offset(
         if timestamp == _LATEST_TIERED or tiered is None:
             return (-1, -1, -1) if archived_end is None else _offset_result(log, archived_end - 1)
         return _offset_result(log, archived_end or log.log_start_offset)
-    ends.append(end_offset)
-    end_offset = min(ends)
+    attempt_end_offsets.append(end_offset)
+    end_offset = min(attempt_end_offsets)
     if timestamp == _MAX_TIMESTAMP and version >= _SINCE_VERSION[timestamp]:
         found = log.max_timestamp_offset(end_offset)
     elif timestamp >= 0:

@@ -3,8 +3,9 @@
 1   a filter by duration (KIP-994)
 2   a filter by pattern of the id (KIP-1152)
 
-An empty filter matches all transactions. The response lists states of the filter that do not exist.
-A pattern is an RE2 expression for the whole id. An invalid one gets INVALID_REGULAR_EXPRESSION.
+An empty filter matches all transactions. If the filter names unknown states, the response lists
+them in `unknown_state_filters`. A pattern is an RE2 expression for the whole id. An invalid one
+gets INVALID_REGULAR_EXPRESSION.
 """
 
 from __future__ import annotations

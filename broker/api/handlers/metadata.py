@@ -13,8 +13,13 @@
     13  an error for the whole request
 
 The response contains the endpoints of the listener that received the request. It is based on
-committed metadata, except for brokers that left a moment ago (discovery/departures.py). Clients
-share an encoded response, unless a topic has to be created first.
+committed metadata, except for brokers that left a moment ago (discovery/departures.py). Without
+ACLs, the encoded response is cached for all clients, unless a topic has to be created first.
+
+The active controller normally *confirms* that no other broker has taken over this broker's
+partitions. Without that confirmation, this broker asks the other brokers, and their responses are
+the `Verdict`. If its metadata may be out of date, it sends the client to another broker
+(discovery/referral.py).
 """
 
 from __future__ import annotations
@@ -93,9 +98,12 @@ class _RequestKey:
     topic_operations: bool
     cluster_operations: bool
     needs_names: bool
-    """Whether the client is Java's, which cannot read a topic without a name. Its consumer throws
-    in the background, and never asks for metadata again. Its admin client reports a missing topic
-    id as unknown in any case."""
+    """Whether the client is Java's, so that entries without a topic name must be omitted.
+
+    On such an entry, Java's consumer throws in a background thread, and never asks for metadata
+    again. Omitting the entry is harmless for Java's admin client, which reports an omitted topic id
+    as unknown.
+    """
 
 
 def handle(
@@ -136,9 +144,10 @@ def _referral_response(
     verdict: Verdict,
     survey: VerdictSummary,
 ) -> MetadataResponse:
+    """Return the response of a broker whose metadata may be out of date (discovery/referral.py)."""
     reason = "this broker's metadata may be old, so the client has to ask another broker"
     if requested.topics is None and not verdict.is_metadata_current:
-        raise CloseConnection(reason)  # a list has no way to say that it is incomplete
+        raise CloseConnection(reason)  # the response cannot mark a list of all topics as incomplete
     response = _response(services, context, requested, {})
     state = services.metadata.state
     if refer_to_others(response, state, verdict, serves_partition=survey.serves_partition):
@@ -197,7 +206,9 @@ async def _check_and_respond(
     check: Coroutine[object, object, None],
 ) -> MetadataResponse | EncodedResponse:
     await check
-    await services.metadata_turns.wait(services.clock)  # many requests wait for the same check
+    # Many requests resume after the same check. Spread them over several iterations of the event
+    # loop.
+    await services.metadata_turns.wait(services.clock)
     reply = _cached_response(services, context, requested)
     return await reply if isinstance(reply, Awaitable) else reply
 
@@ -230,7 +241,8 @@ async def _create_and_respond(
             is_current = False
         creatable = _creatable_topics(services, context, creatable)
     codes = dict.fromkeys(paced(missing), ErrorCode.TOPIC_AUTHORIZATION_FAILED)
-    # This code is for topics that are created but not yet known here. The client retries.
+    # A topic that is being created is not in this broker's metadata yet. LEADER_NOT_AVAILABLE makes
+    # the client retry.
     codes.update((name, ErrorCode.LEADER_NOT_AVAILABLE) for name in paced(creatable))
     if is_current:
         first = creatable[
@@ -256,7 +268,11 @@ def _requested_topics(request: MetadataRequest, version: int) -> tuple[str | Uui
 
 
 def _name_or_id(topic: MetadataRequestTopic, version: int) -> str | Uuid:
-    """Return the topic's name or id. As in Kafka, an id wins: Java sends "" as its name."""
+    """Return the topic's name or id.
+
+    As in Kafka, the id is used if the request has both, because Java sends "" as the name of a
+    topic that it requests by id.
+    """
     if topic.name is None or (version >= 12 and topic.topic_id != NIL_UUID):
         return topic.topic_id
     return topic.name
@@ -316,7 +332,7 @@ def _response(
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE)
     if requested.topics is None:
         for name in filter(may_describe.covers, paced_sorted(state.topic_ids)):
-            if (topic := state.topic_named(name)) is not None:  # else deleted during a pause
+            if (topic := state.topic_named(name)) is not None:  # None if deleted meanwhile
                 topics.append(_topic_entry(topic, live, dead, context.api_version))
     else:
         for name_or_id in paced(requested.topics):
@@ -351,8 +367,10 @@ def add_authorized_operations(
     context: RequestContext,
     topics: Iterable[MetadataResponseTopic | DescribeTopicPartitionsResponseTopic],
 ) -> None:
-    """Add what the client may do to each topic, except for topics that it may not describe and for
-    unknown topic ids."""
+    """Add the client's authorized operations to each topic.
+
+    Topics that the client may not describe, and unknown topic ids, are skipped.
+    """
     for topic in paced(topics):
         if topic.name is not None and topic.error_code != ErrorCode.TOPIC_AUTHORIZATION_FAILED:
             topic.topic_authorized_operations = authorized_operations(
@@ -365,9 +383,9 @@ def _reported_controller_id(
 ) -> int:
     """Return the broker to which clients should send admin requests, normally this broker.
 
-    Every broker forwards such requests. This broker is certainly alive, while the active controller
-    may have died a moment ago. librdkafka would wait for a dead controller, and request no other
-    metadata for seconds. Kafka reports any live broker (KIP-590).
+    Every broker forwards such requests to the active controller. This broker is certainly alive,
+    while the active controller may have died a moment ago. librdkafka would wait for a dead
+    controller, and request no other metadata for seconds. Kafka reports any live broker (KIP-590).
     """
     if live_endpoint(services.metadata.state, services.node_id, listener) is not None:
         return services.node_id
@@ -449,7 +467,8 @@ def partition_entry(
         leader_id = -1
         code = ErrorCode.LISTENER_NOT_FOUND if version >= 6 else ErrorCode.LEADER_NOT_AVAILABLE
     replicas, isr = list(partition.replicas), list(partition.isr)
-    if version == 0 and not live >= set(replicas):  # such clients look up each replica's address
+    # Version 0 clients look up each replica's address.
+    if version == 0 and not live >= set(replicas):
         replicas = [r for r in replicas if r in live]
         isr = [r for r in isr if r in live]
         code = code or ErrorCode.REPLICA_NOT_AVAILABLE

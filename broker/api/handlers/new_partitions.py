@@ -1,17 +1,18 @@
-"""Lets a batch wait for a partition that its client learned of before this broker could serve it.
+"""Makes a Produce request wait for a partition that is too new for this broker to serve.
 
-If the broker refused the first batch and stored the next, a producer without idempotence would
-write them out of order. One rule prevents that: **a broker refuses a batch for a partition that it
-lacks only if current metadata names another leader, or none.** So the request first waits
+A client can learn of a new partition from another broker, before this broker has it. If this broker
+refused the first batch and stored the next, a producer without idempotence would write them out of
+order. One rule prevents that: **a broker that lacks a partition refuses a batch only if current
+metadata names another leader, or no leader.** So the request first waits
 
-- for the controller's metadata, if the broker does not know the partition, and
+- for the controller's latest metadata, if the partition is not in the broker's metadata, and
 - for the log to open, if the broker is the leader.
 
 The connection serves no later request meanwhile. If the log does not open within the request's
-time-out, the batch fails and the connection ends. The later batches then fail too, and the client
-sends all of them again.
+time-out, the batch fails and the broker closes the connection. The later batches then fail too, and
+the client sends all of them again.
 
-If no controller responds, the metadata that the broker has counts as current.
+If no controller responds, the broker treats its own metadata as current.
 """
 
 from __future__ import annotations

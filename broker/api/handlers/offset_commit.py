@@ -48,7 +48,8 @@ def handle(
     codes: list[ErrorCode | None] = []  # one per partition; None if it is to be committed
     for requested in request.topics:
         topic = _find_topic(services, version, requested)
-        # Java's consumer retries UNKNOWN_TOPIC_ID for minutes before it gives up its partitions.
+        # Java's consumer retries UNKNOWN_TOPIC_ID for minutes before it gives up its partitions. A
+        # topic that is known to be deleted therefore gets UNKNOWN_TOPIC_OR_PARTITION.
         is_deleted = requested.topic_id in services.metadata.state.deleted_topics
         may_be_new_id = version >= _TOPIC_ID_VERSION and not is_deleted
         for partition in paced(requested.partitions):

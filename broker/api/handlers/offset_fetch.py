@@ -10,7 +10,8 @@
 A partition without a committed offset has offset -1 and no error. The same holds if the offset was
 committed for a deleted topic of the same name.
 
-librdkafka gets more than the error, so that it asks again (`_make_librdkafka_retry`).
+librdkafka does not retry after some errors of a group. Its response therefore also has an error for
+each partition, which does make it retry (`_make_librdkafka_retry`).
 """
 
 from __future__ import annotations
@@ -139,8 +140,9 @@ def _resolve_topic_names(
 ) -> None:
     """Write the names of topic ids into the request. An unknown id keeps its empty name.
 
-    The metadata may change while the coordinator responds. A second look-up could then skip the
-    check of a right, or report "no offset" for a topic that was never asked for.
+    Each id is resolved only once, because the metadata may change while the request waits for the
+    coordinator. A second look-up could then skip the check of a right, or report "no offset" for a
+    topic that was never asked for.
     """
     if version >= _TOPIC_ID_VERSION:
         for requested in group.topics or ():
@@ -160,7 +162,7 @@ def _group_entry(
     if group.topics is None:
         return _all_topics_entry(services, version, group, fetched, partitions, may_describe)
     topics: list[OffsetFetchResponseTopics] = []
-    refused: list[OffsetFetchResponseTopics] = []  # they come last, as in Kafka
+    refused: list[OffsetFetchResponseTopics] = []  # these topics come last, as in Kafka
     remaining = iter(partitions)
     for requested in paced(group.topics):
         name = None if version >= _TOPIC_ID_VERSION and not requested.name else requested.name
@@ -264,8 +266,10 @@ def _make_librdkafka_retry(group: OffsetFetchRequestGroup, entry: OffsetFetchRes
     never reads these partitions (its issue 5586). It does repeat it if a partition has
     UNSTABLE_OFFSET_COMMIT. The response therefore has both errors.
 
-    If its assignment has changed meanwhile, librdkafka continues at the offset of such a partition
-    despite the error. With -1, it would apply auto.offset.reset, and skip or repeat records.
+    If its assignment has changed meanwhile, librdkafka ignores the partition's error and uses the
+    offset in the response. With the offset -1, it would apply auto.offset.reset, and skip or repeat
+    records. The response therefore has `OFFSET_STORED`, which makes librdkafka ask the coordinator
+    again.
     """
     unstable = int(ErrorCode.UNSTABLE_OFFSET_COMMIT)
     if entry.error_code in _TRANSIENT_CODES:

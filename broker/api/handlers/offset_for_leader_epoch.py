@@ -36,7 +36,7 @@ def handle(
                 partition = services.replicas.partition(topic.topic, requested.partition)
                 partition.serving.check_leader(requested.current_leader_epoch)
                 found = partition.consumer_view.offset_for_leader_epoch(requested.leader_epoch)
-                if found is not None:  # else the epoch is unknown, and both stay -1
+                if found is not None:  # for an unknown epoch, both fields stay -1
                     result.leader_epoch, result.end_offset = found
             except ProtocolError as error:
                 result.error_code = int(error.code)

@@ -1,4 +1,8 @@
-"""OttlaCall (key 17000), version 0: Ottla's own calls (`ottla.protocol.calls.call`)."""
+"""OttlaCall (key 17000), version 0: carries the admin requests that Ottla has and Kafka lacks.
+
+Such a request is named a *call* (`ottla.protocol.calls.call`), and calls/serving.py serves it. The
+call `PROBE` only tests whether this API reaches the broker, and gets an empty response.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """Produce (key 0), versions 0–13.
 
 ApiVersions reports versions 0 to 2, since librdkafka chooses record formats by them (KAFKA-18659).
-They are refused with UNSUPPORTED_VERSION, because their record formats are not supported.
+Requests of these versions are refused with UNSUPPORTED_VERSION, because their record formats are
+not supported.
 
     3   transactional id
     5   log start offset in the response
@@ -12,11 +13,11 @@ They are refused with UNSUPPORTED_VERSION, because their record formats are not 
     12  a transaction's first batch adds its partition to the transaction (KIP-890)
     13  topic ids instead of names (KIP-516)
 
-All batches are appended before the connection serves its next request, which keeps its order
-(produce_batches.py). With acks=0 there is no response. An error then closes the connection, so that
-the client notices.
+All batches are appended before the connection serves its next request, so that a producer's batches
+stay in order (produce_batches.py). With acks=0 there is no response. An error then closes the
+connection, so that the client notices.
 
-The usual request is decoded without this handler (network/direct_produce.py).
+Most requests take a fast path that decodes them without this handler (network/direct_produce.py).
 """
 
 from __future__ import annotations

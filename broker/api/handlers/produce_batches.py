@@ -4,15 +4,18 @@ Every request takes this path, whichever codec has decoded it. Its batches are a
 and at once if possible. A batch may have to wait before its append:
 
 - for its partition, if that is new (new_partitions.py),
-- for a disk that is far behind, once in a request, or
-- until its records are read, in slices and threads (storage/log/message_rules.py,
-  broker/schemas/validation.py).
+- for a disk whose queued writes are far behind (at most once in a request), or
+- until its records are decoded and validated, if the topic's settings require that
+  (storage/log/message_rules.py, broker/schemas/validation.py).
 
-The request then continues with that batch inside a `Work`, and its connection serves nothing else
-meanwhile. The checks of leadership, sequence and transaction are one step with the append.
+The first attempt raises `TooLong` at such a batch. The request then continues with that batch
+inside a `Work`, which runs a function in *slices* and lets other tasks run between them. The
+connection serves nothing else meanwhile. No other task runs between the append and its checks of
+leadership, sequence and transaction.
 
 Transactional batches may be appended later. The first batch of a transaction in a partition waits
-for the coordinator, and later batches of the same producer wait behind it (`admission`).
+until the coordinator confirms that the partition is in the transaction, which is its *admission*.
+Later batches of the same producer wait behind it.
 
 The response waits until every batch is written (acks=1) or below the high watermark (acks=-1), but
 at most `timeout_ms`.
@@ -71,7 +74,10 @@ _TIMEOUT_MESSAGE: Final = "the in-sync replicas did not confirm the batch in tim
 
 
 class Batch:
-    """One batch of a request, and its outcome. It is the `Waiter` of its partition."""
+    """One batch of a request, and its outcome.
+
+    The batch implements `Waiter`: its partition calls `finish` or `fail` once the outcome is known.
+    """
 
     appended: Appended
     error: PartitionProduceResponse | None = None
@@ -87,12 +93,14 @@ class Batch:
         self.records = records
 
     def wait(self, partition: Partition, appended: Appended, acks: int) -> None:
+        """Ask the partition to call back when the appended batch satisfies `acks`."""
         self.appended, self._partition = appended, partition
         self._waiter_id = partition.requests.notify(
             self, acks, appended.last_offset + 1, appended.leader_epoch
         )
 
     def wait_after_admission(self, partition: Partition, append: asyncio.Future[Appended]) -> None:
+        """Continue with `wait` once a transactional batch has been appended, or fail the batch."""
         is_cancelled = append.cancelled()
         error = ProtocolError(ErrorCode.REQUEST_TIMED_OUT) if is_cancelled else append.exception()
         if self.request is None:
@@ -124,7 +132,10 @@ class Produce:
 
     has_errors = False
     unknown_ids: Container[bytes] = ()
-    """The topics that were unknown when the rights were checked."""
+    """The topic ids that were unknown when the rights were checked.
+
+    If such a topic appears later, its right is checked before the append.
+    """
     _next_batch = 0
     """The index of the first batch that is neither appended nor refused."""
     _pending_count = 1
@@ -163,6 +174,8 @@ class Produce:
         return True
 
     def continue_in_slices(self) -> Reply[ProduceResponse | None]:
+        """Append the remaining batches inside a `Work`, and return the reply."""
+
         def append_and_reply() -> Reply[ProduceResponse | None]:
             self._append_all(SLICED)
             return self.reply(SLICED)
@@ -248,7 +261,7 @@ class Produce:
     def _validate(
         self, partition: Partition, topic: str | bytes, records: memoryview, pace: Pace | None
     ) -> PreparedBatch | None:
-        """Apply all rules for a client's batch that the append itself does not."""
+        """Check a client's batch against the rules that `Partition.append` does not check."""
         services, log = self._services, partition.log
         if partition.internal:
             raise ProtocolError(
@@ -267,7 +280,7 @@ class Produce:
     def _prepare(
         self, partition: Partition, log: Log, records: memoryview, pace: Pace | None
     ) -> PreparedBatch | None:
-        """Read the records, if a rule of the topic needs that."""
+        """Decode and validate the records, if the topic's settings require that."""
         prepared, timestamp_ms = None, self._services.clock.timestamp_ms()
         if needs_preparing(records, log.config, timestamp_ms) and partition.is_leader:
             if pace is None:
@@ -325,13 +338,18 @@ class Produce:
     # ---- the wait
 
     def when_done(self, on_done: Callable[[Produce], None]) -> None:
-        """Call `on_done` when no batch waits: at once, or in the middle of a replica's effects."""
+        """Call `on_done` as soon as no batch waits.
+
+        The call happens at once, or later while a replica is in the middle of applying a change of
+        its state.
+        """
         self._on_done = on_done
         if self._pending_count > 1:
             self._services.deadlines.add(self, self._timeout_ms)
         self.count_down()
 
     def count_down(self) -> None:
+        """Count one finished wait. After the last one, call the callback of `when_done`."""
         self._pending_count -= 1
         if not self._pending_count:
             self._services.deadlines.discard(self, self._timeout_ms)
@@ -391,7 +409,7 @@ class Produce:
         state = self._services.metadata.state
         hint = leader_hint(state, self._session.listener_name, topic, result.index)
         if hint is None or hint.leader_id == self._services.node_id:
-            return  # the client would ask this broker again, instead of asking for metadata
+            return  # a hint that names this broker would keep the client from asking for metadata
         result.current_leader = LeaderIdAndEpoch(hint.leader_id, hint.leader_epoch)
         if hint.endpoint is not None:
             endpoints[hint.leader_id] = NodeEndpoint(
@@ -410,7 +428,11 @@ async def _await_appends(
 
 
 def _respond(future: DirectFuture[ProduceResponse], request: Produce) -> None:
-    """Complete `future`. A large response is created later, outside a replica's effects."""
+    """Complete `future` with the response.
+
+    The caller may be a replica that is applying a change of its state, and must not pause. A large
+    response is therefore created in a later callback.
+    """
     if len(request.batches) <= BATCHES_AT_ONCE_MAX:
         future.finish(request.response())
     else:

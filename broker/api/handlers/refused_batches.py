@@ -1,13 +1,17 @@
 """Keeps a producer's next batch from overtaking a batch that was refused.
 
-A log accepts any sequence from a producer that it does not know, because it may have forgotten the
-producer. If the first batch fails and the second is stored, librdkafka reports both as delivered.
-So the later batches fail like the first, until the client has sent the first again.
+A log accepts any sequence from an unknown producer, because the producer's state may have expired.
+So a producer's second batch could be stored after its first was refused, and librdkafka would
+report both as delivered. To prevent that, later batches get the same retriable error as the first,
+until the client has sent the first again.
 
-They do not get OUT_OF_ORDER_SEQUENCE_NUMBER, even if the log knows the producer. librdkafka would
-begin a new epoch, and batches that an earlier leader has stored would be stored again. If the
-client has dropped the first batch, that code would be fatal for librdkafka, while a retriable one
-only delays it until the refusal expires.
+The later batches never get OUT_OF_ORDER_SEQUENCE_NUMBER, even if the log has the producer's state.
+There are two reasons:
+
+- librdkafka would begin a new producer epoch, and batches that an earlier leader has stored would
+  be stored again.
+- If the client has given up on the first batch, that code is fatal for librdkafka. A retriable code
+  only delays the client until the refusal expires.
 """
 
 from __future__ import annotations
@@ -26,7 +30,8 @@ if TYPE_CHECKING:
 REFUSAL_TTL_MS: Final = 30_000
 """How long a refusal is kept.
 
-This is the default request time-out of clients, so requests in flight have arrived by then.
+This is the default request time-out of clients, so the batches that were in flight behind the
+refused batch have arrived by then.
 """
 REFUSALS_MAX: Final = 50_000
 
@@ -38,7 +43,10 @@ class _Refusal(NamedTuple):
 
 
 class RefusedBatches:
-    """The batches that this broker has refused. `topic` is the name or id in the request."""
+    """The batches that this broker has recently refused, one for each partition and producer epoch.
+
+    In the methods, `topic` is the name or id by which the request identifies the topic.
+    """
 
     __slots__ = ("refusals",)
 

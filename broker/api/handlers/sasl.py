@@ -4,9 +4,10 @@
                      1   tokens follow in SaslAuthenticate (KIP-152)
     SaslAuthenticate 1   the lifetime of the session (KIP-368)
 
-The connection decides when a client may send them (broker/api/security/sasl/authentication.py). A
-listener without SASL responds with ILLEGAL_SASL_STATE, as in Kafka, so that a client that is set to
-SASL can show its user what is wrong.
+The connection's state decides when a client may send these requests
+(broker/api/security/sasl/authentication.py). A listener without SASL responds with
+ILLEGAL_SASL_STATE, as in Kafka, so that a client that is set to SASL can show its user what is
+wrong.
 """
 
 from __future__ import annotations
@@ -83,7 +84,7 @@ class _BareToken(EncodedResponse):
     """A SASL token for the client, sent as a frame without a response header."""
 
     def encode_into(self, out: bytearray, version: int) -> None:
-        del out[-_CORRELATION_ID_BYTES:]  # dispatch has just written it
+        del out[-_CORRELATION_ID_BYTES:]  # the dispatcher has just written a correlation id
         out += self.body
 
 
@@ -118,7 +119,8 @@ async def _process_token(
         timestamp_ms = clock.timestamp_ms() if outcome.by_token else client_timestamp_ms(clock)
         lifetime_ms = sasl.on_proof(outcome, clock.now_ms(), timestamp_ms)
     except AuthenticationUnavailable as error:
-        # Clients take every error code for a wrong password, but reconnect after a close.
+        # Clients treat every error code as a wrong password. If the connection closes instead, they
+        # reconnect and try again.
         raise CloseConnection(f"cannot authenticate clients at the moment: {error}") from None
     except AuthenticationFailed as error:
         await slow_down(is_right=False)
@@ -132,6 +134,9 @@ async def _process_token(
 
 def _check_not_cut_off(services: BrokerServices, proof: Proof) -> None:
     """Raise AuthenticationFailed if the user is cut off, or the token predates a cut-off.
+
+    A *cut-off* is an administrator's order that ends and blocks all access of a user. `proof` is
+    the identity that the SASL exchange has verified.
 
     Do not await between this check and the login. A cut-off in between would neither refuse the
     login nor end the session.
@@ -153,7 +158,7 @@ def _check_not_cut_off(services: BrokerServices, proof: Proof) -> None:
 
 
 async def _delay_failure(sasl: Authentication, response: ResponseT) -> ResponseT:
-    """Return the response to a failure after a delay, which slows clients that guess or repeat."""
+    """Return a failure's response after a delay, which slows password guessing and retries."""
     await asyncio.sleep(sasl.listener.failure_delay_ms / 1000)
     return response
 

@@ -1,4 +1,7 @@
-"""The parts of the broker that handlers use. `broker/server/broker.py` connects them."""
+"""`BrokerServices`: the broker's components, which every request handler receives.
+
+`broker/server/broker.py` creates and connects the components.
+"""
 
 from __future__ import annotations
 
@@ -87,12 +90,16 @@ class BrokerServices:
     groups: GroupCoordinator
     transactions: TransactionCoordinator
     transaction_gate: TransactionGate
+    """Asks a transaction's coordinator to add or verify partitions."""
     markers: MarkerWriter
+    """Writes the commit and abort markers of transactions."""
     admissions: Admissions
+    """Delays a transaction's first batch in a partition until the coordinator has confirmed it."""
     share_coordinator: ShareCoordinator
     share_states: ShareStates
     share_groups: LazyShareGroups
     shares: Shares
+    """Serves ShareFetch and ShareAcknowledge for the partitions that this broker leads."""
     fetch_sessions: FetchSessionCache = field(
         default_factory=lambda: FetchSessionCache(random.SystemRandom())
     )
@@ -102,10 +109,14 @@ class BrokerServices:
     awaited_offsets: AwaitedOffsets = field(default_factory=AwaitedOffsets)
     authorizer: Authorizer = field(default_factory=AllowAll)
     cut_off_effects: CutOffEffects = field(default_factory=CutOffEffects)
+    """The connections and sessions that were closed when an administrator blocked a user."""
     guesses: PasswordGuessLimiter = field(default_factory=PasswordGuessLimiter)
     departures: Departures = field(default_factory=Departures)
+    """The brokers that were fenced or died a moment ago, for Metadata responses."""
     confirmation: Confirmation | None = None
-    """Tracks whether the cluster confirms this broker. None if it always counts as confirmed."""
+    """Tracks whether the cluster confirms that no other broker has taken over this broker's
+    partitions. None if the broker always counts as confirmed.
+    """
     quotas: ClientQuotas | None = None
     """The quotas of clients, or None if no client has a quota."""
     producer_limit: ProducerLimit | None = None
@@ -122,16 +133,24 @@ class BrokerServices:
     problems: Callable[[], Sequence[Problem]] = tuple
     """Returns the problems of the whole node."""
     load: Callable[[], BrokerLoad] | None = None
-    """Returns how near the broker is to its CPU limit."""
+    """Returns how close the broker is to its CPU limit."""
     registry_address: Callable[[], dict[str, str]] = dict
-    """Returns the entries of ottla/protocol/extensions/registry_address.py."""
+    """Returns the address of the schema registry, as the entries that
+    ottla/protocol/extensions/registry_address.py defines.
+    """
     archive: Archive | None = None
+    """The storage for backups and tiered records, or None if none is configured."""
     mirror: LazyMirror | None = None
     repair: RepairService | None = None
     scrubber: Scrubber | None = None
+    """Reads all logs periodically to find damage."""
     schemas: Callable[[], SchemaFollower] | None = None
-    """Loads the schema registry's state at the first call. The gateway sets it."""
+    """Returns the schema registry's state, and loads it at the first call.
+
+    The HTTP gateway sets this attribute.
+    """
     metadata_responses: MetadataResponseCache = field(default_factory=MetadataResponseCache)
     metadata_turns: SharedTurns = field(default_factory=SharedTurns)
+    """Spreads Metadata requests that resume together over several iterations of the event loop."""
     producer_ids: ProducerIds = field(default_factory=ProducerIds)
     topic_creation: TopicCreation = field(default_factory=TopicCreation)

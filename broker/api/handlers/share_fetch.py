@@ -2,8 +2,9 @@
 
     2   the acquire mode record_limit (KIP-1206); renewal of locks (KIP-1222)
 
-A client above its fetch quota receives its records together with the pause. Withheld records would
-stay locked, and lose one of their delivery attempts.
+A client above its fetch quota still receives its records, together with the throttle time. The
+records are already acquired. If the broker withheld them, they would stay locked, and lose one of
+their delivery attempts.
 """
 
 from __future__ import annotations
@@ -48,6 +49,9 @@ _BATCH_OPTIMIZED: Final = 0
 _RECORD_LIMIT: Final = 1
 _REFUSAL_DELAY_MS_MAX: Final = 5_000
 _UNCONFIRMED_DELAY_MS_MAX: Final = 100
+"""The longest delay of a response with only errors, while no controller confirms that this broker
+still leads its partitions (`RequestContext.verdict`).
+"""
 
 
 def handle(

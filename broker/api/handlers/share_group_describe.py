@@ -1,6 +1,7 @@
 """ShareGroupDescribe (key 77), version 1: the members of share groups and their partitions.
 
-For a group of another kind, the error is GROUP_ID_NOT_FOUND. A repeated group is described once.
+For a group of another kind, the error is GROUP_ID_NOT_FOUND. A group that the request names twice
+is described once.
 """
 
 from __future__ import annotations

@@ -1,4 +1,10 @@
-"""The parsing and the checks that the handlers of ShareFetch and ShareAcknowledge share."""
+"""The parsing and the checks that the handlers of ShareFetch and ShareAcknowledge share.
+
+The `ShareLeader` delivers records to share groups from the partitions that this broker leads. A
+request has a `Verdict` only while no controller confirms that this broker still leads them. The
+verdict holds the other brokers' responses, which show for each partition whether another broker may
+have taken over.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +40,7 @@ ACCESS: Final = (Access(Operation.READ, ResourceType.GROUP), _READ_TOPIC)
 
 
 def share_leader(services: BrokerServices, context: RequestContext) -> ShareLeader:
-    """Return the share leader, and arrange that it learns when the connection closes."""
+    """Return this broker's `ShareLeader`, and have it notified when the connection closes."""
     if fault := level_fault(services.metadata.state, Level.SHARE_GROUPS, "share groups need"):
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
     leader = services.shares.open()
@@ -108,12 +114,15 @@ def _check_leader(services: BrokerServices, verdict: Verdict, key: ShareKey) -> 
 def note_error(
     services: BrokerServices, context: RequestContext, key: ShareKey, error: ProtocolError
 ) -> LeaderHint | None:
-    """Count the error of a partition. Return its leader if the client may have the wrong one."""
+    """Count a partition's error.
+
+    For NOT_LEADER_OR_FOLLOWER, return the leader to report, if any.
+    """
     services.errors.note(context.api_key, error.code, (key.topic_id, key.index))
     if error.code is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
         return None
     state = services.metadata.state
     hint = leader_hint(state, context.session.listener_name, key.topic_id, key.index)
     if context.verdict is not None and hint is not None and hint.leader_id == services.node_id:
-        return None  # the client would ask this broker again, instead of asking for metadata
+        return None  # a hint that names this broker would keep the client from asking for metadata
     return hint

@@ -1,4 +1,9 @@
-"""The entries of DescribeConfigs that show whether a member reads (`ottla.core.health.silence`)."""
+"""Reports how long a consumer has been idle, as pseudo-settings of its group in DescribeConfigs.
+
+The name of such an entry identifies a client and a partition (`ottla.core.health.silence`). The
+value has the time since the client's last fetch, which is its *silence*. The group's coordinator
+adds the times since the last offset commit and the last assignment.
+"""
 
 from __future__ import annotations
 
@@ -19,10 +24,10 @@ if TYPE_CHECKING:
 def silence_entries(
     services: BrokerServices, session: Session, group_id: str, names: Iterable[str]
 ) -> Iterator[DescribeConfigsResourceResult]:
-    """Yield the entries among `names` that show whether a member reads.
+    """Yield an entry for each of `names` that asks for a consumer's idle times.
 
-    They need Describe on the group and on the topic, as OffsetFetch does. An entry is left out,
-    like an unknown name, if a right is missing.
+    The entries need Describe on the group and on the topic, as OffsetFetch does. An entry is left
+    out, like an unknown name, if a right is missing.
     """
     allows, sessions = services.authorizer.allows, services.fetch_sessions
     by_fetcher = None
@@ -48,9 +53,16 @@ def silence_entries(
 def _measure_silence(
     services: BrokerServices, group_id: str, reading: ClientPartition, fetch_ms: int
 ) -> ConsumerIdleTimes:
-    """Combine the time since the last fetch with what only the group's coordinator knows."""
-    owner = services.groups.partition_of(group_id)
-    machine = None if owner is None else services.groups.runtime.machine_at(owner.index)
+    """Return `fetch_ms` with the ages of the last commit and assignment.
+
+    The two ages are known only if this broker is the group's coordinator.
+    """
+    coordinator_partition = services.groups.partition_of(group_id)
+    machine = (
+        None
+        if coordinator_partition is None
+        else services.groups.runtime.machine_at(coordinator_partition.index)
+    )
     if machine is None:
         return ConsumerIdleTimes(fetch_ms, None)
 

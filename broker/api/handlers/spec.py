@@ -2,15 +2,18 @@
 
 A handler function returns the response, or an awaitable if the response has to wait. ``None`` means
 that no response is sent (Produce with acks=0). When the connection is lost, a returned future is
-cancelled, but a returned coroutine runs to its end. If the requests of an API may overlap
-(network/order.py), its function does all that must keep their order before it returns.
+cancelled, but a returned coroutine runs to its end. For some APIs, the connection starts its next
+request while a response is still pending (network/order.py). Such a handler must finish all work
+whose order matters before it returns.
 
 The `records` fields of a request are borrowed from the network buffer until the function returns.
 The body of a coroutine starts later, so the function first copies what the coroutine needs.
 
-The handler of a large request runs in slices, and so do its coroutine and its `fail`. A loop calls
-`paced` only if it could exceed the bounds of a turn (broker/README.md, "Large requests"). Other
-tasks run meanwhile. The connection serves its next request only when the function has returned.
+The handler of a large request runs *in slices*: it pauses from time to time, so that other tasks
+can run. So do its coroutine and its `fail`. A loop allows such pauses by iterating over
+`paced(items)`. Only a loop that could block the event loop for too long needs that
+(broker/README.md, "Large requests"). The connection serves its next request only when the function
+has returned.
 """
 
 from __future__ import annotations
@@ -45,7 +48,10 @@ class RequestContext:
     """The topics that the handler created and that its response does not name, for the audit log.
     """
     verdict: Verdict | None = None
-    """What other brokers confirm if no controller has confirmed this broker (network/gate.py)."""
+    """The other brokers' responses on whether this broker still leads its partitions.
+
+    It is set only while no controller confirms that (network/gate.py).
+    """
 
     def client(self) -> str:
         """Return the client as log lines name it."""
@@ -69,7 +75,7 @@ class EncodedResponse:
     def __init__(self, body: bytes | bytearray) -> None:
         self.body = body
         self.rest: Sequence[Any] = ()
-        """The parts that follow `body`, if the response holds slices of files."""
+        """The parts that follow `body`, if the response holds byte ranges of log files."""
         self.size = len(body)
         """The total size of all parts in bytes."""
         self.throttle_time_ms = 0
@@ -107,7 +113,7 @@ class HandlerSpec:
     """Creates the *encoded* response from (body, version) if the version is not supported. Without
     it, the connection is closed, as in Kafka. The response header has no tagged fields."""
     sends_parts: bool = False
-    """Whether the response may hold slices of log files."""
+    """Whether the response may hold byte ranges of log files."""
     throttles_in_response: bool = False
     """Whether the quota is charged only when the response is created. The response then contains
     the time for which the client has to pause."""
@@ -131,8 +137,8 @@ class LazyHandler:
     """The table entry of an API whose module is loaded by the first request that needs it.
 
     This saves a third of the CPU time until a node first responds. To measure it, call `load_all`
-    before the node serves (tests/benchmark/start.py). The handler serves all versions that the
-    codec has.
+    before the node serves (tests/benchmark/start.py). The entry reports all versions that the codec
+    supports, so the handler must serve them all.
     """
 
     __slots__ = ("_module", "api_key", "max_version", "min_version")

@@ -57,8 +57,8 @@ _TASK_OFFSET_INTERVAL_MS: Final = 60_000
 _ACCEPTABLE_RECOVERY_LAG: Final = 10_000
 """The acceptable recovery lag. This and the task offset interval are Kafka's defaults.
 
-Clients of version 0 use neither. Later clients use the lag only for warm-up tasks, which no
-assignment has.
+Clients of version 0 use neither value. Later clients use the lag only for warm-up tasks, which
+Ottla never assigns.
 """
 _DESCRIBE_TOPIC: Final = Access(
     Operation.DESCRIBE,
@@ -176,7 +176,10 @@ def _unauthorized_topics(
 async def _create_missing_topics(
     services: BrokerServices, context: RequestContext, missing: Sequence[ManagedTopic]
 ) -> str | None:
-    """Create some of the topics. Returns the reason of a failure, or None."""
+    """Create the missing topics, up to `CREATED_PARTITIONS_MAX`.
+
+    Return why that failed, or None.
+    """
     refused = _unauthorized_topics(services, context, missing)
     if not refused and not services.authorizer.allows_all:
         try:

@@ -1,6 +1,7 @@
 """StreamsGroupTopologyDescriptionUpdate (key 93), version 0: stores a description (KIP-1331).
 
-A member sends it when the response to its heartbeat asks for it. StreamsGroupDescribe returns it.
+A member sends the description of its topology when a heartbeat response asks for it.
+StreamsGroupDescribe returns the stored description.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ def handle(
     failed = partial(fail, request, context.api_version)
     data = pack(request.topology_description)
     response = UpdateResponse()
-    if data is None:  # the group still stores the refusal, so that it stops asking
+    if data is None:  # too large; the group records the refusal, so that it stops asking
         response = failed(
             ErrorCode.STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED,
             f"a description may have at most {DESCRIPTION_NAMES_MAX} names and "

@@ -5,9 +5,13 @@
 5   this request adds the group's partition to the transaction (KIP-890)
 6   topics by id; GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH for ILLEGAL_GENERATION (KIP-1319)
 
-Below version 5, AddOffsetsToTxn adds the partition, and this request verifies it (KIP-890).
-Otherwise, an offset could stay pending for ever, because no marker would reach it. For librdkafka,
-every request is verified and not only a transaction's first: `AwaitedOffsets` waits for that.
+Below version 5, AddOffsetsToTxn adds the partition, which is the group's partition of
+__consumer_offsets. This request then asks the transaction's coordinator to verify that the
+partition was added (KIP-890). Without this check, an offset could stay pending for ever, because no
+commit or abort marker would reach the partition.
+
+Normally only a transaction's first request is verified. For librdkafka, every request is, because
+the verification tells `AwaitedOffsets` (librdkafka.py) that the offsets have arrived.
 """
 
 from __future__ import annotations
@@ -48,7 +52,8 @@ def handle(
 ) -> Reply[TxnOffsetCommitResponse]:
     """Commit offsets in a transaction.
 
-    The topics are looked up before any wait, because dispatch checks no right for an unknown id.
+    The topics are looked up before any wait. The dispatcher checks no right for an unknown topic
+    id, so a topic that appeared during a wait would bypass authorization.
     """
     version = context.api_version
     offsets: list[OffsetToCommit] = []
@@ -131,8 +136,9 @@ async def _wait_until_in_transaction(
 ) -> None:
     """Return once the group's partition is known to be part of the transaction.
 
-    If a marker arrives meanwhile, the coordinator's response does not count, and the coordinator is
-    asked again. Usually, the marker belongs to the previous transaction.
+    A commit or abort marker of the producer may arrive while the transaction's coordinator is being
+    asked. The response may then describe a transaction that has ended, so the coordinator is asked
+    again. Usually, the marker belongs to the previous transaction.
     """
     version, even_if_open = context.api_version, is_librdkafka(context.session)
     for _ in range(ATTEMPTS_MAX):
@@ -144,7 +150,8 @@ async def _wait_until_in_transaction(
                 request.producer_id, request.producer_epoch, even_if_open=even_if_open
             )
         except ProtocolError as error:
-            # After an error about a leader, clients do not look for the group's coordinator again.
+            # After an error such as NOT_LEADER_OR_FOLLOWER, clients would not look for the group's
+            # coordinator again. Convert it to a coordinator's error.
             raise to_coordinator_error(error) from error
         if admission is None:
             return

@@ -1,8 +1,8 @@
 """UnregisterBroker (key 64), version 0: remove a broker that has left for good (KIP-631).
 
-The request is refused with INVALID_REQUEST if the broker is alive. The broker would register again
-only at its next start, and serve nothing until then. It is also refused if the broker may have the
-only copy of committed records.
+The request is refused with INVALID_REQUEST if the broker is alive. A live broker that was
+unregistered would register again only at its next start, and serve nothing until then. The request
+is also refused if the broker may have the only copy of committed records.
 """
 
 from __future__ import annotations

@@ -3,7 +3,8 @@
     1   upgrade types, and a check without a change (KIP-778)
     2   one result for all features: either all change, or none (KIP-1022)
 
-Here, this rule applies in every version. Below version 2, all features have the same result.
+Ottla changes all features or none in every version. Below version 2, the response repeats the same
+result for each feature.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
 _UPGRADE: Final = 1
-_DOWNGRADES: Final = (2, 3)  # safe and unsafe, which are alike here: a lower level loses nothing
+_DOWNGRADES: Final = (2, 3)  # safe and unsafe; in Ottla, no downgrade loses metadata
 
 
 async def handle(

@@ -2,8 +2,9 @@
 
 2   the transaction protocol of the producer
 
-The cluster's own coordinators do not use this API. They send markers over the internal listener.
-A mirrored topic refuses a marker with POLICY_VIOLATION, since its source ends its transactions.
+The cluster's own coordinators do not use this API. They send markers over the internal listener. A
+topic that is mirrored from another cluster refuses a marker with POLICY_VIOLATION, since only the
+source cluster ends that topic's transactions.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""The handlers of Ottla's own calls: one module for each family of `ottla.protocol.calls.table`.
+"""The handlers of *calls*: the administrative requests that Ottla has and Kafka lacks.
 
-Each of these modules has a tuple `HANDLERS`. `serving` checks the rights and runs a handler.
+A call is named ``/FAMILY/ACTION``, and `ottla.protocol.calls.table` declares it. Each family has a
+module here, with a tuple `HANDLERS`. serving.py checks the rights and runs a handler.
 """

@@ -1,7 +1,11 @@
 """Serves the admin calls for backups and restores (`ottla.protocol.calls.backup`).
 
-The rights depend only on names in the request, never on the metadata (SAFETY.md, rule 26). Reports
-name only the topics that the user may see.
+A *call* is an admin request that only Ottla has. The *archive* is the folder or bucket with the
+cluster's backups. A *restore point* is a state of the archive in which every transaction is whole
+or absent. `Work` runs a long function in slices, between which other tasks run.
+
+The required rights depend only on names in the request, never on the metadata (SAFETY.md, rule 26).
+Reports name only the topics that the user may see.
 """
 
 from __future__ import annotations
@@ -110,6 +114,7 @@ async def call_archive(context: CallContext, arguments: Selection | RestoreReque
 
 
 def _masked_status(status: BackupStatus, visible: VisibleTopics) -> BackupStatus:
+    """Return the status without the names of topics that the user may not see."""
     return replace(
         status,
         obstacle=status.obstacle and visible.text(status.obstacle),
@@ -125,6 +130,7 @@ def _masked_points(points: Sequence[RestorePoint], visible: VisibleTopics) -> li
 
 
 async def _find_point(archive: Archive, name: str) -> RestorePoint | None:
+    """Return the restore point with this name, or None. Raises if the archive is not read yet."""
     from broker.archive.reports import describe_points
 
     if not archive.view.is_current:
@@ -167,7 +173,11 @@ async def _forget_point(archive: Archive, name: str, validate_only: bool) -> Res
 async def _release_restores(
     services: BrokerServices, names: tuple[str, ...], validate_only: bool
 ) -> list[str]:
-    """Release the named restored topics, or all finished restores if `names` is empty."""
+    """Release the restored topics in `names`, or all whose restore has finished if it is empty.
+
+    A restored topic has its retention suspended until it is released. Returns the names of the
+    released topics.
+    """
     await services.controller.catch_up.wait(CATCH_UP_MS)
     state = services.metadata.state
     restores = {

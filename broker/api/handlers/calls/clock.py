@@ -1,4 +1,4 @@
-"""The call behind `ottla clock confirm`."""
+"""Serves `ottla clock confirm`, by which an operator accepts a jump of the cluster's time."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ CONFIRM_MS_MAX: Final = 10_000
 
 
 async def confirm(context: CallContext, arguments: NoArguments) -> ClockStatus:
+    """Ask the controller to accept the jump, if there is one. Return the status from before."""
     services = context.services
     clock = cluster_clock_of(services.clock)
     if clock is None or (time := clock.time()) is None:

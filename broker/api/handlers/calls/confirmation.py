@@ -1,4 +1,10 @@
-"""The call behind `ottla broker serve-reads`."""
+"""Serves `ottla broker serve-reads`, by which an operator lets an isolated broker serve reads.
+
+A broker is *confirmed* while the active controller promises that no other broker has taken over its
+partitions. A broker without this promise asks the other brokers. Their responses are the `Verdict`,
+and a broker that does not respond is *silent*. A silent broker may have become the leader, so this
+broker refuses reads. With this command, the operator declares the silent brokers dead.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +29,7 @@ logger = logging.getLogger(__name__)
 async def serve_reads(context: CallContext, arguments: NoArguments) -> IsolationStatus:
     """Let an isolated broker serve reads, and return its status before the change.
 
-    A broker that is not confirmed first waits for the other nodes.
+    A broker that is not confirmed first waits for the other nodes to respond.
     """
     services = context.services
     if (confirmation := services.confirmation) is None:
@@ -41,7 +47,8 @@ async def serve_reads(context: CallContext, arguments: NoArguments) -> Isolation
         )
         confirmation.declare_silent_brokers_dead()
     if problem is None and verdict is not None and verdict.is_cut_off:
-        # Such a broker refuses the doctor's other requests, like an isolated one.
+        # A broker that is cut off refuses the other requests of `ottla doctor`, as an isolated
+        # broker does. This status therefore has to explain the problem.
         cause = (
             f"no controller confirms broker {services.node_id}, and most other brokers are silent, "
             "so it serves only what the remaining replicas confirm"

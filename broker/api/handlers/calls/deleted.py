@@ -1,4 +1,8 @@
-"""The call that lists deleted topics. Delete on the cluster counts as Describe on every topic."""
+"""Serves the admin request that lists the deleted topics that can still be undeleted.
+
+A user with the right Delete on the cluster may describe every such topic. `Work` runs the listing
+in slices, between which other tasks run.
+"""
 
 from __future__ import annotations
 

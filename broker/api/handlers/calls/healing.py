@@ -1,4 +1,8 @@
-"""The call behind `ottla healing status`."""
+"""Serves `ottla healing status`, by asking the active controller.
+
+*Healing* is the automatic replacement of a dead broker's replicas. It needs a minimum
+`metadata.version` (`Level.HEALING`).
+"""
 
 from __future__ import annotations
 

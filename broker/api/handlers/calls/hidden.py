@@ -1,6 +1,9 @@
-"""The call that reports whether rights shorten a list (`ottla.protocol.extensions.hidden`).
+"""Tells a client whether ACLs hide entries of a list from it (`ottla.protocol.extensions.hidden`).
 
-Each question needs a right that its command needs anyway:
+Kafka's lists silently omit what a user may not describe. A command that acts on "all" entries must
+know whether it has seen them all. The result is true or false, and never reveals a name.
+
+The question about each list needs a right that the asking command needs anyway:
 
     topics                      Describe on the cluster
     offsets, share-offsets      Describe on the group
@@ -34,6 +37,11 @@ async def check_hidden(context: CallContext, question: HiddenQuestion) -> bool:
 async def has_hidden_entries(
     services: BrokerServices, session: Session, question: HiddenQuestion
 ) -> bool:
+    """Return whether the list has an entry that the user may not describe.
+
+    `question.subject` is a group id for offsets, and a producer id for transactions.
+    """
+
     def describe_permission(kind: ResourceType) -> Permission:
         return Permission(services.authorizer, session, Access(Operation.DESCRIBE, kind))
 

@@ -1,4 +1,8 @@
-"""Passes the calls of `ottla.protocol.calls.mirror` to the broker's mirror service."""
+"""Passes the calls of `ottla.protocol.calls.mirror` to the broker's mirror service.
+
+A *call* is an admin request that only Ottla has. The mirror service copies topics from other
+clusters, through one *link* for each source cluster.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +21,7 @@ from ottla.protocol.calls import table
 T = TypeVar("T")
 
 CATCH_UP_MS: Final = 10_000
+"""How long a call waits until this broker has the controller's latest metadata."""
 _ACTIONS_WITHOUT_CONTROLLER: Final = ("list", "status", "verify-records", "verify-ranges")
 """The actions that use the broker's cached metadata, and so work without a controller."""
 _DESCRIBE_GROUP: Final = Access(Operation.DESCRIBE, ResourceType.GROUP, or_cluster=Operation.ALTER)
@@ -25,7 +30,7 @@ _DESCRIBE_GROUP: Final = Access(Operation.DESCRIBE, ResourceType.GROUP, or_clust
 async def call_mirror(context: CallContext, parsed: object) -> object:
     services, session, action = context.services, context.session, context.call.action
     if action == "list" and not services.metadata.state.mirror_links:
-        return []  # the doctor and the console ask every cluster
+        return []  # `ottla doctor` and the web console ask even without a mirror
     if action not in _ACTIONS_WITHOUT_CONTROLLER:
         await services.controller.catch_up.wait(CATCH_UP_MS)
     check_level(services.metadata.state)

@@ -1,6 +1,11 @@
-"""The calls that state goals and move replicas (`ottla.protocol.calls.moves`).
+"""Serves the admin requests that set goals and move replicas (`ottla.protocol.calls.moves`).
 
-A goal covers every topic. Results and errors name only the topics that the user may describe.
+A *goal* is a stored wish for the placement of replicas, such as draining a broker. The controller's
+*mover* reassigns partitions to reach it. A broker's *holdings* are the partitions and folders that
+it still stores. `Work` runs a long function in slices, between which other tasks run.
+
+A goal also moves topics that the user may not describe. Results and errors name only the topics
+that the user may describe.
 """
 
 from __future__ import annotations
@@ -47,6 +52,7 @@ async def call_mover(context: CallContext, arguments: Arguments) -> object:
 
 
 def _check_topics(context: CallContext, arguments: Arguments) -> None:
+    """Check the user's right on each named topic: Delete for `GIVE_UP`, and otherwise Describe."""
     operation = Operation.DELETE if context.call.action == Action.GIVE_UP else Operation.DESCRIBE
     topics = {partition.topic for partition in arguments.partitions}
     topics.update(goal.topic for goal in arguments.goals if goal.topic is not None)

@@ -1,8 +1,10 @@
 """The broker's adapter for calls that arrive inside IncrementalAlterConfigs or DescribeConfigs.
 
-Clients up to 0.5.0 send this form, and so do later clients behind some proxies.
-`ottla.protocol.extensions` and `ottla.core.security.accounts` describe it. A new call needs nothing
-here, because `embedded_call` accepts every family.
+A *call* is an admin request that only Ottla has. It normally travels in the API OttlaCall. In the
+*old form*, it is disguised as a config request for a resource with a reserved name. Clients up to
+0.5.0 send this form, and so do later clients behind some proxies. `ottla.protocol.extensions` and
+`ottla.core.security.accounts` describe it. A new call needs nothing here, because `embedded_call`
+accepts every family.
 """
 
 from __future__ import annotations
@@ -66,7 +68,8 @@ def embedded_call(request: IncrementalAlterConfigsRequest) -> OttlaCallRequest |
         return OttlaCallRequest(call.name, request.validate_only, b"{}")
     setting = arguments_setting(family)
     is_well_formed = all(config.name == setting for config in paced(resource.configs))
-    # With another setting the arguments are empty, which is invalid JSON.
+    # If the request names any other setting, the arguments stay empty. They are then refused as
+    # invalid JSON.
     parts = [(config.value or "").encode() for config in paced(resource.configs) if is_well_formed]
     return OttlaCallRequest(resource.resource_name, request.validate_only, b"".join(parts))
 
@@ -106,6 +109,10 @@ def _user_call(resource: AlterConfigsResource, validate_only: bool) -> OttlaCall
 async def serve_in_old_form(
     services: BrokerServices, session: Session, request: OttlaCallRequest, resource_name: str
 ) -> IncrementalAlterConfigsResponse:
+    """Serve a call, and return its result or error in the error messages of the response.
+
+    A long text is split over several entries of the response.
+    """
     response = await serve(services, session, request)
     if response.is_unknown:
         response = replace(response, error_code=int(ErrorCode.INVALID_REQUEST))
@@ -171,6 +178,7 @@ def _entry(name: str, value: str, documentation: str) -> DescribeConfigsResource
 async def describe_hidden(
     services: BrokerServices, session: Session, resource: DescribeConfigsResource
 ) -> DescribeConfigsResponse:
+    """Report whether ACLs hide entries of a list from the user (hidden.py)."""
     result = DescribeConfigsResult(
         error_message=None,
         resource_type=resource.resource_type,

@@ -1,4 +1,4 @@
-"""The call that reports the address of this broker's schema registry to every client."""
+"""Serves the admin request for the address of this broker's schema registry. It needs no right."""
 
 from __future__ import annotations
 

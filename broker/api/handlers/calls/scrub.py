@@ -1,5 +1,10 @@
 """The calls to this broker's scrubber (`ottla.protocol.calls.scrub`).
 
+A *call* is an admin request that only Ottla has. The *scrubber* reads all logs periodically to find
+damage, and one such read is a *pass*. A *damaged range* is a run of offsets that cannot be read.
+The repair service replaces it with a copy. To *give up* a range means to accept the loss of the
+records that have no copy.
+
 A status names only the topics that the user may see.
 """
 
@@ -24,9 +29,14 @@ if TYPE_CHECKING:
     from storage.scrubbing.scrubber import DirectoryScrub
 
 RANGES_MAX: Final = 1_000
+"""The most damaged ranges that a status lists."""
 PROBLEMS_MAX: Final = 20
-"""The most damaged ranges to report. A node's problems must fit into one Kafka string."""
+"""The most damaged ranges to report as problems.
+
+A node's problems must fit into one Kafka string.
+"""
 REPAIR_MS_MAX: Final = 60_000
+"""How long a range may be under repair before it is reported as a problem."""
 
 
 async def call_scrubber(
@@ -128,6 +138,10 @@ def _directory_status(
 async def _give_up(
     repair: RepairService, arguments: Arguments, validate_only: bool
 ) -> list[DamagedRange] | None:
+    """Give up the damaged range that contains the offset, and return its lost parts.
+
+    Returns None if no damaged range contains the offset.
+    """
     if arguments.offset is None or arguments.marker not in (None, "commit", "abort"):
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST, "give-up needs an offset, and a marker is commit or abort"
@@ -138,7 +152,7 @@ async def _give_up(
             damaged = damaged_range(status)
             if (
                 validate_only and arguments.force
-            ):  # its last repair could adopt another replica's loss
+            ):  # a dry run still tries a repair, which could adopt another replica's loss
                 return [damaged]
             lost = await repair.give_up(
                 status.topic,

@@ -1,4 +1,9 @@
-"""Serves one call: checks its declared right, parses its arguments, and runs its handler."""
+"""Serves one call: checks its declared right, parses its arguments, and runs its handler.
+
+A *call* is an admin request that only Ottla has, with arguments and a result in JSON.
+`ottla.protocol.calls.table` declares each call, with the right on the cluster that it needs. `Work`
+runs a long function in slices, between which other tasks run.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +43,10 @@ class CallContext:
     session: Session
     call: Call[Any, Any]
     validate_only: bool
-    """Whether the call is a dry run, which must change nothing, because the audit log omits it."""
+    """Whether the call is a dry run.
+
+    The audit log omits dry runs, so the handler must change nothing.
+    """
 
     def check_right(self, access: Access, name: str) -> None:
         """Raise the authorization error of the resource's type if the user lacks this right."""
@@ -81,7 +89,7 @@ async def serve(
     except ProtocolError as error:
         code, message = error.code, error.message or ""
         is_pending = isinstance(error, CallPendingError)
-    except OttlaError as error:  # the archive's store has failed, or a mirror's source
+    except OttlaError as error:  # the backup store or a mirror's source cluster has failed
         remedy = getattr(error, "remedy", None)
         message = f"{error}; {remedy}" if remedy else str(error)
         code, is_pending = ErrorCode.KAFKA_STORAGE_ERROR, False
@@ -107,7 +115,8 @@ def _parse_arguments(call: Call[ArgumentsT, Any], text: bytes) -> ArgumentsT:
             raise ValueError(f"they have more than {call.arguments_bytes_max} bytes")
         return from_json(call.arguments, json.loads(text))
     except (ValueError, RecursionError, DecodeError) as error:
-        # Released clients take an error with the call's name for an unknown call.
+        # The message names only the action. If it contained the call's full name, released clients
+        # would conclude that this broker lacks the call.
         message = f"the arguments of '{call.action}' are invalid: {error}"
         raise ProtocolError(ErrorCode.INVALID_REQUEST, message) from None
 

@@ -1,4 +1,7 @@
-"""The calls for groups of users, cut-offs and one's own password (`ottla.protocol.calls.user`).
+"""Serves the admin requests for user accounts (`ottla.protocol.calls.user`).
+
+They manage a user's groups, change passwords, and *cut a user off*, which ends and blocks all of
+the user's access. Each request needs:
 
 to describe users                    Describe on the cluster, or nothing for oneself
 to change groups, or cut a user off  Alter on the cluster, as for passwords
@@ -36,7 +39,7 @@ if TYPE_CHECKING:
 
 CONTROLLER_TIMEOUT_MS: Final = 15_000
 GUESS_DELAY_MS: Final = 100
-"""The base of the delay for wrong current passwords."""
+"""The base of the delay that slows a client which sends wrong current passwords."""
 PASSWORDS_WAITING_MAX: Final = 32
 TEXT_CHARACTERS_MAX: Final = 4_096
 """The maximum length of a password or of a group's name."""
@@ -51,7 +54,7 @@ async def describe(context: CallContext, selection: UserSelection) -> tuple[User
 def user_statuses(
     services: BrokerServices, session: Session, names: Sequence[str]
 ) -> tuple[UserStatus, ...]:
-    """Return a status for each name, or for all users with groups or a cut-off."""
+    """Return a status for each name. Without names, return all users with groups or a cut-off."""
     is_own = len(names) == 1 and f"User:{names[0]}" == session.principal
     if not is_own and not Permission(services.authorizer, session, _DESCRIBE).covers(CLUSTER_NAME):
         raise ProtocolError(  # released clients recognize Ottla by the name in this message
@@ -87,6 +90,7 @@ def _credentials(state: ClusterState, name: str) -> dict[ScramMechanism, ScramCr
 
 
 async def alter(context: CallContext, change: UserChange) -> tuple[int, ...]:
+    """Change a user's groups or cut-off. Return the brokers that have not confirmed the change."""
     groups = (*change.join, *change.leave)
     if len(groups) > 2 * GROUPS_MAX or (not groups and change.cut_off is None):
         raise _malformed_error()
@@ -139,7 +143,8 @@ async def change_password(context: CallContext, change: PasswordChange) -> tuple
     ]
     if not await _verify_password(services, host, name, change.current):
         raise _credential_error("the current password is wrong; nothing was changed")
-    # The check can take seconds. It must not undo what an administrator has done since.
+    # Verifying the password can take seconds. An administrator may have changed or cut off the user
+    # meanwhile, and this change must not undo that.
     await services.controller.catch_up.wait(CONTROLLER_TIMEOUT_MS)
     state = services.metadata.state
     if _credentials(state, name) != before or not state.admits(f"User:{name}"):
