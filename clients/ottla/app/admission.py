@@ -1,4 +1,13 @@
-"""Decides whether a listener may start calls, given its pause, its rate and its outages."""
+"""Decides whether a listener may start calls, given its pause, its rate and its outages.
+
+A *listener* consumes topics and calls a user's function, the *handler*, for each record. An
+*outage* is a period in which a service that the handler depends on, such as its database, seems to
+be down. Each handler has a circuit breaker (outages.py). During an outage only single calls, the
+*probes*, test whether the service is back.
+
+A *run* is a list of records that one worker handles in order. A *dead letter* is a record that is
+given up and written to a separate topic.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +27,10 @@ from ottla.app.telemetry import Metrics
 logger = logging.getLogger("ottla.app")
 
 _BURST_SECONDS: Final = 0.05
-"""A listener with a rate may catch up on this much time, since timers fire late."""
+"""How far a rate-limited listener may fall behind its schedule and still catch up.
+
+Timers fire late, so without this allowance the listener would stay below its rate.
+"""
 _RUN_SECONDS: Final = 0.002
 """With a rate limit, a worker receives at once as many records as the rate allows in this time."""
 _REPORT_SECONDS: Final = 2.0
@@ -26,7 +38,8 @@ _REPORT_SECONDS: Final = 2.0
 
 
 class Admission:
-    """Decides when the calls of one listener may start. It outlives the listener's sessions.
+    """Decides when the calls of one listener may start. The object is kept when the listener
+    rejoins its group.
 
     Times are monotonic seconds. Any thread may call `pause`, `resume`, `halt` and `problem`. Only
     the event loop may call the other methods.
@@ -52,7 +65,7 @@ class Admission:
         }
         """In a test, the breakers that the handlers would have in production.
 
-        They pause nothing.
+        These breakers pause nothing. They only let the test warn that production would pause.
         """
         retry = listener.retry
         self._retry_seconds = math.inf if isinstance(retry, Endless) else sum(retry)
@@ -131,8 +144,12 @@ class Admission:
         """Decide what follows a failed attempt at a record.
 
         Returns the seconds until the next attempt, or infinity during an outage. Returns None if
-        the record becomes a dead letter. Returns the breaker if the record becomes a dead letter
-        unless `Breaker.is_at_fault` soon clears the record.
+        the record becomes a dead letter. Returns the handler's breaker if the record has no attempt
+        left, but the error may be the first sign of an outage. The caller then waits briefly, and
+        uses `Breaker.is_at_fault` to choose between a dead letter and a further attempt.
+
+        `key` identifies the record's key, and `started_at` is the start of the failed call.
+        `blocks_others` is whether later records with the same key wait for this record.
         """
         options, breaker = self._listener.handlers[handler], self.breakers[handler]
         if is_final(options, error):
@@ -161,22 +178,27 @@ class Admission:
     ) -> bool:
         """Return whether a failing record has waited so long in an outage that it may be given up.
 
-        The record must be expendable (`Breaker.expendable_since`), and its retry delays must have
-        passed.
+        Most records wait for as long as the outage lasts. Only a record that may itself be the
+        cause of the errors is given up (`Breaker.expendable_since`), and only after the sum of its
+        retry delays has passed.
         """
         breaker = self.breakers[handler]
         since = breaker.expendable_since(history, blocks_others=blocks_others)
         return breaker.is_open and now >= since + self._retry_seconds
 
     def end_outages(self, now: float, unused_seconds: float = -math.inf) -> None:
-        """End all outages, or only those whose probe has found no record for `unused_seconds`."""
+        """End all outages, or only those in which a probe has been allowed for over
+        `unused_seconds` and has not started for lack of records.
+        """
         for breaker in self.breakers:
             if now - breaker.probe_at > unused_seconds:
                 breaker.close(now)
         self.refresh(now)
 
     def refresh(self, now: float) -> None:
-        """Apply `resume`, and report the beginning or the end of an outage."""
+        """Carry out the reset that `resume` has requested, and log each outage that has begun or
+        ended.
+        """
         if self._is_outage_reset_requested:
             self._is_outage_reset_requested = False
             self.on_end(range(len(self.breakers)), now, now)
@@ -198,12 +220,12 @@ class Admission:
     def _warn_of_pause(
         self, handler: int, key: Hashable, error: BaseException, started_at: float, now: float
     ) -> None:
-        options, shadow = self._listener.handlers[handler], self._test_breakers[handler]
+        options, test_breaker = self._listener.handlers[handler], self._test_breakers[handler]
         if (cause := cause_of(error, options.outage_on)) is not Cause.RECORD:
-            shadow.on_failure(
+            test_breaker.on_failure(
                 FailureHistory(), key, started_at, now, is_outage_error=cause is Cause.OUTAGE
             )
-        if shadow.is_open:
+        if test_breaker.is_open:
             del self._test_breakers[handler]
             for observer in self._observers:
                 if isinstance(observer, PauseObserver):

@@ -1,4 +1,10 @@
-"""The app: declares listeners, starts and stops them, and sends records."""
+"""The app: declares listeners, starts and stops them, and sends records.
+
+A *listener* consumes topics and calls a user's function, the *handler*, for each record. An
+*outbox* is a database table of events that a background *relay* publishes. A *runner* runs one
+listener or relay. A *host* is whatever starts and stops the app: a process, an ``async with`` block
+or a test. A *redirect* makes apps use a test's cluster instead of their regular one.
+"""
 
 from __future__ import annotations
 
@@ -92,8 +98,8 @@ class App(Router, Template):
         self._hosts: list[Host] = []
         """The hosts that run the app, oldest first.
 
-        A host is a process, an ``async with`` block or a test. The first host exits the lifespan,
-        and a test can take over from that host.
+        A host is a process, an ``async with`` block or a test. Only the first host exits the user's
+        lifespan context. A test can add itself as a further host of an app that already runs.
         """
         self._context_hosts: list[Host | None] = []
         """The host of each open ``async with`` block, or None if the block has joined a test."""
@@ -201,11 +207,11 @@ class App(Router, Template):
                 await runners.abort()
             raise
         finally:
-            if self._runners in (runners, None):  # otherwise the app has started again
+            if self._runners in (runners, None):  # otherwise the app was restarted meanwhile
                 await self._release(is_owner)
 
     def _begin_stop(self, runners: Runners, timeout: float) -> None:
-        # the listeners notice the stop only some loop iterations later
+        # The listeners notice the stop only some loop iterations later, so block new calls here.
         if runners is self._runners:
             for admission in self._admissions.values():
                 admission.halt()
@@ -222,6 +228,8 @@ class App(Router, Template):
             runners.spawn(release)
 
     def _halt(self, runners: Runners, host: Host, error: SystemExit) -> None:
+        """Stop the app because a handler called `sys.exit`, and then notify the host."""
+
         async def report() -> None:
             await (runners.wait() if self._hosts else self.stop())
             host.on_halted(error)
@@ -234,6 +242,7 @@ class App(Router, Template):
             runners.spawn(report)
 
     async def _release(self, is_owner: bool) -> None:
+        """Close the connections after a stop. If `is_owner` is set, also exit the lifespan."""
         try:
             await close_connections()
             if is_owner:
@@ -258,6 +267,7 @@ class App(Router, Template):
         return await self.stop(host.stop_timeout)
 
     def _follow_redirect(self) -> None:
+        """Switch clusters after a test's redirect has begun or ended, if the app can switch."""
         runners, link, redirect = self._runners, self._link, redirects.current()
         if self._destination.is_explicit:
             self._destination.followed_redirect = redirect
@@ -289,7 +299,9 @@ class App(Router, Template):
             await self.start()
 
     def _check_caller(self) -> None:
-        if self._runners is None:  # handlers may use the threads of a pool that a test has filled
+        # A running app skips the check, since its handlers may use pool threads that an earlier
+        # test created.
+        if self._runners is None:
             super()._check_caller()
 
     def _is_run_by_test(self) -> bool:

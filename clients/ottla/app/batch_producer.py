@@ -1,6 +1,10 @@
 """A producer that writes lists of records and waits for them, alone or in a transaction.
 
 All methods block, and one thread calls them.
+
+Listeners, `App.transaction` and the outbox relay write through this wrapper of confluent-kafka's
+producer. An `Output` is a record to write, as the tuple (source, topic, value, key, headers,
+partition).
 """
 
 from __future__ import annotations
@@ -20,9 +24,8 @@ from ottla.app.outputs import Output, Outputs, timestamp_of
 from ottla.core.errors import OttlaError
 
 TRANSACTION_TIMEOUT_MS: Final = 10_000
-"""The longest time for which a killed process's transaction delays readers.
-
-No handler runs inside a transaction.
+"""The transaction time-out, which limits how long a killed process's open transaction delays
+readers. It can be short because no user code runs inside a transaction.
 """
 _TRANSACTION_LOG: Final = "__transaction_state"
 _WAIT_SECONDS: Final = 0.1
@@ -32,7 +35,7 @@ _STALL_SECONDS: Final = 1.0
 
 
 class Abandoned(OttlaError):
-    """The session ended while a write was in progress."""
+    """A write was given up because the owner of the producer set the event `abandoned`."""
 
 
 class Stalled(OttlaError):
@@ -59,16 +62,17 @@ class Undelivered(OttlaError):
 class BatchProducer:
     """Writes lists of records. Each wait raises Abandoned once `abandoned` is set.
 
-    Freeing librdkafka's producer waits for its threads, without a time limit. No frame of a
-    traceback may therefore refer to the producer, even through a bound method. Otherwise the event
-    loop would free the producer together with the error.
+    Freeing librdkafka's producer waits for its threads, without a time limit. If a traceback kept
+    the last reference to the producer, the event loop would block when it drops the exception. So
+    no frame of a traceback may refer to the producer, even through a bound method.
     """
 
     def __init__(
         self, settings: dict[str, Any], abandoned: threading.Event, transactional_id: str | None
     ) -> None:
         settings = {**settings, "delivery.report.only.error": True}
-        # If a record expired, later records with the same key would overtake it.
+        # Drop the user's delivery time-outs. If a record expired, later records with the same key
+        # would overtake it.
         for name in ("message.timeout.ms", "delivery.timeout.ms"):
             settings.pop(name, None)
         self._offsets_timeout_seconds = TRANSACTION_TIMEOUT_MS / 1000
@@ -117,7 +121,10 @@ class BatchProducer:
         self._retry_step(lambda seconds: self._producer.init_transactions(seconds), seconds_max)
 
     def may_have_coordinator(self) -> bool:
-        """Return False if the cluster responds and lists no transaction log, and True otherwise."""
+        """Return False if the cluster responds that it has no `__transaction_state` topic.
+
+        Return True otherwise, also if the cluster does not respond.
+        """
         try:
             metadata = self._producer.list_topics(_TRANSACTION_LOG, _CALL_TIMEOUT_SECONDS)
         except KafkaException:
@@ -182,7 +189,7 @@ class BatchProducer:
                     raise Undelivered(topic, errors, outputs) from None
 
     def _enqueue_plain(self, outputs: Outputs) -> int:
-        """Queue outputs on the fast path of `_enqueue`.
+        """Queue outputs in a tight loop, if they share a topic and have no headers or partition.
 
         Stops at the first error, and returns the number of queued outputs.
         """

@@ -1,6 +1,11 @@
 """Calls a handler: decodes the records, passes them, and encodes the handler's results.
 
 A result that goes to the listener's `to` topic is called an *answer*. This module sends nothing.
+
+A *handler* is the user's function, and a *call* is one invocation for a record or a batch. A
+`Listener` is a handler with its topics and options. *Outputs* are the records that calls produce:
+answers, and with `exactly_once` also the handler's sends, which a `Stage` buffers until the call
+has succeeded.
 """
 
 from __future__ import annotations
@@ -45,7 +50,7 @@ _CALLS_PER_CLOCK_READING: Final = 32
 
 
 class Work:
-    """The records for one worker, and the results of their calls.
+    """The records that one worker passes to the handler in order, and the results of these calls.
 
     The calls stop at the first error.
     """
@@ -62,7 +67,10 @@ class Work:
         self.settled = 0
         """How many records were reported to the scheduler as finished before the work ended."""
         self.succeeded: set[int] = set()
-        """The indexes of the handlers that have had a success, if the listener `dispatches`."""
+        """The indexes of the handlers that have had a success.
+
+        Listeners with several handlers need this, since each handler has its own circuit breaker.
+        """
         self.awaits_schema = False
         self.is_revoked = False
         """Setting this flag ends a wait for the schema registry, with SchemaPending as the error.
@@ -161,7 +169,10 @@ class Caller:
     ) -> None:
         """Call the handler for one record after another inside `context`, the current context.
 
-        The calls stop when one changes a context variable or leaves a cancellation on the task.
+        The calls share this context and task to save time. If a call changes a context variable or
+        leaves a cancellation on the task, this method returns, so that the next record gets a clean
+        context and task. `base` is the unchanged context, and `ends_at` is the end of the time
+        slice.
         """
         task = asyncio.current_task() if self.is_async else None
         cancelling: Callable[[], int] = int if task is None else task.cancelling
@@ -202,7 +213,7 @@ class Caller:
             for message in islice(work.unstarted, _CALLS_PER_CLOCK_READING):
                 try:
                     value = parse(message.value())
-                except Exception:  # `value` tries again, and explains the error
+                except Exception:  # `handler.value` decodes again, with a helpful error
                     value = await self._retry_until_schema_arrives(work, handler.value, message)
                 if wants_record:
                     value = _make_record(message, value, work.attempt, dict(headers_of(message)))
@@ -218,7 +229,7 @@ class Caller:
                 if type(result) is kind and not staged:
                     try:
                         outputs.values.append(dump(result))
-                    except Exception:  # `answers` explains the error
+                    except Exception:  # `handler.answers` raises a helpful error
                         outputs.add(handler.answers(message, result))
                     else:
                         outputs.keys.append(message.key())
@@ -366,7 +377,8 @@ class _Handler:
         if not isinstance(source, list):
             return [self._encode_answer(source, to, result)]
         if isinstance(result, list | tuple):
-            # Such answers may be in any order, so they belong to the whole batch.
+            # If every answer has an explicit key, the answers need not match the records by
+            # position. The whole batch is then the source of each answer.
             if all(type(answer) is Answer and answer.key is not None for answer in result):
                 return [self._encode_answer(source, to, answer) for answer in result]
             if len(result) == len(source):

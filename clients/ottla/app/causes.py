@@ -1,6 +1,10 @@
 """Decides whether an outage or the record caused an exception, and whether a retry follows.
 
-Classes are matched by the names of their bases, so that no library has to be imported.
+The exception comes from a user's handler. An *outage* means that a service which the handler uses,
+such as a database, is down. A *dead letter* is a record that is given up and written to a separate
+topic.
+
+Exception classes are matched by the names of their bases, so that no library has to be imported.
 """
 
 from __future__ import annotations
@@ -87,7 +91,7 @@ def cause_of(error: BaseException, outage_on: Errors | None) -> Cause:
     def classify(exception: BaseException, depth: int) -> Cause:
         if isinstance(exception, outage_on or ()):
             return Cause.OUTAGE
-        # a record that always hangs becomes a dead letter
+        # Not an outage: otherwise a record whose call always hangs would be retried for ever.
         if isinstance(exception, CallTimeoutError):
             return Cause.UNKNOWN
         if isinstance(exception, BaseExceptionGroup):
@@ -132,7 +136,8 @@ def _classify_by_class(error: BaseException) -> Cause:
         names & _CONNECTION_ERRORS
         or (isinstance(error, SendError) and error.code == KafkaError._MSG_TIMED_OUT)
         or (isinstance(error, OSError) and error.errno in _NETWORK_ERRNOS)
-        or (type(error) is OSError and "Connect call failed" in str(error))  # asyncio, 2 addresses
+        # asyncio's error if several addresses failed.
+        or (type(error) is OSError and "Connect call failed" in str(error))
     ):
         return Cause.OUTAGE
     return Cause.RECORD if names & _DATA_ERRORS else Cause.UNKNOWN

@@ -7,6 +7,9 @@
 
 If all of them are plain functions and there is no time limit, the call runs on a worker's thread,
 and no coroutine here suspends. Otherwise it runs on the loop, and borrows a thread if it needs one.
+
+A *handler* is the user's function for a record, and its *answer* is its return value. Middleware
+and dependencies (`Depends`) work as in FastAPI. A *plain* function is one without `async`.
 """
 
 from __future__ import annotations
@@ -125,8 +128,8 @@ class _Call:
         if not self._chain.implicit:
             return await self._call_middleware(0, record)
         async with AsyncExitStack() as stack:
-            for mark in self._chain.implicit:
-                await self._resolve_dependency(mark, record, stack, {})
+            for dependency in self._chain.implicit:
+                await self._resolve_dependency(dependency, record, stack, {})
             return await self._call_middleware(0, record)
 
     async def _call_middleware(self, index: int, record: Any) -> Any:
@@ -161,13 +164,14 @@ class _Call:
                 )
         if result is not None and result is not answer:
             return result
-        return _align_answers(answer, passed, received)  # a forgotten `return` loses no answer
+        # If the middleware forgot `return`, use the handler's answer.
+        return _align_answers(answer, passed, received)
 
     async def _call_handler(self, record: Any, stack: AsyncExitStack) -> Any:
         chain = self._chain
         cache: dict[Function, Any] = {}
-        for mark in chain.dependencies:
-            await self._resolve_dependency(mark, record, stack, cache)
+        for dependency in chain.dependencies:
+            await self._resolve_dependency(dependency, record, stack, cache)
         arguments = await self._resolve_arguments(chain.needs, record, stack, cache)
         value = record
         if not chain.wants_record:
@@ -183,16 +187,16 @@ class _Call:
         self, needs: Needs, record: Any, stack: AsyncExitStack, cache: dict[Function, Any]
     ) -> dict[str, Any]:
         arguments = dict.fromkeys(needs.records, record)
-        for name, mark in needs.dependencies.items():
-            arguments[name] = await self._resolve_dependency(mark, record, stack, cache)
+        for name, dependency in needs.dependencies.items():
+            arguments[name] = await self._resolve_dependency(dependency, record, stack, cache)
         return arguments
 
     async def _resolve_dependency(
-        self, mark: Dependency, record: Any, stack: AsyncExitStack, cache: dict[Function, Any]
+        self, dependency: Dependency, record: Any, stack: AsyncExitStack, cache: dict[Function, Any]
     ) -> Any:
-        if mark.use_cache and mark.dependency in cache:
-            return cache[mark.dependency]
-        function = overridden(mark.dependency, self._chain.listener.scopes)
+        if dependency.use_cache and dependency.dependency in cache:
+            return cache[dependency.dependency]
+        function = overridden(dependency.dependency, self._chain.listener.scopes)
         needs = dependency_needs(function)
         if needs.is_async and self._chain.threads is None:
             raise TypeError(f"set the async override {name_of(function)} before the app starts")
@@ -203,7 +207,7 @@ class _Call:
             value = await call()
         else:
             value = await self._run_blocking(call)
-        cache.setdefault(mark.dependency, value)
+        cache.setdefault(dependency.dependency, value)
         return value
 
     async def _enter_dependency(self, result: Any, stack: AsyncExitStack) -> Any:
@@ -236,7 +240,8 @@ class _Call:
             value = await manager.__aenter__()
             stack.push_async_exit(close)
             return value
-        # registered first, since an abandoned thread may still enter the manager
+        # Register the clean-up before entering. If the call is cancelled, its thread continues and
+        # may still enter the context manager.
         stack.push_async_exit(close)
         return await self._run_blocking(open_plain)
 
@@ -256,9 +261,11 @@ def _batch_offsets(record: Any) -> list[int]:
 
 
 def _align_answers(answers: Any, passed: list[int], received: list[int]) -> Any:
-    """Align the answers with the `received` offsets.
+    """Reorder a batch's answers to match the records that a middleware received.
 
-    The two differ if a middleware has sorted or filtered the batch.
+    `received` has the offsets of those records, and `passed` has the offsets that the middleware
+    passed to `call_next`. The two lists differ if the middleware has sorted or filtered the batch.
+    A record that was filtered out gets the answer None.
     """
     if passed == received or not isinstance(answers, list | tuple) or len(answers) != len(passed):
         return answers
@@ -266,7 +273,7 @@ def _align_answers(answers: Any, passed: list[int], received: list[int]) -> Any:
         return answers
     by_offset = dict(zip(passed, answers, strict=True))
     if len(by_offset) < len(passed) or not by_offset.keys() <= set(received):
-        return answers  # the middleware has made records of its own
+        return answers  # the middleware passed duplicate or new records
     return [by_offset.get(offset) for offset in received]
 
 

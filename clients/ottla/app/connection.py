@@ -23,7 +23,8 @@ from ottla.core.errors import ConfigError
 
 logger = logging.getLogger("ottla.app")
 _library_logger = logging.getLogger("ottla.app.librdkafka")
-# One `config` serves producers and consumers, and each kind warns about the other's settings.
+# The user's `config` goes to both producers and consumers. Hide the warnings that each kind of
+# client logs about the settings of the other kind.
 _library_logger.addFilter(lambda entry: "will be ignored by this" not in entry.getMessage())
 _library_logger.addFilter(RepeatFilter())
 
@@ -39,7 +40,7 @@ _COMMON_DEFAULTS: Final = {
 }
 _PRODUCER_DEFAULTS: Final = {
     "partitioner": "murmur2_random",  # the partitioner of the Java client
-    "message.max.bytes": 64 * 2**20,  # the limit of the topic decides
+    "message.max.bytes": 64 * 2**20,  # high, so that the topic's limit applies
 }
 _CONSUMER_DEFAULTS: Final = {
     "auto.offset.reset": "earliest",

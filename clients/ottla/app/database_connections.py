@@ -5,6 +5,8 @@ session of SQLAlchemy that outlives a call refuses all work after an error, unti
 In both cases one dropped connection would fail all later records.
 
 This module imports neither library unless the program has imported it.
+
+A *call* is one invocation of a listener's handler, the user's function for a record.
 """
 
 from __future__ import annotations
@@ -147,7 +149,8 @@ async def _manage_django_connections_async() -> AsyncIterator[None]:
     try:
         if (now := time.monotonic()) >= _AsyncOrmThread.check_at:
             _AsyncOrmThread.check_at = now + _CHECK_SECONDS
-            # Another call may be reading from a cursor of a connection that is merely old.
+            # Close an old but working connection only if this is the only call. Another call may be
+            # reading from a cursor of that connection.
             await sync_to_async(_close_unusable_connections)(
                 test=True, may_expire=_AsyncOrmThread.calls == 1
             )
@@ -161,7 +164,11 @@ async def _manage_django_connections_async() -> AsyncIterator[None]:
 
 
 def _close_unusable_connections(*, test: bool, may_expire: bool = True) -> list[Any]:
-    """Close this thread's broken and old connections, and return the others."""
+    """Close this thread's broken and old connections, and return the others.
+
+    With `test`, each connection is checked, and otherwise only those that had an error. Without
+    `may_expire`, old and pooled connections stay open if they work.
+    """
     still_open = []
     for connection in _thread_connections():
         connection.queries_log.clear()
@@ -269,9 +276,9 @@ async def _roll_back_on_error_async() -> AsyncIterator[None]:
 
 
 def _failed_sessions(used: set[Any], error: BaseException | None) -> list[Any]:
-    """Return the sessions to roll back, which are all used sessions after a database error.
-
-    After any other error a session still works, and may have uncommitted work of earlier calls.
+    """Return the sessions to roll back: all `used` sessions after a database error, and none
+    otherwise. After any other error a session still works, and a rollback could discard uncommitted
+    work of earlier calls.
     """
     from sqlalchemy.exc import DBAPIError, PendingRollbackError
 

@@ -1,6 +1,8 @@
 """Defines `Depends`, and analyses the parameters of handlers and dependencies.
 
-This module calls neither of them.
+A *handler* is the user's function for a record. A *dependency* is a function whose result is
+injected into a parameter, as in FastAPI. This module only inspects these functions, and chain.py
+calls them.
 """
 
 from __future__ import annotations
@@ -71,6 +73,7 @@ class Needs:
     value: inspect.Parameter | None = None
     """The parameter of a handler that receives the decoded value."""
     is_value_named: bool = False
+    """Whether the decoded value must be passed by keyword instead of by position."""
 
 
 def checked_dependencies(marks: Sequence[Any]) -> tuple[Dependency, ...]:
@@ -236,7 +239,8 @@ def _find_depends_marker(function: Function, parameter: inspect.Parameter) -> De
 def _has_fastapi_marker(function: Function, parameter: inspect.Parameter) -> bool:
     """Return whether the parameter has a FastAPI marker such as `Header()`.
 
-    The parameter's default would hide the fact that nothing fills it.
+    Such a marker takes its value from an HTTP request, which a listener does not have. Without this
+    check, the parameter would silently keep its default.
     """
     notes = [parameter.default]
     with suppress(UnresolvedError):

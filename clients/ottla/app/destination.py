@@ -1,4 +1,10 @@
-"""Chooses between an app's regular cluster and a test's cluster, and selects the registry."""
+"""Chooses between an app's regular cluster and a test's cluster, and selects the registry.
+
+While a test runs, a *redirect* sends the apps of the process to the test's cluster. The *regular*
+cluster is the one that the app uses outside tests. A *leftover* is a thread or task that a test
+started and that still runs after the test. A leftover must not write to the regular cluster by
+accident.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +42,10 @@ class Destination:
         A running app keeps the redirect after the test's block has ended.
         """
         self.hosted_redirect: Redirect | None = None
-        """The redirect of the app's own `on` block, which overrides even an address in the code."""
+        """The redirect of an `app.on(cluster)` block for this app.
+
+        It applies even if the code names a bootstrap address.
+        """
         self.is_after_test = False
         """Whether a test has ended, and the app has not connected to its regular cluster since."""
         self._app = app

@@ -2,6 +2,10 @@
 
 Precedence: the first handler whose `when` matches the headers, the handler whose type has the tag
 of the value, the handler with ``when={}``.
+
+A *handler* is a user's function for records, and `when` is its option that lists required header
+values. A *tag* is the value of a JSON field that identifies a type, such as ``type:
+Literal["created"]``.
 """
 
 from __future__ import annotations

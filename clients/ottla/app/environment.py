@@ -105,8 +105,10 @@ def call_blocking(function: Callable[[], object]) -> None:
 def keep_clocks_running() -> None:
     """If freezegun is imported, exempt the monotonic clock of Ottla and asyncio from its freezes.
 
-    Freezegun's list of ignored modules is unsuitable. That list affects only later freezes. It also
-    unfreezes `time.time()` in handlers, since freezegun inspects five frames of the stack.
+    Otherwise a test that freezes time would stop the app's timers. Freezegun's list of ignored
+    modules cannot be used for this, for two reasons. The list affects only later freezes. And
+    freezegun looks for ignored modules in five frames of the stack, so `time.time()` would also be
+    unfrozen in the user's handlers, which Ottla calls.
     """
     api: Any = sys.modules.get("freezegun.api")
     frozen = getattr(api, "_get_fake_monotonic", None)
@@ -139,8 +141,9 @@ _fork_aware: weakref.WeakSet[ForkAware] = weakref.WeakSet()
 def watch_forks(owner: ForkAware) -> None:
     """In a forked child, keep the attributes of `owner` alive for ever, and call its `_after_fork`.
 
-    Freeing a client of librdkafka waits for its threads, which the child does not have. That also
-    applies when the child's interpreter exits, so a global list would not be enough.
+    Freeing a client of librdkafka waits for its threads, which the child does not have. The child
+    would therefore hang. A reference in a global list is dropped when the interpreter exits, so the
+    reference count is raised directly instead.
     """
     _fork_aware.add(owner)
 

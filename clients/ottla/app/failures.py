@@ -1,4 +1,9 @@
-"""Logs failed attempts, and builds dead letters."""
+"""Logs failed attempts, and builds dead letters.
+
+An *attempt* is one call of the user's handler for a record. A record that is given up becomes a
+*dead letter*: a copy in a separate topic, with headers that describe the error in the format of
+Spring Kafka. An `Output` is the tuple (source, topic, value, key, headers, partition).
+"""
 
 from __future__ import annotations
 
@@ -32,7 +37,11 @@ def report_failure(
     error: BaseException,
     delay: float | None,
 ) -> None:
-    """Log a failed attempt, and report it to the observers. An infinite delay means an outage."""
+    """Log a failed attempt, and report it to the observers.
+
+    `delay` is the seconds until the next attempt. It is None if the record becomes a dead letter,
+    and infinite if a service that the handler uses seems to be down.
+    """
     topic = listener.dead_letter_topic(str(message.topic()))
     has_trace = delay is None and not isinstance(error, Reject | UndecodableError | SendError)
     if delay is None:
@@ -88,7 +97,7 @@ def smaller(letter: Output) -> Output | None:
     source, topic, value, key, headers, partition = letter
     if headers is None or _VALUE_OMITTED_HEADER in headers:
         return None
-    cut = [
+    truncated = [
         (
             name,
             _truncate_header(name, text)
@@ -97,9 +106,9 @@ def smaller(letter: Output) -> Output | None:
         )
         for name, text in headers
     ]
-    if cut != headers:
-        return source, topic, value, key, cut, partition
-    short = [header for header in cut if len(header[1] or b"") <= _SHORT_HEADER_BYTES_MAX]
+    if truncated != headers:
+        return source, topic, value, key, truncated, partition
+    short = [header for header in truncated if len(header[1] or b"") <= _SHORT_HEADER_BYTES_MAX]
     return source, topic, b"", key, [*short, _VALUE_OMITTED_HEADER], partition
 
 

@@ -1,4 +1,9 @@
-"""The interfaces between an app, the runners of its listeners and its host."""
+"""The interfaces between an app, the runners of its listeners and its host.
+
+A *listener* consumes topics and calls a user's function, the *handler*, for each record. A *runner*
+runs one listener, or the *relay* that publishes the events of a database's outbox table. A *host*
+is the process, ``async with`` block or test that starts and stops the app.
+"""
 
 from __future__ import annotations
 

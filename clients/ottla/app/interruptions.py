@@ -1,8 +1,9 @@
 """Recognizes code that interrupts its thread: signal handlers and finalizers.
 
-Python runs such code with the context variables of whatever it interrupts, so the code would join
-a transaction that it knows nothing about. Python has no flag for this, and replacing the handlers
-of a program would change their behaviour. This module therefore reads the stack.
+Python runs such code with the context variables of whatever it interrupts, and `App.transaction`
+keeps the current transaction in such a variable. A record that a signal handler sends would thus
+join an unrelated transaction. Python has no flag that marks an interruption, and replacing the
+signal handlers of a program would change their behaviour. This module therefore reads the stack.
 """
 
 from __future__ import annotations
@@ -48,7 +49,9 @@ def callers(frame: FrameType | None) -> Iterator[FrameType]:
 
 def _is_finalizer(frame: FrameType) -> bool:
     code = frame.f_code
-    if code is _WEAKREF_FINALIZE_CODE:  # a direct call passes no dead reference
+    # The garbage collector passes the dead weak reference as an argument. A direct call of the
+    # finalizer, which is no interruption, passes none.
+    if code is _WEAKREF_FINALIZE_CODE:
         return frame.f_locals[code.co_varnames[1]] is not None
     return code.co_name == "__del__"
 
@@ -61,7 +64,9 @@ def _is_signal_handler(frame: FrameType) -> bool:
     if _F_LOCALS_IS_COPY and ("locals" in code.co_names or "vars" in code.co_names):
         return _is_registered_signal_handler(
             frame
-        )  # `f_locals` would change the function's own dictionary
+            # Before Python 3.13, reading `f_locals` would change the result of the function's
+            # `locals()`.
+        )
     variables, interrupted = frame.f_locals, frame.f_back
     arguments = [variables.get(name, _DELETED) for name in code.co_varnames[: code.co_argcount]]
     if code.co_flags & CO_VARARGS:

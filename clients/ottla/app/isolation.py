@@ -4,6 +4,9 @@ A handler may set context variables, cancel its task, or leave the task's cancel
 as a failing TaskGroup does before Python 3.13. None of that affects the worker. A task for each
 record would cost more than the rest of the call, so calls share a task until a call makes such a
 change.
+
+A *handler* is the user's function for a record, and a *worker* is a long-lived task that calls it
+for one record after another.
 """
 
 from __future__ import annotations
@@ -48,7 +51,9 @@ class Tasks:
     async def _run_within_time_slice(self, calls: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Run `calls` in a loop iteration that has time left.
 
-        Without an eager start, the tasks of all workers would otherwise run in the same iteration.
+        Before Python 3.12 a new task starts only in the next iteration. Without this check, the
+        tasks of all workers would run in that one iteration, and together block the loop for too
+        long.
         """
         while self._turn_ends_at is not None and monotonic() > self._turn_ends_at:  # noqa: ASYNC110
             await asyncio.sleep(0)

@@ -1,4 +1,9 @@
-"""Starts a listener in the background, in an app whose outbox has started without the cluster."""
+"""Starts a listener in the background, in an app whose outbox has started without the cluster.
+
+An *outbox* is a database table in which events wait until they are published, so an app with an
+outbox can start while no broker responds. Its *listeners*, which consume topics, cannot. Each
+listener is therefore wrapped in a `LateRunner`.
+"""
 
 from __future__ import annotations
 

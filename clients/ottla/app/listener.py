@@ -1,4 +1,10 @@
-"""A listener as the user declared it: the handler, its checked options, and its parameter."""
+"""A listener as the user declared it: the handler, its checked options, and its parameter.
+
+The *handler* is the user's function, which is called for each record. Its return value, the
+*answer*, is written to the topic `to`. A record that is given up becomes a *dead letter* in a
+separate topic. A listener with `queue` reads through a share group (KIP-932) instead of a consumer
+group.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +26,11 @@ from ottla.core.errors import ConfigError
 DEFAULT_RETRY: Final = (1.0, 10.0, 60.0)
 WORKERS_MAX: Final = 1_000
 BATCH_MAX: Final = 2_000
-"""The largest `batch`. The bookmark of a partition must be able to name all records of a batch."""
+"""The largest `batch`.
+
+The metadata of an offset commit must be able to list the offsets of a whole batch
+(engine/bookmark.py).
+"""
 _TOPIC: Final = re.compile(r"[A-Za-z0-9._-]{1,249}")
 
 
@@ -58,7 +68,10 @@ class Listener:
     others: tuple[Listener, ...] = ()
     """Further handlers of the same topics. Each record goes to one handler."""
     warns_of_outage: bool = False
-    """Whether a test has switched `pause_on_outage` off."""
+    """Whether `pause_on_outage` is off only because a test runs the listener.
+
+    The test then warns about errors that would pause the listener in production.
+    """
 
     def __post_init__(self) -> None:
         if (fault := self._option_error()) is not None:
@@ -138,7 +151,9 @@ class Listener:
         return list(all_needs(marks, self.scopes))
 
     def check_parameters(self) -> None:
-        """Raise ConfigError if a handler, dependency or middleware has an unfillable parameter."""
+        """Raise ConfigError if Ottla cannot fill a parameter of a handler, dependency or
+        middleware.
+        """
         record_parameters = [
             parameter
             for needs in (self.needs(), *self.dependency_needs())

@@ -59,7 +59,7 @@ class ReadableFormatter(_BoundedFormatter):
     """Writes tracebacks on lines of their own.
 
     Exceptions often quote records. So control characters are escaped, and further lines are
-    indented: a record can neither imitate an event nor control the terminal.
+    indented. Otherwise the content of a record could imitate a log entry or control the terminal.
     """
 
     def __init__(self) -> None:

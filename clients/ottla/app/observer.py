@@ -1,4 +1,9 @@
-"""The interfaces through which metrics, traces and tests observe an app."""
+"""The interfaces through which metrics, traces and tests observe an app.
+
+A *listener* calls a user's function, the *handler*, for each record. An *answer* is a record that a
+handler returns, and a *dead letter* is the copy of a record that was given up. An *outage* is a
+failure of a service that the handler uses, during which the listener pauses.
+"""
 
 from __future__ import annotations
 

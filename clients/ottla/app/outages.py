@@ -1,19 +1,25 @@
 """The circuit breaker of one handler.
 
-It does no I/O and reads no clock; times are monotonic seconds.
+A *handler* is the user's function for a record. If a service that it uses is down, every record
+would use up its retries and become a dead letter. The breaker prevents that by detecting such an
+*outage*. This module does no I/O and reads no clock, and its times are monotonic seconds.
 
-A connection error begins an outage. So do unknown errors for two different keys with no success
-between them. During an outage, failures do not count as attempts, and single calls probe until one
-succeeds.
+An *outage error*, such as a connection error, begins an outage. An *unknown error* is one that
+causes.py can attribute neither to an outage nor to the record. Unknown errors begin an outage if
+they occur for two different keys with no success between them. During an outage, failures do not
+use up retries, and single calls, the *probes*, run until one succeeds.
 
-If a record fails again after another call has succeeded, the record *fails alone*. Such a record
-begins no outage, and its failures count. Calls overlap, so a success is evidence only about the
-failures before its start.
+If a record fails again after another call has succeeded, the record *fails alone*. The service
+evidently works, so such a record begins no outage, and its failures use up its retries. Calls
+overlap, so a success is compared only with the failures that happened before the successful call
+started.
 
-Bad records can also cause unknown errors, so a few records are *expendable*: they use up their
-retries despite the outage. The two records that began the outage are expendable. Further bad
-records can block the keys of all good records. So records that block others also become expendable,
-one at a time and at growing intervals.
+A few bad records can look like an outage, and would then stop the listener for ever. So some
+records are *expendable*: they use up their retries despite the outage. The two records that began
+the outage are expendable. Records with the same key run in order, so every good record may be
+waiting behind a bad one, and no probe could succeed. A record with others waiting behind it, a
+*blocker*, therefore also becomes expendable. This happens to the blockers one at a time and at
+growing intervals.
 """
 
 from __future__ import annotations
@@ -34,7 +40,7 @@ A share group needs more, since it probes in delivery order and cannot jump to i
 """
 _QUICK_PROBES_MAX: Final = 1_000
 _HANGING_PROBE_SECONDS: Final = 60.0
-"""If a probe lasts this long, the next probe starts beside it."""
+"""If a probe lasts this long, the next probe starts without waiting for it."""
 _BLOCKING_RECORD_WAIT_SECONDS: Final = (1.0, 10.0, 40.0, 160.0, 300.0)
 """The wait until a record that blocks others may be given up during an outage.
 
@@ -48,7 +54,8 @@ _RELAPSE_SECONDS: Final = 300.0
 class FailureHistory:
     """The failure history of one record.
 
-    The times cover only the failures that an outage may have caused.
+    `failures` and the times cover only outage errors and unknown errors, not errors of the record's
+    data.
     """
 
     counted: int = 0
@@ -79,7 +86,10 @@ class Breaker:
         self._succeeded_at = -math.inf
         """The latest start time of a call that succeeded."""
         self._suspect: tuple[Hashable, FailureHistory] | None = None
-        """The latest record that began to fail, with its key."""
+        """The latest record that failed outside an outage, with its key.
+
+        If a record with another key fails next, with no success in between, an outage begins.
+        """
 
     def admits(self, now: float) -> bool:
         return not self.is_open or now >= self.probe_at
@@ -122,22 +132,27 @@ class Breaker:
     ) -> bool:
         """Note an outage error or an unknown error of a record.
 
-        Returns whether the failure counts as an attempt.
+        Returns whether the failure uses up one of the record's attempts. It does not during an
+        outage, or if the call began before the last outage ended and may have failed because of
+        that outage.
         """
         is_new = history.first_failed_at == math.inf or is_outage_error > history.had_outage_error
         if is_new:
             history.first_failed_at, history.had_outage_error = now, is_outage_error
         history.failed_at = now
         history.failures += 1
-        is_alone = self._succeeded_at > history.first_failed_at
-        is_late = started_at < self._closed_at and (not is_alone or started_at > self.opened_at)
-        if not (self.is_open or is_alone or is_late):
+        fails_alone = self._succeeded_at > history.first_failed_at
+        overlaps_last_outage = started_at < self._closed_at and (
+            not fails_alone or started_at > self.opened_at
+        )
+        if not (self.is_open or fails_alone or overlaps_last_outage):
             other_key, other = self._suspect or (key, history)
             if other.first_failed_at < self._succeeded_at:
                 other_key, other = key, history
             self._suspect = key, history
             if self._succeeded_at < self.opened_at and now < self._closed_at + _RELAPSE_SECONDS:
-                # otherwise an outage would turn every record of a quiet topic into a dead letter
+                # The last outage ended without a success, so resume it. On a quiet topic, records
+                # fail one by one, and each would otherwise become a dead letter.
                 self._open(now)
             elif is_outage_error or other_key != key:
                 other.counted = self.abandoned_blockers = 0
@@ -155,10 +170,11 @@ class Breaker:
                 (),
                 now + _BLOCKING_RECORD_WAIT_SECONDS[-1],
             )
-        return not (self.is_open or is_late)
+        return not (self.is_open or overlaps_last_outage)
 
     def expendable_since(self, history: FailureHistory | None, *, blocks_others: bool) -> float:
-        """Return when a record's retry time began, or infinity if the record is not expendable.
+        """Return the time from which the record uses up its retry delays despite the outage.
+        Returns infinity if the record is not expendable.
 
         `history` is None if the record has had no attempt.
         """
@@ -173,7 +189,7 @@ class Breaker:
         )
 
     def on_overdue(self, started_at: float, now: float) -> None:
-        """Note that an expendable record failed after its retry time.
+        """Note that an expendable record failed again after all its retry delays had passed.
 
         The next probe starts at once.
         """

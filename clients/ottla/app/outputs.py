@@ -1,4 +1,9 @@
-"""Holds the records that handlers send or return, on their way to the producer."""
+"""Holds the records that handlers send or return, on their way to the producer.
+
+A *handler* is the user's function for a consumed record. An *output* is a record to write, and an
+*answer* is an output that the handler returned. The *source* of an output is the consumed record,
+or the batch of records, for which the handler produced it.
+"""
 
 from __future__ import annotations
 
@@ -25,8 +30,9 @@ ANY_PARTITION: Final = -1
 class TimedHeaders(list[tuple[str, str | bytes | None]]):
     """The headers of an output, together with the output's own timestamp.
 
-    Outputs without a timestamp thus need no field for one. The list is truthy even if it is empty,
-    and equals only itself, so that no fast path drops it.
+    Few outputs have a timestamp, so it travels here and not in a field of every output. The fast
+    paths skip empty headers and treat equal headers as one, which would lose the timestamp. So this
+    list is truthy even if it is empty, and equals only itself.
     """
 
     def __init__(self, headers: HeaderList, timestamp_ms: int) -> None:
@@ -48,8 +54,8 @@ def timestamp_of(headers: HeaderList | None) -> int:
 class Outputs(Sequence[Output]):
     """A list of outputs, stored as four columns so that most outputs need no object of their own.
 
-    The first read of an item builds the rows, and each row then keeps its identity. Add nothing
-    after that read.
+    The first read of an item builds all `Output` tuples and caches them, so callers can identify a
+    row by `id()`. Add nothing after that read, since the cache would not include it.
     """
 
     def __init__(self) -> None:

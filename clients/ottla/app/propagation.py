@@ -2,14 +2,17 @@
 
 A *stage* buffers the sends of a transaction (staging.py), and is kept in a context variable.
 
-Python copies context variables into tasks, but not into threads. A send from a thread would look
-like that of a web route, and bypass the transaction. So the first transaction of a process wraps
-the methods that pass work on. Outside a transaction, a wrapper only calls the original.
+Python copies context variables into tasks, but not into threads. If code inside a transaction
+started a thread, that thread's sends would find no stage and bypass the transaction. So the first
+transaction of a process wraps the standard library's methods that hand work to another thread or
+process. Outside a transaction, a wrapper only calls the original.
 
-The stage follows the job, not the worker: a pool outlives the call that happens to start its
-workers. A stage cannot leave its process, so a job that is pickled refuses to send.
+In a pool, the stage is attached to each submitted function and not to the worker thread, because
+the worker outlives the transaction that happens to start it. A stage cannot leave its process, so a
+send raises SendError in a function that was pickled for another process.
 
-A signal handler or finalizer that interrupts a transaction passes no stage on, not even to a task.
+A signal handler or finalizer that interrupts a transaction is not part of it. So the threads and
+tasks that such code starts receive no stage.
 """
 
 from __future__ import annotations
@@ -46,7 +49,10 @@ class _StagedFunction:
 
 
 class _ChildProcessMarker:
-    """Travels with a spawned process, and forbids the child's sends when it is unpickled."""
+    """Makes a spawned child process reject sends.
+
+    The marker is pickled with the `Process` object, and takes effect when the child unpickles it.
+    """
 
     def __reduce__(self) -> tuple[Any, ...]:
         return _mark_child, ()
@@ -80,7 +86,8 @@ def install() -> None:
         _wrap(Pool, name, _make_stage_wrapper(func=0))
     for name in ("apply_async", "map_async", "starmap_async"):
         _wrap(Pool, name, _make_stage_wrapper(func=0, callback=3, error_callback=4))
-    # These methods copy the context themselves, so only an interruption needs the wrapper.
+    # These methods copy the context themselves. The wrapper only removes the stage if a signal
+    # handler or finalizer calls them.
     for name in ("__enter__", "run"):
         _wrap(asyncio.Runner, name)
     loops: list[type] = [asyncio.BaseEventLoop]

@@ -44,10 +44,11 @@ def checked_delays(retry: Iterable[float | EllipsisType]) -> tuple[float, ...]:
     try:
         for delay in islice(retry, count_max + 1):
             delays.append(delay)
-            # higher powers would fill the memory
+            # Stop at a delay that means for ever. A generator of powers would otherwise fill the
+            # memory with huge integers.
             if _is_delay(delay) and delays[-1] > _FOREVER_SECONDS:
                 break
-    except OverflowError:  # as in min(60, 0.5 * 2**n)
+    except OverflowError:  # as from min(60, 0.5 * 2**n) for a large n
         delays.append(...)
     if len(delays) > count_max:
         delays[-1] = ...

@@ -1,4 +1,9 @@
-"""Declares listeners. An app is a router that can also run them."""
+"""Declares listeners. An app is a router that can also run them.
+
+A *listener* consumes topics and calls a user's function, the *handler*, for each record. Routers
+group listeners and nest as in FastAPI. Handlers with the same group and the same topics are merged
+into one listener (dispatch.py).
+"""
 
 from __future__ import annotations
 
@@ -102,9 +107,9 @@ class Router:
         - `queue`: read as a member of a share group, without an order.
         - `group`: default: the name of the app.
         - `retry_on`, `give_up_on`: the exception classes that are retried, and those that are not.
-        - `pause_on_outage`: after an error of a connection, pause until a probe succeeds.
-        - `outage_on`: further exception classes that mean an outage. By default, any error but
-          those of data does, while no call succeeds.
+        - `pause_on_outage`: after a connection error, pause until a single trial call succeeds.
+        - `outage_on`: further exception classes that mean an outage. By default, any error that is
+          not a data error can mean an outage while no call succeeds.
         - `timeout`: the seconds after which an attempt fails with a TimeoutError.
         - `rate`: the most records a second, in this process.
         - `order`: "partition" also keeps the order between different keys of a partition.

@@ -1,4 +1,8 @@
-"""The producer behind `App.send`. It serves any thread and any loop."""
+"""The producer behind `App.send`. It serves any thread and any loop.
+
+A *report* is librdkafka's delivery report for a record, which a background thread polls for. That
+thread is *green* if gevent or eventlet has replaced threads with greenlets.
+"""
 
 from __future__ import annotations
 
@@ -83,8 +87,10 @@ class Sender:
     ) -> Future[Sent]:
         """Queue a record without blocking. The future fails with SendError.
 
-        Wait through `on_done`. Each method of the future takes a lock that the reporting thread
-        needs too, so a signal handler that sends at that moment would get no report.
+        Wait for the result through `on_done`, and not through the future's methods. Those methods
+        take a lock that the reporting thread needs too. If a signal handler interrupted such a
+        method and sent a record, the reporting thread would block, and the signal handler would
+        never get its report.
         """
         future: Future[Sent] = Future()
         future.set_running_or_notify_cancel()  # a queued record cannot be cancelled
@@ -203,7 +209,8 @@ class Sender:
 
     def _retire_if_unused(self, producer: Producer) -> None:
         is_dropped = self._owner is not None and self._owner() is None
-        # A `__del__` can still send, and the thread that holds the lock may wait for this thread.
+        # Take the lock, since a `__del__` can still send. Do not wait for the lock, since the
+        # thread that holds it may be waiting for this thread.
         if is_dropped and self._lock.acquire(blocking=False):
             try:
                 if len(producer) == 0:

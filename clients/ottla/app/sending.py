@@ -1,4 +1,9 @@
-"""Sends records for an app: at once, or with a transaction."""
+"""Sends records for an app: at once, or with a transaction.
+
+Inside a transaction, a send only adds its record to a `Stage`, an in-memory buffer that is written
+when the transaction ends (staging.py). The *link* is the pair of the connection settings and the
+producer, which is created on first use.
+"""
 
 from __future__ import annotations
 
@@ -158,7 +163,10 @@ class Template:
             return self._committer
 
     def _unlink(self) -> None:
-        """Disconnect. The next connection follows the current test's redirect, if there is one."""
+        """Disconnect.
+
+        If a test has redirected apps to its cluster, the next connection goes there.
+        """
         with self._lock:
             link, self._link = self._link, None
             committer, self._committer = self._committer, None

@@ -64,7 +64,8 @@ class Spans:
         with self._span("send", trace.SpanKind.PRODUCER, topic, {}):
             carrier: dict[str, str] = {}
             propagate.inject(carrier)
-            # A handler that forwards the headers of its record also forwards an older context.
+            # A handler may forward the headers of its record, which contain an older trace context.
+            # Replace those headers.
             headers[:] = [header for header in headers if header[0] not in carrier]
             headers.extend((name, value.encode()) for name, value in carrier.items())
             yield

@@ -1,4 +1,8 @@
-"""An outbox for SQLAlchemy: an event is sent if, and only if, its transaction commits."""
+"""An outbox for SQLAlchemy: an event is sent if, and only if, its transaction commits.
+
+`Outbox.send` inserts the event into a table. The *relay*, a background thread of the app, publishes
+the committed rows to the cluster and deletes them.
+"""
 
 from __future__ import annotations
 
@@ -96,8 +100,9 @@ class Outbox:
     ) -> Coroutine[Any, Any, None] | None:
         """Write an event in the session's transaction. Await this if the session is async.
 
-        The other arguments are those of `App.send`. The session is flushed first, so that the locks
-        of its changed rows order the events of concurrent transactions.
+        The other arguments are those of `App.send`. The session is flushed first, which locks its
+        changed rows before the event gets its id. If two transactions change the same row, their
+        events are thus published in the order of the changes.
         """
         event = NewEvent(self._app, topic, value, key, headers, timestamp_ms, format, self._name)
         if isinstance(session, Session | scoped_session | sql.Connection):

@@ -1,4 +1,10 @@
-"""Keeps the sends of a call with `exactly_once`, or of a transaction block, in memory."""
+"""Keeps the sends of a call with `exactly_once`, or of a transaction block, in memory.
+
+A *call* is one invocation of a listener's handler, and a *block* is a ``with app.transaction()``
+statement. The buffer is called a *stage*, and the context variable `current_stage` has the
+innermost one. The buffered records are written in one Kafka transaction after the call or block has
+succeeded.
+"""
 
 from __future__ import annotations
 
@@ -112,7 +118,8 @@ def stage_at(caller: FrameType | None) -> Stage | None:
     """Return the send buffer of the current transaction, or None if there is none.
 
     The result is also None if `caller` is a signal handler or a finalizer that interrupts the
-    transaction. A coroutine passes None, because its task has received the right stage.
+    transaction. A coroutine passes None as `caller`. It needs no such check, because a task that a
+    signal handler or finalizer creates inherits no stage (propagation.py).
     """
     stage = current_stage.get()
     if stage is None or stage is OTHER_PROCESS:

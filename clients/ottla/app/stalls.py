@@ -1,7 +1,8 @@
 """Notices that a consumer makes no progress.
 
 librdkafka repeats a failed join or fetch for ever, and a poll is then as empty as on an idle topic.
-Its statistics show the difference.
+This module reads librdkafka's statistics to distinguish the two cases. A *stall* is one such
+lasting failure, such as a failing join or an unreachable leader. The app's health check reports it.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """The offsets at which the current test began. Listeners skip the records of earlier tests.
 
-Listeners skip these records in the process, and do not reset their groups. A reset needs a group
+Tests can share a cluster, so a topic may still have records of earlier tests. Listeners skip these
+records on the client side, and do not reset the offsets of their groups. A reset needs a group
 without members, and another app or a parallel test may use the same group.
 """
 

@@ -1,6 +1,6 @@
 """The metrics of applications, in prometheus-client's default registry, and their tracer.
 
-Listeners report sums over many records, so a record costs no call here.
+Listeners report totals for many records at once, so the metrics add no cost per record.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 TOPICS_MAX: Final = 1_000
 """The most topics that have a label of their own.
 
-Further topics share the label `OTHER_TOPICS`, since the content of records can decide where an app
-sends.
+Further topics share the label `OTHER_TOPICS`, since an app may derive topic names from records, and
+would then create unlimited time series.
 """
 OTHER_TOPICS: Final = "(other)"
 

@@ -55,8 +55,8 @@ def check_cluster(connection: Connection, timeout: float, cancelled: threading.E
 def create_missing_topics(connection: Connection, topics: Sequence[str]) -> None:
     """Request the metadata of each topic, so that the cluster may create it automatically.
 
-    This uses a separate client. A long-lived client would repeat the request, and so recreate a
-    topic that was deleted.
+    This uses a separate client. A long-lived client would repeat the request at each metadata
+    refresh, and so recreate a topic that was deleted.
     """
     admin = AdminClient({**connection.common(), "allow.auto.create.topics": True})
     deadline = time.monotonic() + _CREATION_SECONDS
@@ -69,7 +69,9 @@ def create_missing_topics(connection: Connection, topics: Sequence[str]) -> None
 
 
 def create_dead_letter_topic(connection: Connection, topic: str, source: str) -> None:
-    """Create `topic` with the partitions of `source`, as Spring expects, unless it exists.
+    """Create the dead letter topic `topic` for `source`, unless it exists.
+
+    The topic gets as many partitions as `source`, which Spring Kafka expects.
 
     A failure is only logged: the topic may exist although this user cannot create topics.
     """

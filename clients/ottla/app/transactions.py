@@ -2,6 +2,10 @@
 
 No code of the user runs while the cluster has an open transaction, so a slow block delays no
 reader, and a few producers serve any number of blocks.
+
+A *block* is the body of ``with app.transaction()``. The classes `Block` and `Stage` buffer its
+sends (staging.py). A block inside another transaction of the same app adds its sends to the outer
+buffer, and commits nothing itself.
 """
 
 from __future__ import annotations
@@ -65,7 +69,8 @@ class Transaction:
         propagation.install()
         stage = stage_at(sys._getframe())
         outer = stage_of(stage, self._app, self._app.listeners)
-        # A task that outlives a block may have transactions of its own.
+        # A task can outlive the block in which it was created. A transaction in that task then
+        # commits by itself, since the outer block has ended.
         self._outer = None if isinstance(outer, Block) and outer.source is None else outer
         self._block = Block(self._app, stage)
         self._token = current_stage.set(self._block)
@@ -98,7 +103,8 @@ class Transaction:
                     "app.transaction() began in another task or thread, so sends may have missed "
                     "it; in a dependency of FastAPI, use 'async def' and 'async with'"
                 ) from None
-        if has_failed or not outputs or os.getpid() != self._process_id:  # the parent commits
+        # A forked child commits nothing, since its parent commits the block.
+        if has_failed or not outputs or os.getpid() != self._process_id:
             return []
         if self._outer is None:
             return outputs
@@ -237,7 +243,10 @@ def _close_idle(idle: list[_IdleProducer]) -> None:
 
 
 class _Deadline(threading.Event):
-    """Ends the waits of a `BatchProducer` at a time of the monotonic clock."""
+    """An event that counts as set once the monotonic clock passes `ends_at`.
+
+    A `BatchProducer` takes it as its `abandoned` event, and so stops waiting at that time.
+    """
 
     ends_at = 0.0
 

@@ -1,7 +1,8 @@
 """Avro with a schema registry.
 
-Without a schema of its own, a reader matches the writer's fields to its type by name. So the name
-and the namespace of the writer's record do not matter.
+If the user passes no reader schema, a value is decoded with the writer's schema, and its fields are
+matched by name to the user's Python type. So the name and the namespace of the writer's Avro record
+do not matter.
 """
 
 from __future__ import annotations
@@ -35,7 +36,8 @@ class AvroSerde:
     def read(self, data: bytes, schema_id: int) -> Any:
         if (schema := self._recursive_schema(schema_id)) is not None:
             # A deeply nested value overflows the stack of the compiled reader, which kills the
-            # process. The pure Python reader raises RecursionError instead.
+            # process. So the pure Python reader, which raises RecursionError instead, tries the
+            # value first.
             _read_py.schemaless_reader(io.BytesIO(data[5:]), schema)
         return self._convert(self._deserializer(data))
 
@@ -69,7 +71,11 @@ class AvroSerde:
 
 
 class _SchemaChecker:
-    """Finds the parts of a schema with which a small value can exhaust the stack or the memory."""
+    """Finds the parts of a schema with which a small value can exhaust the stack or the memory.
+
+    A recursive record allows unlimited nesting. An array whose items take no bytes can declare any
+    number of items in a few bytes.
+    """
 
     def __init__(self, named: dict[str, Any]) -> None:
         self.is_recursive = False

@@ -1,6 +1,9 @@
 """Derives an Avro schema from a Python type. This module does no I/O.
 
 A record has the name of its class and no namespace, so moving the class keeps the schema.
+
+In this file, `named` maps the Avro names that the schema has defined so far to their classes.
+`place` describes the current field for error messages.
 """
 
 from __future__ import annotations
@@ -109,7 +112,8 @@ def _field_schema(field: nodes.Field, named: dict[str, Any], owner: str) -> dict
         else:
             kind = member
         if kind in _DEFAULT_TYPES.get(type(default), ()):
-            if isinstance(schema, list):  # the default of a union belongs to its first member
+            # Avro requires a union's default to have the type of its first member.
+            if isinstance(schema, list):
                 result["type"] = [member, *(other for other in schema if other is not member)]
             return {**result, "default": default}
     return result

@@ -1,4 +1,9 @@
-"""Chooses the codec for an annotation or for a value."""
+"""Chooses the codec for an annotation or for a value.
+
+A *codec* converts between a record's bytes and the type in a handler's annotation. A *format* is a
+marker such as `Avro()` in ``Annotated[T, Avro()]``, which selects an encoding with a schema
+registry. Types without a format are encoded as bytes, text, JSON or bare Protobuf.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Connects to the schema registry of an app's own cluster, with the app's identity."""
+"""Connects to the schema registry of an app's own cluster, with the app's identity.
+
+Ottla's brokers can serve a schema registry. The app has only librdkafka's settings, so this module
+translates their login and TLS settings for Ottla's admin client and for HTTP.
+"""
 
 from __future__ import annotations
 
@@ -37,8 +41,9 @@ def connect(connection: Mapping[str, Any], settings: Mapping[str, Any]) -> tuple
             request.headers["authorization"] = f"Basic {login.decode()}"
         return request
 
-    # The client's settings can neither pass a TLS context nor ignore http_proxy. That proxy would
-    # see the password of a cluster on loopback, and could not reach the cluster.
+    # Replace the client's HTTP session, because its settings can neither pass a TLS context nor
+    # ignore `http_proxy`. For a cluster on loopback, such a proxy would receive the password, and
+    # could not reach the cluster.
     rest = client._rest_client
     has_own_tls = any(name.startswith("ssl.") for name in settings)
     rest.session.close()

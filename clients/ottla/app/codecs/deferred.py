@@ -1,7 +1,9 @@
 """Encodes a value while the schema registry is unavailable, and adds its schema id later.
 
-Only the id depends on the registry. `encode_deferred` notes the requests that the serializer makes,
-as JSON. Any process can repeat them with `complete`, without the type of the value.
+The outbox uses this to store an event in the database during an outage of the registry. Only the
+schema id in the value's prefix depends on the registry. `encode_deferred` writes the id 0, and
+records as JSON the registry requests that the serializer tried to make. Any process can later send
+these requests with `complete`, without knowing the Python type of the value.
 """
 
 from __future__ import annotations

@@ -4,7 +4,8 @@
     bytes 1-4   the id of the writer's schema in the registry, big-endian
     the rest    Avro, JSON, or the index of a Protobuf message and the message
 
-The module of a format loads when the format is first used, since it needs an extra.
+Each format needs optional packages (a pip *extra*), so its module is imported only when the format
+is first used.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """JSON with a schema registry.
 
-A reader validates against its own type and schema. It never loads the writer's schema, whose
-references could make it request any URL.
+A value that is read is validated against the user's Python type, and against the user's schema if
+there is one. The writer's schema is never loaded, because resolving its references could make the
+app request any URL.
 """
 
 from __future__ import annotations
@@ -24,7 +25,9 @@ _DEFAULT_DRAFT: Final = {"$schema": "https://json-schema.org/draft/2020-12/schem
 
 
 class _PythonPatterns(Patterns):
-    r"""Matches the application's own patterns as its models do, so `\w` matches "ü"."""
+    r"""Matches the regular expressions of the user's schema with Python's `re`, so that `\w`
+    matches "ü" as it does in the user's models.
+    """
 
     def add(self, pattern: str) -> None:
         re.compile(pattern)

@@ -2,6 +2,11 @@
 
 confluent-kafka's serializers receive a `SchemaRegistry` in place of their blocking client. A call
 returns a response that has arrived earlier, or starts the request and raises `SchemaPending`.
+
+A *refusal* is the registry's rejection of a request, because the schema is missing, invalid or
+incompatible. A *denial* is HTTP 401 or 403: the app lacks a login or a permission. A refusal fails
+the record, but after a denial or during an outage the caller waits and retries. The *cluster's own
+registry* is the one that Ottla's brokers serve.
 """
 
 from __future__ import annotations
@@ -194,7 +199,9 @@ class SchemaRegistry:
     def is_worth_waiting(self, began_at: float) -> bool:
         """Return whether a caller that can do without a response should keep waiting.
 
-        During an outage, all such callers share one waiting period.
+        The wait is measured from `began_at`, or from the first unanswered request if that is
+        earlier. So during a long outage only the first callers wait, and later callers give up at
+        once.
         """
         return time.monotonic() - min(began_at, self._unanswered_since) < _OPTIONAL_WAIT_SECONDS
 
@@ -241,7 +248,9 @@ class SchemaRegistry:
     def _request(self, key: Hashable, send: Callable[[Any], Any]) -> None:
         response = self._try_request(send)
         if response is None or response.refusal is not None:
-            # A refusal counts only when repeated: a replica of the registry may lack a new schema.
+            # A refusal is believed only if the request is refused twice, since a replica of the
+            # registry may not have a new schema yet. After a failed request, the sleep only delays
+            # the next try.
             time.sleep(_RETRY_MS / 1000)
             response = response and self._try_request(send)
         with self._lock:

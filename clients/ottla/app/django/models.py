@@ -1,4 +1,8 @@
-"""The Django models of the outbox's tables. `ottla.app.relay.tables` has the SQL that uses them."""
+"""The Django models of the outbox's tables. `ottla.app.relay.tables` has the SQL that uses them.
+
+An *outbox* stores events in the same database transaction as the application's changes. A
+background *relay* then publishes the events to the cluster.
+"""
 
 from django.db import models
 

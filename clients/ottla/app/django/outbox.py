@@ -1,4 +1,8 @@
-"""An outbox for Django: an event is sent if, and only if, its transaction commits."""
+"""An outbox for Django: an event is sent if, and only if, its transaction commits.
+
+`Outbox.send` inserts the event into a table. The *relay*, a background thread of the app, publishes
+the committed rows to the cluster and deletes them.
+"""
 
 from __future__ import annotations
 

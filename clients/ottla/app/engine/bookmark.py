@@ -5,9 +5,10 @@ names the others, so that the next owner of the partition does not repeat finish
 
     ottla1:OFFSET:END:STEPS
 
-OFFSET repeats the committed offset: if a tool moves the offset, the metadata is void. All records
-below END (exclusive) are finished, except the one at OFFSET and those that STEPS reaches from it.
-A step is a number in base 32, whose last digit is from `_FINAL_DIGITS` and whose others are from
+OFFSET repeats the committed offset: if a tool moves the offset, the two differ and the metadata is
+ignored. All records below END (exclusive) are finished, except the one at OFFSET and those that
+STEPS lists. Each *step* is the distance from one unfinished offset to the next. A step is a number
+in base 32, whose last digit is from `_FINAL_DIGITS` and whose others are from
 `_CONTINUATION_DIGITS`.
 
 The metadata begins with ``held:NAME:`` while a previous owner still runs a call (handover.py).
@@ -83,8 +84,8 @@ class Bookmark:
 
 
 def fits(records: int, span: int) -> bool:
-    """Return whether a bookmark's metadata can name any `records` offsets among `span` consecutive
-    ones.
+    """Return whether the metadata has room for any `records` offsets out of `span` consecutive
+    offsets.
 
     A step of size s has at most 1 + log32(s) digits, so steps of equal size are the worst case.
     """

@@ -1,11 +1,13 @@
 """Collects the outputs of finished records, and passes them to the writer in commit batches.
 
-A *commit batch* has the answers and dead letters that are written before one offset commit. A
-*bookmark* is the offset to commit for a partition (bookmark.py).
+*Outputs* are the records that a listener writes: *answers*, which its handler returns, and *dead
+letters*, which are copies of records that were given up. A *commit batch* has the answers and dead
+letters that are written before one offset commit. A *bookmark* is the offset to commit for a
+partition (bookmark.py).
 
 A record's outputs enter the buffer in the same step of the loop in which the scheduler learns that
-the record is finished. So the bookmarks of a commit batch cover exactly the outputs up to that
-batch.
+the record is finished. So a bookmark never marks a record as finished unless the record's outputs
+are in the same commit batch or an earlier one.
 """
 
 from __future__ import annotations
@@ -44,7 +46,7 @@ These records stay in memory, since a record becomes a dead letter if a broker r
 AHEAD_SECONDS_MAX: Final = 1.0
 """How long handlers may continue while one commit batch is being written.
 
-A crash repeats their work.
+This limits the work that is repeated after a crash.
 """
 _EXPIRY_NOTICE_SECONDS: Final = 0.5
 
@@ -70,7 +72,10 @@ class CommitBuffer:
 
     @property
     def writing_seconds(self) -> float:
-        """The age of the latest commit batch. Batches follow each other even if they are empty."""
+        """The seconds since the write of the latest commit batch began.
+
+        Even empty batches are written regularly, so a high value means that a write is stuck.
+        """
         return time.monotonic() - self._writing_since
 
     @property
@@ -109,6 +114,7 @@ class CommitBuffer:
         self._hold_changed.add(queue)
 
     def end_hold(self, queue: PartitionQueue[Message]) -> None:
+        """Let the next owner of the partition start, from the next commit on."""
         del self.held[queue]
         self._hold_changed.add(queue)
 
@@ -129,8 +135,9 @@ class CommitBuffer:
                 async with asyncio.timeout(commit_at - time.monotonic()):
                     await self._is_due.wait()
             if self.writing_seconds > member.session_seconds / 2:
-                # The process may have been frozen. Let the member notice an expired membership,
-                # before outdated answers are written after those of the next owner.
+                # The process may have been frozen, and another member may own its partitions by
+                # now. Give the consumer time to notice an expired membership. Otherwise outdated
+                # answers could be written after the answers of the new owner.
                 await asyncio.sleep(_EXPIRY_NOTICE_SECONDS)
             self._is_due.clear()
             batch, self._batch = self._batch, CommitBatch()

@@ -1,4 +1,9 @@
-"""Distinguishes an idle partition from one whose fetches fail, by requesting its end offset."""
+"""Distinguishes an idle partition from one whose fetches fail, by requesting its end offset.
+
+In both cases the consumer's polls are empty and its fetch position does not move. If the
+partition's end offset is beyond that position, or cannot be read, the partition is reported to
+`Stalls`, which feeds the app's health check.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +30,7 @@ class FetchWatch:
         self._ends: dict[TopicPartition, Future[Any]] = {}
 
     def on_empty_poll(self) -> None:
-        """Compare the unchanged positions with the ends of their partitions.
+        """Compare each fetch position that has not moved with the end offset of its partition.
 
         Only an empty poll is evidence, since a consumer with queued records may not fetch a
         partition for a long time.

@@ -1,4 +1,9 @@
-"""Keeps a listener in its consumer group, and replaces its `Session` after a failure."""
+"""Keeps a listener in its consumer group, and replaces its `Session` after a failure.
+
+A *listener* consumes topics and calls a user's function for each record. A *session* is one
+membership in the group, with its own consumer and producers. A *problem* is a text that the app's
+health check reports.
+"""
 
 from __future__ import annotations
 
@@ -28,10 +33,14 @@ _JOIN_SECONDS: Final = 1.0
 A rebalance can take much longer, and is no failure.
 """
 _PREPARE_SECONDS: Final = 10.0
-"""How long a start waits to learn where the topics end, so that `latest` skips no later record."""
+"""How long `start` waits for the end offsets of the topics.
+
+With `auto.offset.reset=latest`, a record that is sent before these offsets are known would be
+skipped.
+"""
 _BACKOFF_MS_MAX: Final = 10_000
 _RECURRING_SECONDS: Final = 30.0
-"""How long an error that tends to recur stays a problem.
+"""How long the health check keeps reporting an error that tends to recur.
 
 A damaged batch, or a second instance with the same id, can end each new session too.
 """
@@ -52,7 +61,7 @@ _ADVICE: Final = {
 }
 """The advice for an error, keyed by a part of its text.
 
-All fatal errors of librdkafka have the same code.
+The error code cannot be the key, since all fatal errors of librdkafka have the same code.
 """
 
 

@@ -1,16 +1,20 @@
 """Moves a partition to another member while a slow call for one of its records continues.
 
 A rebalance of the classic protocol waits for every member, and all listeners of an app share a
-group. So a member must not delay its release of a partition for long. Instead it *holds* it:
+group. So a member must not delay its release of a partition for long. Instead the member, called
+the *holder*, releases the partition but makes the next owner wait. It does so through the
+*bookmark*, which is the committed offset with its metadata (bookmark.py):
 
-1. The holder commits a bookmark that names it, and releases the partition. The rebalance ends.
+1. The holder commits a bookmark that contains the holder's name, and releases the partition. The
+   rebalance ends.
 2. The next owner finds that name, and leaves the partition paused.
-3. The call ends. The holder commits a bookmark without its name. Coordinators accept that, since
-   they check the membership of a committer and not its assignment.
+3. The call ends. The holder commits a bookmark without its name. The coordinator accepts this
+   commit, since it checks only that the committer is a member, and not that it owns the partition.
 4. The next owner continues at that bookmark. It also continues if the holder has left the group,
    because the coordinator then refuses the holder's commits.
 
-This file has the next owner's part. `Session` and `CommitBuffer` have the holder's.
+This file has the next owner's part. `Session` and `CommitBuffer` implement the holder's part. A
+*call* is one invocation of the user's handler.
 """
 
 from __future__ import annotations
@@ -66,7 +70,7 @@ class HeldPartitions:
 
     def add(self, partition: Partition) -> None:
         self.since[partition] = time.monotonic()
-        self._description = None  # the description may predate the holder's membership
+        self._description = None  # an older group description may lack the holder
 
     def remove(self, partition: Partition) -> None:
         self.since.pop(partition, None)
@@ -94,7 +98,8 @@ class HeldPartitions:
     def unfinished(self, partition: Partition, records: list[Message]) -> list[Message]:
         """Return the records that the holder has not finished.
 
-        The consumer starts at the holder's first bookmark, so it also fetches finished records.
+        The consumer was positioned when the partition was assigned, before the holder's last
+        commit. So it also fetches records that the holder has finished since then.
         """
         if (offset := self._finished_below.get(partition)) is not None:
             records = [record for record in records if (record.offset() or 0) >= offset]

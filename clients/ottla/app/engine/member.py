@@ -2,6 +2,13 @@
 
 Only this thread calls the consumer. Other threads send it jobs, which it also serves while it waits
 inside a rebalance. It never runs a handler, so a slow handler does not cost the membership.
+
+A *listener* calls a user's function, the *handler*, for each record. A *job* is a function that
+another thread queues for this thread. A *probe* is a metadata request that tests whether any broker
+responds. A *bookmark* is a committed offset with metadata (bookmark.py). A partition is *held* if
+its previous owner, the *holder*, still runs the handler for one of its records. The new owner then
+keeps the partition paused (handover.py). A *session* is the object that owns this member, and is
+replaced after a failure.
 """
 
 from __future__ import annotations
@@ -41,9 +48,10 @@ FETCH_RECORDS_MAX: Final = 8_000
 _POLL_SECONDS: Final = 0.01
 """The time-out of one poll, which is also the longest wait of a job."""
 _UNPOLLED_SECONDS_MAX: Final = 1.0
-"""How long polls are suspended for lack of capacity before all partitions are paused.
+"""How long the thread stops polling when the listener has no room for more records.
 
-Pausing discards prefetched records.
+After this time it pauses all partitions and polls again. It does not pause at once, because pausing
+discards prefetched records.
 """
 _REQUEST_SECONDS: Final = 5.0
 _POSITION_REPORT_SECONDS: Final = 0.5
@@ -143,7 +151,8 @@ class Member:
         self.hold_seconds_max = float(settings.get("max.poll.interval.ms", 300_000)) / 1000
         if instance := settings.get("group.instance.id"):  # each listener is a separate member
             settings["group.instance.id"] = f"{instance}-{(*listener.topics, listener.name)[0]}"
-        # an offset that retention has deleted must not skip the whole log
+        # Ottla applies `latest` itself (origin.py). librdkafka then resets only an offset that is
+        # out of range, as after retention, and must not skip the whole log in that case.
         if start_positions.is_latest:
             settings["auto.offset.reset"] = "earliest"
         strategy = settings.get("partition.assignment.strategy", "cooperative-sticky")
@@ -158,7 +167,8 @@ class Member:
         self._admin = AdminClient({**connection.common(), _AUTO_CREATE: False})
         self._topic_watch = TopicWatch(self._admin, listener)
         self._fetch_watch = FetchWatch(self._admin, self._stalls, settings["isolation.level"])
-        # The holder gives up first. This bound only covers a holder whose loop is blocked.
+        # A holder ends its hold after `hold_seconds_max`. The next owner waits twice as long, which
+        # matters only if the holder's event loop is blocked.
         self._held = HeldPartitions(
             self._admin, self._consumer, listener.group, 2 * self.hold_seconds_max
         )
@@ -186,7 +196,8 @@ class Member:
     def holder_name(self) -> str:
         """The name by which this member's commits say that it still works on a revoked partition.
 
-        Once this property has been read, the member must keep its id.
+        The name is derived from the member id. So once this property has been read, a change of the
+        id counts as a lost membership.
         """
         self._may_hold_partitions = True
         return holder_name(self._member_id or "")
@@ -204,7 +215,9 @@ class Member:
     async def watch_addresses(self) -> None:
         """Raise BrokersMoved if the consumer is blocked, and knows no broker's current address.
 
-        A commit waits for its coordinator up to session.timeout.ms, and the thread cannot probe.
+        This check runs on the event loop. A commit can block the member's thread for up to
+        `session.timeout.ms` while it waits for the coordinator, and that thread sends no probes
+        meanwhile.
         """
         while True:
             await asyncio.sleep(_PROBE_SECONDS)
@@ -281,8 +294,9 @@ class Member:
             raise MembershipLost
 
     def _is_same_member(self) -> bool:
-        # librdkafka clears the id before it reports the partitions as lost. Coordinators fence
-        # neither a commit without a member id, nor a commit with the id of a new membership.
+        # librdkafka clears the member id before it reports the partitions as lost. The coordinator
+        # would accept a commit without a member id, and also one with the id of a new membership.
+        # So the member itself must check that its id is unchanged.
         return bool(self._member_id) and self._consumer.memberid() == self._member_id
 
     def _call_on_member_thread(self, function: Callable[[], T]) -> T:
@@ -366,7 +380,8 @@ class Member:
         self.has_joined = not names
 
     def _subscribe(self, names: list[str]) -> None:
-        # A topic that a lagging broker omits stays subscribed. A deleted topic ends the session.
+        # The subscription only grows, so a topic stays subscribed if a lagging broker omits it from
+        # the metadata. A topic that was really deleted ends the session instead.
         if not set(names) <= set(self._topics):
             self._topics = sorted({*names, *self._topics})
             self._consumer.subscribe(self._topics, self._on_assign, self._on_revoke, self._on_lost)
@@ -425,7 +440,9 @@ class Member:
     def _poll(self) -> None:
         self._revoked_in_poll.clear()
         messages = self._consumer.consume(FETCH_RECORDS_MAX, 0)
-        if not messages:  # with a time-out, `consume` would wait for a full list
+        # The `consume` above has no time-out, since it would wait for a full list. Wait here for a
+        # single record instead.
+        if not messages:
             message = self._consumer.poll(_POLL_SECONDS)
             if message is None:
                 self._fetch_watch.on_empty_poll()
@@ -443,8 +460,8 @@ class Member:
             for partition, records in self._group_by_partition(messages)
             if (unfinished := self._held.unfinished(partition, records))
         ]
-        returned = self._revoked_in_poll & self._assigned
-        if any(partition in returned for partition, _ in fetched):
+        reassigned = self._revoked_in_poll & self._assigned
+        if any(partition in reassigned for partition, _ in fetched):
             raise OttlaError("one fetch spans two assignments of a partition")
         if fetched:
             self.failed_probes, self._probed_at = 0, time.monotonic()
@@ -499,8 +516,8 @@ class Member:
             self.has_joined = True
         elif error.code() != KafkaError._PARTITION_EOF:
             logger.warning("reading %s: %s", ", ".join(self._topics), error.str())
-            # librdkafka requests the offsets that the group lacks again. If that fails, it may
-            # never start their partitions, so a new member has to start them.
+            # After this error, librdkafka may never start the affected partitions, for which the
+            # group has no offsets. Give up the membership, so that a new member starts them.
             self._is_lost |= error.str().startswith("Failed to fetch committed offsets")
         return False
 
@@ -571,10 +588,12 @@ class Member:
         for partition in revoked:
             self._held.remove(partition)
         self._revoked_in_poll.update(revoked)
-        self._pause(self._paused & self._assigned)  # a pause would outlast the assignment
+        # Librdkafka would keep revoked partitions paused.
+        self._pause(self._paused & self._assigned)
 
     def _on_lost(self, _: Consumer, partitions: list[TopicPartition]) -> None:
-        self._is_lost = True  # reported after this poll, which may also return the reason
+        # `_run` reports the loss after this poll, which may also return its cause.
+        self._is_lost = True
 
     def _fail_membership(self, error: Exception) -> None:
         self._is_lost = True

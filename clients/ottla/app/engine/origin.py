@@ -71,8 +71,10 @@ class StartPositions:
                 raise KafkaException(entry.error)
             if entry.offset >= 0:
                 last_read[entry.topic] = max(entry.partition, last_read.get(entry.topic, 0))
-        # Some partitions were added while the group did not run: those after the last partition
-        # with an offset, and those of further topics of a pattern that has offsets.
+        # Partitions that were added while the group did not run must be read from their beginning,
+        # so they get no end offset. A partition counts as added if its index is above the highest
+        # index with a committed offset in its topic. If any topic that only a pattern matches has
+        # committed offsets, the other such topics count as added too.
         if last_read.keys() - self._named_topics:
             last_read = dict.fromkeys(set(topics).difference(self._named_topics), -1) | last_read
         wanted = {
@@ -89,7 +91,8 @@ class StartPositions:
     def offset(self, partition: Partition, topic_id: str | None) -> int:
         """Return the first offset to read with `latest`.
 
-        `topic_id` is None if no broker has reported the id.
+        This is the remembered end offset, or 0 if the partition is new or its topic was created
+        again. `topic_id` is None if no broker has reported the id.
         """
         is_same_topic = topic_id in (None, self._ids.get(partition[0]))
         return self._ends.get(partition, 0) if is_same_topic else 0

@@ -2,15 +2,21 @@
 
 This module does no I/O and reads no clock. A *run* is a list of records for one worker.
 
-A record is *fresh* (not examined yet), in a *run*, or *parked* behind an earlier record of its key.
-Invariants:
+Several workers handle one partition at once, but records with the same key stay in order. A key is
+*locked* while a run contains a record with that key. An unfinished record is *fresh* (its key has
+not been examined yet), in a *run*, or *parked* behind an earlier record of its key.
+
+The *bookmark* is what gets committed: the first unfinished offset, and metadata of limited size
+that lists the other unfinished offsets (bookmark.py). A *batch* is a run that the user's handler
+receives as one list. Invariants:
 
 1. At most one run has records of a key, and they are the oldest unfinished ones of that key.
-2. The bookmark can name all records that are not fresh. Otherwise no fresh record is examined.
+2. The bookmark's metadata has room for the offsets of all records that are not fresh. A fresh
+   record is examined only if its offset would fit too.
 
-The fast path: while a run is the only thing in progress, it is a slice of the fresh records, and
-nobody reads its keys. They are locked only when a second run is wanted. Sizes are read only on
-demand, so most records are finished before anybody needs theirs.
+The fast path: if there is only one run and no parked record, the run is simply a slice of the fresh
+records, and its keys are not read. The keys are locked only when a second run is requested. The
+sizes of values are also summed only on demand, so most records finish without being measured.
 """
 
 from __future__ import annotations
@@ -79,7 +85,8 @@ class PartitionQueue(Generic[R]):
         self._inherited_offsets = deque(bookmark.unfinished)
         """The offsets that the previous owner left unfinished, and that have not arrived yet."""
         self._tracked_offsets = set(bookmark.unfinished)
-        """The offsets that are expected, parked or in a run with locked keys."""
+        """The offsets that are inherited and not fetched yet, parked, or in a run with locked keys.
+        """
         self._fresh_records: list[R] = []
         self._fast_path_run: Run[R] | None = None
         self._locked_keys: set[OrderKey] = set()
@@ -120,7 +127,8 @@ class PartitionQueue(Generic[R]):
     def add(self, records: list[R]) -> None:
         first = records[0].offset()
         if self.last_offset is None and first < self.bookmark().offset:
-            # The committed offset was out of range: it belongs to an earlier log.
+            # The first record lies below the committed offset, so the consumer has reset an offset
+            # that was out of range. The bookmark describes an earlier log, and is discarded.
             self._end_offset = first
             self._inherited_offsets.clear()
             self._tracked_offsets.clear()
@@ -131,7 +139,9 @@ class PartitionQueue(Generic[R]):
         self._fresh_records += records
 
     def skip_to(self, offset: int) -> bool:
-        """Move the bookmark over offsets without records, if all records are finished."""
+        """Advance the bookmark to `offset`, past offsets without records such as transaction
+        markers. This happens only if all records are finished. Returns whether the bookmark moved.
+        """
         if self.last_offset is None or self.held_records or offset <= self._end_offset:
             return False
         self._end_offset = offset
@@ -275,6 +285,9 @@ class PartitionQueue(Generic[R]):
         return count
 
     def _leave_fast_path(self) -> None:
+        """Lock the keys and track the offsets of the fast path's run, so that another run can
+        start.
+        """
         self._held_bytes = self.held_bytes()
         if (run := self._fast_path_run) is not None:
             self._fast_path_run = None

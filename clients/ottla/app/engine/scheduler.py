@@ -2,6 +2,10 @@
 
 This module does no I/O and reads no clock. A *run* is a list of records for one worker, and a
 *bookmark* is the offset to commit for a partition.
+
+The scheduler combines the queues of all assigned partitions of one listener (partition_queue.py).
+Records are *held* from their fetch until they are finished, and *fresh* until their queue first
+considers them for a run. A *batch* is a run that the user's handler receives as one list.
 """
 
 from __future__ import annotations
@@ -16,7 +20,8 @@ from ottla.app.engine.bookmark import Bookmark
 from ottla.app.engine.partition_queue import Partition, PartitionQueue, R, Run
 from ottla.core.errors import OttlaError
 
-# A fetch starts only below these limits, so one fetch can exceed them. Bytes are those of values.
+# A fetch starts only below these limits, so one fetch can exceed them. The byte limits count only
+# the values of records.
 AHEAD_RECORDS_MAX: Final = 1_000
 """The most records that are fetched ahead.
 
@@ -29,7 +34,7 @@ HELD_BYTES_MAX: Final = 256 * 2**20
 
 
 class Scheduler(Generic[R]):
-    """Schedules the partitions of one listener in turn. Retries that are due come first."""
+    """Schedules the partitions of one listener round-robin. Retries that are due come first."""
 
     def __init__(self) -> None:
         self._queues: dict[Partition, PartitionQueue[R]] = {}
@@ -99,7 +104,7 @@ class Scheduler(Generic[R]):
         self._ready_queues[queue] = None
 
     def skip_to(self, partition: Partition, offset: int) -> None:
-        """Note that all records below `offset` were added.
+        """Report that the consumer has delivered all records below `offset`.
 
         The bookmark can then pass a transaction marker, so that the marker does not count as lag.
         """
@@ -156,7 +161,7 @@ class Scheduler(Generic[R]):
             self._ready_queues[run.queue] = None
             self._ready_queues.move_to_end(
                 run.queue, last=False
-            )  # only single records reveal an outage
+            )  # The halves go first, since an outage is detected only when single records fail.
 
     def pop_changed_bookmarks(self) -> dict[Partition, Bookmark]:
         """Return the bookmarks that changed since the last call."""
@@ -173,7 +178,8 @@ class Scheduler(Generic[R]):
             if queue in self._ready_queues and queue.partition not in self._paused
         ]
         fresh = [queue.fresh_records for queue in ahead if queue.fresh_records >= self._batch_size]
-        has_capacity = (  # bytes last: a queue may have to count them
+        # The byte limits come last, since a queue may have to sum its records' sizes.
+        has_capacity = (
             sum(fresh) < AHEAD_RECORDS_MAX
             and sum(queue.held_records for queue in holding) < HELD_RECORDS_MAX
             and sum(queue.held_bytes() for queue in ahead) < AHEAD_BYTES_MAX
@@ -184,7 +190,9 @@ class Scheduler(Generic[R]):
     def _must_pause(self, queue: PartitionQueue[R]) -> bool:
         """Return whether to pause the fetches of a partition.
 
-        A pause begins when no record may start, and lasts until the queue has capacity again.
+        A partition is paused if none of its records may start, and it still has fresh records or
+        holds `BLOCKED_PARTITION_BYTES_MAX`. It stays paused until it has no fresh records and is
+        below that size.
         """
         if queue in self._ready_queues and queue.partition not in self._paused:
             return False

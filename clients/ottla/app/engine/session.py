@@ -2,6 +2,11 @@
 
 A session does not recover. If it loses its partitions or cannot know what was committed, it ends,
 and everything that it has not committed is discarded.
+
+A *call* is one invocation of the user's handler. A *bookmark* is a partition's committed offset
+with its metadata. If a partition is revoked during a slow call, the session *holds* it: the
+bookmark tells the next owner to wait for that call (handover.py). The `on_…` methods receive the
+events of the consumer's thread (member.py).
 """
 
 from __future__ import annotations
@@ -31,7 +36,10 @@ from ottla.core.errors import OttlaError
 logger = logging.getLogger("ottla.app")
 
 STUCK_SECONDS: Final = 30.0
-"""A write that lasts longer than this makes the listener unhealthy, and ends a rebalance."""
+"""A write that lasts longer than this makes the listener unhealthy.
+
+During a rebalance, such a write ends the session.
+"""
 HANDOVER_SECONDS: Final = 10.0
 """The listener is unhealthy if it waits longer than this for a partition's previous owner."""
 _REVOKE_SECONDS: Final = 0.5
@@ -179,6 +187,7 @@ class Session:
             self._stop_scheduling()
 
     async def _hand_over(self, partitions: list[Partition], release: Callable[[], None]) -> None:
+        """Commit the revoked partitions, holding those with slow calls, and then call `release`."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_REVOKE_SECONDS):
                 await self._workers.finish_revoked()
@@ -192,6 +201,7 @@ class Session:
         raise OttlaError("the commit before a rebalance timed out")
 
     def _end_holds(self) -> None:
+        """End each hold whose call has finished. Fail the session if a hold has lasted too long."""
         if self._member is None or not self._buffer.held:
             return
         busy = self._workers.busy_queues()

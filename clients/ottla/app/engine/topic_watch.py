@@ -56,7 +56,10 @@ class TopicWatch:
         return sorted(names)
 
     def verify(self, topics: Collection[str], age_seconds_max: float = 0.0) -> None:
-        """Raise TopicReplaced if a topic is deleted, or its id has changed since the last call."""
+        """Raise TopicReplaced if a topic is deleted, or its id has changed since the last call.
+
+        The check is skipped if the last request is less than `age_seconds_max` old.
+        """
         if time.monotonic() - self._requested_at < age_seconds_max:
             return
         self._admin.poll(0)  # forwards the log, and refreshes the token

@@ -1,10 +1,15 @@
 """Decides what follows a failed call, and which record tests whether an outage has ended.
 
-This module does no I/O and reads no clock. A call during an outage is a *probe*.
+This module does no I/O and reads no clock. A *call* is one invocation of the user's handler, and a
+*run* is a list of records for one worker. An *outage* is a period in which a service that the
+handler uses seems to be down, so that the handler's circuit breaker is open (outages.py). A call
+during an outage is a *probe*. A *dead letter* is a record that is given up and written to a
+separate topic.
 
-After its last attempt a record is *held*, with its key locked, while other calls show whether the
-downstream service works. If another call succeeds, the record becomes a dead letter. If an outage
-begins, the record waits.
+If a record's last attempt fails, either the record or an outage may be the cause. So the record is
+*held* for a while, and later records with its key wait, until other calls show whether the service
+works. If another call succeeds, the record becomes a dead letter. If an outage begins, the record
+is tried again.
 
 The records of a handler with an outage wait here with their keys locked, so that other records can
 overtake them.
@@ -32,7 +37,10 @@ _HOLD_FOR_CALLS_SECONDS: Final = 2.0
 """How long a dead letter is deferred for the calls in progress, if no other call can start."""
 _HELD_SECONDS_MAX: Final = 60.0
 _SET_ASIDE_RECORDS_MAX: Final = 50
-"""How many records one `take` may set aside, since it occupies the loop."""
+"""How many records one `take` may move to the waiting lists during an outage.
+
+The limit keeps `take` from blocking the event loop.
+"""
 _OVERDUE_SEARCH_RECORDS_MAX: Final = 500
 """How many failed records, and how many untried records, a probe searches for an overdue record."""
 
@@ -160,7 +168,10 @@ class Triage(Generic[R]):
                 continue
             if (overdue := self._pop_overdue_run(handler, now)) is not None:
                 return handler, overdue
-            # Probes rotate, since the records that failed, and their neighbours, may be poison.
+            # After the first quick probes, the choice rotates between the oldest untried record,
+            # the newest untried record and a record that has failed. The failed records and their
+            # neighbours may be bad themselves, and probing only with them would never end the
+            # outage.
             turn = breaker.probes % 3 if breaker.probes >= breaker.quick_probes else 0
             if untried and not (failed and turn == 2):
                 return handler, untried.pop() if turn == 1 else untried.popleft()
@@ -171,7 +182,10 @@ class Triage(Generic[R]):
         return None, None
 
     def _pop_overdue_run(self, handler: int, now: float) -> Run[R] | None:
-        """Remove and return a run that is due for its last attempts and cannot wait its turn."""
+        """Remove and return a waiting run whose record may be given up (`Admission.is_overdue`).
+
+        Such a run probes before the others. Returns None if there is no such run.
+        """
         for runs in reversed(self._waiting[handler]):
             for run in islice(runs, _OVERDUE_SEARCH_RECORDS_MAX):
                 blocks = self._blocks_probes(handler, run)
@@ -181,10 +195,10 @@ class Triage(Generic[R]):
         return None
 
     def _blocks_probes(self, handler: int, run: Run[R]) -> bool:
-        """Return whether the run blocks records that could probe.
+        """Return whether later records with the run's key wait for it, and are needed as probes.
 
-        Once a record has been given up without ending the outage, this is True only if all keys
-        have failed.
+        If a blocking record was already given up without ending the outage, the service is probably
+        really down. The result is then False as long as untried records of other keys can probe.
         """
         untried, _ = self._waiting[handler]
         if untried and self._admission.breakers[handler].abandoned_blockers:
@@ -192,6 +206,7 @@ class Triage(Generic[R]):
         return run.queue.has_records_blocked_by(run)
 
     def _expects_calls(self, now: float, *, is_busy: bool) -> bool:
+        """Return whether the oldest held record should keep waiting for other calls to end."""
         seconds = now - self._held[0][1].failed_at
         if is_busy or self._admission.has_outage:
             return seconds < _HOLD_FOR_CALLS_SECONDS

@@ -3,6 +3,10 @@
 A *run* is a list of records for one worker. It is sized to last a few milliseconds, so fast
 handlers pay for scheduling and for the switch to a thread once in hundreds of records. If a run
 lasts longer, `tick` withdraws its unstarted records, so that a slow record delays only its key.
+
+A *listener* calls a user's function, the *handler*, for each record. A `Work` tracks the calls of
+one run: the records that have not started, the outputs and the error. To *withdraw* records is to
+remove them from a `Work` before their calls start. A *turn* is one iteration of the event loop.
 """
 
 from __future__ import annotations
@@ -33,9 +37,10 @@ logger = logging.getLogger("ottla.app")
 
 RUN_RECORDS_MAX: Final = 4_000
 _CPU_BOUND_RUN_SECONDS: Final = 0.012
-"""The target length of a run that only computes.
+"""The target duration of a run if the handler is CPU-bound and runs on a thread.
 
-A run on a thread does not occupy the loop, and its start and end cost more.
+Such a run may be longer than usual because it does not occupy the loop, and it should be longer
+because switching threads is costly.
 """
 _OVERDUE_SECONDS: Final = 0.05
 _IO_BOUND_RECORD_SECONDS: Final = 0.000_2
@@ -114,7 +119,7 @@ class Workers:
                 await woken.wait()
                 continue
             work = self._active[run] = Work(run.records, run.attempt)
-            if self._admission.is_paused:  # another thread has paused it since `_next_run`
+            if self._admission.is_paused:  # another thread paused the listener just now
                 self._interrupt()
             self.wake()
             if self._threads is None:
@@ -207,7 +212,11 @@ class Workers:
             return len(run.records) - work.withdraw() - self._withdrawn.pop(work, 0)
 
     def _shorten_run(self, run: Run[Message], work: Work) -> None:
-        """Shorten the run to the one record whose call may be in progress."""
+        """Shorten the run to the one record whose call may be in progress.
+
+        The earlier records are reported as finished, and the unstarted records return to the
+        scheduler.
+        """
         if self._listener.batch is not None or len(run.records) < 2:
             return
         self._run_size, self._is_cpu_bound = 1, False

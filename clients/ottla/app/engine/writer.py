@@ -8,6 +8,10 @@
 
 A write whose failure is certain is repeated. If the outcome is unknown, the error ends the session,
 and the next session reads the outcome from the committed offsets.
+
+An *answer* is a record that the user's handler returns, and a *dead letter* is the copy of a record
+that was given up. A *bookmark* is an offset with metadata that lists the unfinished records above
+it. A *session* is one membership of the listener in its consumer group.
 """
 
 from __future__ import annotations
@@ -197,8 +201,11 @@ class Writer:
     ) -> list[Sequence[Output]]:
         """Return the parts to write after a failed write.
 
-        A broker rejects whole batches, so the failed part is halved until the faulty record is
-        found.
+        A *part* is a list of outputs that are written together, and `parts[index]` has failed. A
+        broker rejects whole batches, so a part with an invalid record is halved until that record
+        is alone. A dead letter that is too large is then shortened. If an answer is invalid, the
+        records that it answers become dead letters. After any other error, the same parts are
+        retried after a delay.
         """
         part = parts[index]
         is_record_fault = not error.codes.isdisjoint(_INVALID_RECORD_ERRORS)
@@ -278,8 +285,9 @@ class Writer:
     def _await_coordinator(self, seconds: float) -> None:
         """Initialize transactions, and keep trying during an outage.
 
-        This raises if the cluster has no transaction log, since a cluster with too few brokers
-        never has a coordinator.
+        Raises KafkaException if the error is not retriable, or if the cluster has no transaction
+        log. A cluster with too few brokers cannot create that log, so waiting for a coordinator
+        would never end.
         """
         producer = self._producer(transactional=True)
         while True:

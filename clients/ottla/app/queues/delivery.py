@@ -1,6 +1,12 @@
 """Calls the handlers for the records of one poll of a share group, and accepts the records.
 
 Each record must be finished or postponed before its acquisition lock expires.
+
+A *handler* is the user's function for a record, and a `Job` is one delivered record. To *accept* a
+record is to acknowledge it as processed (KIP-932). To *postpone* a record is to write a *copy* to a
+retry topic and accept the original. An *outage* is a period in which a service that the handler
+uses seems to be down. Only single calls, the *probes*, start during an outage. A *dead letter* is a
+record that is given up and written to a separate topic.
 """
 
 from __future__ import annotations
@@ -54,7 +60,10 @@ class QueueContext:
         self.crash_suspect_lock = asyncio.Lock()
         """This lock is held during the calls for records that may crash the process."""
         self.unconfirmed: OrderedDict[object, None] = OrderedDict()
-        """Finished records that the broker may deliver again."""
+        """The finished records whose acceptance the broker has not confirmed.
+
+        If the broker delivers such a record again, it is accepted without a call.
+        """
         self.admission = services.admission or Admission(listener, services.observers)
         self.calls = 0
         """The number of calls in progress."""
@@ -155,9 +164,11 @@ class Delivery:
     async def _run_crash_suspects(self, jobs: list[Job]) -> None:
         """Keep a record that crashes the process from using up the deliveries of other records.
 
-        Suspect records run one at a time, so the crashing record is the first of its next delivery.
-        Before the last attempt, the other records are postponed, since a copy has a new delivery
-        count.
+        A crash raises the delivery count of all unaccepted records of a poll, so a high count makes
+        all of them suspects. Suspects run one at a time, and each is accepted before the next
+        starts. After another crash, the guilty record is thus the first of the next delivery. On
+        the last delivery before the dead letter, only that first record runs. The others are
+        postponed, since a copy starts with a new delivery count.
         """
         if self._context.crash_suspect_lock.locked():
             await self._postpone(jobs)
@@ -172,7 +183,8 @@ class Delivery:
                 await self._dispatch([job])
 
     async def _dispatch(self, jobs: list[Job]) -> None:
-        # A record that always fails must not be chosen for every probe.
+        # Records with fewer attempts go first, so that a record that always fails is not chosen for
+        # every probe.
         waiting = deque(sorted(jobs, key=lambda job: (self._ready_at(job), job.progress.attempt)))
         async with asyncio.TaskGroup() as tasks:
             while waiting and await self._wait_until_ready(waiting[0]):
@@ -206,7 +218,8 @@ class Delivery:
     def _ready_at(self, job: Job) -> float:
         """Return the loop time at which a job is ready.
 
-        The wait has its own bound, since the clock of the process that wrote a copy may differ.
+        The times in a copy come from the clock of the process that wrote it, which may be wrong. So
+        the wait is limited to `hold_seconds` on the local clock.
         """
         if not job.progress.due_timestamp_ms:
             return self._arrived_at

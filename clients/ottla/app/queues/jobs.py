@@ -1,6 +1,8 @@
 """Describes a record of a share group, its copy in the retry topic, and the group's limits.
 
-A copy has the key, value and headers of the record. Its last header, `ottla_retry`, is the
+If a record has to wait, for a retry or for a free worker, the listener *postpones* it: it writes a
+*copy* to a retry topic and acknowledges the original. A copy is *due* when its retry delay has
+passed. A copy has the key, value and headers of the record. Its last header, `ottla_retry`, is the
 `Progress` as JSON.
 """
 
@@ -25,7 +27,10 @@ _Long = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """The settings of a share group. The times count from the arrival of a delivery."""
+    """The settings of a share group, and the limits derived from them.
+
+    The times are measured from the poll that delivered the records.
+    """
 
     lock_seconds: float
     deliveries_max: int
@@ -72,10 +77,12 @@ class Job:
     """One delivery of a record, or of its copy in the retry topic."""
 
     delivered: Any
+    """The record that the share consumer returned, which may be a copy."""
     original: Message
     """The record as handlers and dead letters see it."""
     progress: Progress
     fault: UndecodableError | None = None
+    """The error if the headers cannot be read. The record then becomes a dead letter."""
 
     @property
     def delivery_count(self) -> int:
@@ -96,7 +103,11 @@ class Job:
         return min(self.progress.due_timestamp_ms, held_until)
 
     def is_before(self, starts: StartOffsets) -> bool:
-        """Return whether an earlier test has written the record. Its copy may be newer."""
+        """Return whether an earlier test has written the record, so that the listener must skip it.
+
+        A copy may have been written during the current test, so the original's offset is checked
+        too.
+        """
         records = [self.delivered] if self.fault else [self.delivered, self.original]
         return any(
             starts.is_earlier(record.topic(), record.partition(), record.offset())

@@ -1,4 +1,8 @@
-"""Runs one share consumer on its own thread, since the consumer blocks and is not thread-safe."""
+"""Runs one share consumer on its own thread, since the consumer blocks and is not thread-safe.
+
+A share consumer reads through a share group (KIP-932). A `Job` is one delivered record, and to
+*accept* it is to acknowledge it as processed.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +42,10 @@ _NOT_FOR_SHARE_GROUPS: Final = (
     "queued.",
     "session.timeout.ms",
 )
-"""Prefixes of settings that the app's other listeners may need, and that this consumer refuses."""
+"""Prefixes of the settings that are removed from the user's `config`.
+
+The app's ordinary consumers may need these settings, but a share consumer rejects them.
+"""
 
 
 class _FetchLog:

@@ -1,5 +1,8 @@
 """Creates the topics of a queue, and configures its two share groups. All functions block.
 
+A *queue* is a listener that reads through a share group (KIP-932). If one of its records has to
+wait, a *copy* is written to a retry topic, which the second share group reads.
+
 A group setting that an operator has changed keeps its value.
 """
 
@@ -52,7 +55,10 @@ A copy is not compressed, so it can exceed the limit of its record's topic.
 class ShareGroup:
     name: str
     topics: dict[str, str]
-    """For each topic that the group reads, the topic of the listener."""
+    """Maps each topic that the group reads to the listener's topic.
+
+    A retry topic maps to the topic whose copies it has, and any other topic maps to itself.
+    """
     limits: Limits
 
 
@@ -126,9 +132,8 @@ def _configure_group(
 
 
 def _await_brokers(admin: AdminClient, group: str, start: str) -> None:
-    """Wait until all brokers that respond know where the group starts.
-
-    A broker that does not know the start would skip records.
+    """Wait until every broker that responds reports `start` as the group's
+    `share.auto.offset.reset`. A broker that still has the old value would skip records.
     """
     deadline = time.monotonic() + _REQUEST_SECONDS
     for broker in admin.describe_cluster(request_timeout=_REQUEST_SECONDS).result().nodes:

@@ -1,5 +1,9 @@
 """Keeps the members of a queue polling.
 
+A *queue* is a listener that reads through a share group (KIP-932), and a *member* is one share
+consumer. A *delivery* is the records of one poll. It is *overdue* when the broker's locks on its
+records are about to expire. Records that have to wait are *postponed* to retry topics.
+
 A member cannot poll while one of its records is unfinished. So a listener has one member for each
 worker, up to a limit, and one more for the retry topics.
 """
@@ -33,7 +37,10 @@ _JOIN_SECONDS: Final = 0.3
 _PAUSE_SECONDS: Final = 0.1
 _BACKOFF_SECONDS: Final = 1.0
 _FAILURE_SECONDS: Final = 5.0
-"""How long a failure counts as a problem. The consumer does not report a successful join."""
+"""How long the health check reports a failure.
+
+The report must expire, since the consumer gives no sign when it has joined successfully.
+"""
 _PROBE_SECONDS: Final = 10.0
 _CLOSE_SECONDS: Final = 5.0
 _UNPOLLED_SECONDS_MAX: Final = 30.0
@@ -42,7 +49,7 @@ _UNPOLLED_SECONDS_MAX: Final = 30.0
 Other members then receive its partitions.
 """
 _OUTAGE_IDLE_SECONDS: Final = 30.0
-"""An outage ends if its probe has found no record for this long."""
+"""A handler's circuit breaker closes if no record has arrived for this long to test it with."""
 _LOCK_EXPIRED_MESSAGE: Final = (
     "a record is unfinished at the end of its lock, so other processes may repeat it; if the "
     "handler needs that long, raise share.record.lock.duration.ms of its groups"
@@ -144,7 +151,8 @@ class QueueRunner:
 
     async def _poll_and_handle(self, member: Member) -> None:
         self._context.admission.end_outages(time.monotonic(), _OUTAGE_IDLE_SECONDS)
-        # each member would receive the overdue record, and use up a delivery
+        # The lock of an overdue record expires while its call still runs. Every member that polled
+        # would receive that record again and raise its delivery count, so the members leave.
         if self._is_overdue():
             await member.leave()
             await asyncio.sleep(_PAUSE_SECONDS)
@@ -160,14 +168,15 @@ class QueueRunner:
             if delivery.is_overdue:
                 logger.warning("listener %s: %s", self._listener.name, _LOCK_EXPIRED_MESSAGE)
             async with self._context.workers:
-                pass  # without a free worker, more records would only be postponed
+                pass  # wait for a free worker before polling more records
             await self._wait_for_admission(member)
 
     async def _wait_for_admission(self, member: Member) -> None:
         """Wait until calls may start again.
 
-        Call this only after a delivery: only then does a member lock no records, so the wait uses
-        up no deliveries.
+        Call this only after a delivery has finished, when the member has no locked records. After
+        an empty poll the consumer keeps fetching in the background. The locks of those records
+        would expire during the wait, which would raise their delivery counts.
         """
         admission = self._context.admission
         leave_at = time.monotonic() + _UNPOLLED_SECONDS_MAX

@@ -1,5 +1,8 @@
 """Writes the answers, retry copies and dead letters of a listener in a share group.
 
+An *answer* is a record that the user's handler returns. A *copy* is a record that waits in a retry
+topic, and a *dead letter* is a record that was given up.
+
 Each method returns after the cluster has acknowledged the record.
 """
 

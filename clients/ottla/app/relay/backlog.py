@@ -1,4 +1,10 @@
-"""Measures the events that wait in an outbox, on a thread that never waits for the cluster."""
+"""Measures the events that wait in an outbox, on a thread that never waits for the cluster.
+
+An *outbox* stores events in a database table until its *relay* publishes them. Several outboxes can
+share the table. Each has a *lease*, a row that its active relay renews. An event is *orphaned* if
+no relay renews the lease of its outbox. A `Scope` selects the events of one outbox, and a `Stamp`
+has an event's outbox and time.
+"""
 
 from __future__ import annotations
 
@@ -88,13 +94,13 @@ class Backlog:
             for lease, seen_at in self._seen_at.items()
             if lease.owner and now - seen_at < _ORPHANED_SECONDS
         ]
-        other = self._tables.first(own_scope, *relayed, is_outside=True)
-        if other != self._oldest_orphan:
-            self._oldest_orphan, self._orphan_seen_at = other, now
-        # The writer's clock can be wrong, so the event's own time is not used.
-        if other is None or now - self._orphan_seen_at < _ORPHANED_SECONDS:
+        orphan = self._tables.first(own_scope, *relayed, is_outside=True)
+        if orphan != self._oldest_orphan:
+            self._oldest_orphan, self._orphan_seen_at = orphan, now
+        # Measure the wait on the local clock, since the clock of the event's writer can be wrong.
+        if orphan is None or now - self._orphan_seen_at < _ORPHANED_SECONDS:
             return None
-        name = other.outbox or (leases[0].outbox if leases else self._name)
+        name = orphan.outbox or (leases[0].outbox if leases else self._name)
         return (
             f"events of the outbox {name!r} wait in {EVENTS}, and no app sends them; run their "
             f"app, or add Outbox(..., name={name!r}) to this one"

@@ -1,9 +1,17 @@
-"""Decides whether this process may relay: one process for each outbox, and only to its cluster.
+"""Decides whether this process may publish the events of an outbox.
 
-The first relay binds a lease to its cluster. A relay of 0.3.0 binds nothing, and sends the events
-of all outboxes with the first lease. Its events name no outbox, and belong to that lease. An app
-with another name is a *guest* of that lease while such events or such a relay remain, provided that
-its cluster has the lease's receipts. Only then does it use a lease of its own.
+An *outbox* stores events in a database table, and a *relay* publishes them. Each outbox has a
+*lease*, a row that names the one process that may publish. The first relay *binds* the lease to its
+cluster by storing a hash of the cluster's id. A relay for another cluster then refuses to publish.
+
+The rest of this module handles upgrades from release 0.3.0. That release binds no lease, uses only
+the table's first lease, and publishes the events of all outboxes under it. The events that it
+writes contain no outbox name, and belong to that first lease.
+
+An app whose outbox has another name therefore starts as a *guest*: it competes for the first lease,
+and publishes only the unnamed events. It does so while unnamed events or a relay of 0.3.0 remain,
+and only if its cluster has *receipts* of that lease, which show that the lease's events went to
+this cluster (publisher.py). Otherwise the app uses its own lease.
 """
 
 from __future__ import annotations

@@ -1,15 +1,16 @@
-"""Moves events from the table to their topics, exactly once for readers of committed records.
+"""Publishes the events of an outbox table, exactly once for `read_committed` consumers.
 
-1. A transaction of the cluster contains the events and a receipt that names them. The receipt is
-   the metadata of an offset in a group that has no members. The offset is beyond the end of any
-   log, so the group has no lag.
+1. One Kafka transaction writes the events and a *receipt* that lists their row ids. The receipt is
+   the metadata of a committed offset, in a consumer group that has no members. The offset is beyond
+   the end of any log, so the group has no lag.
 2. The events are deleted from the table.
 
-All publishers of an outbox have one transactional id. A new publisher fences the others, which
-also completes or aborts their open transaction. The new publisher then deletes the events that the
+All publishers of an outbox have one transactional id. A new publisher fences the others, which also
+completes or aborts their open transaction. The new publisher then deletes the events that the
 receipts name, and only then sends. So a publisher that is killed between the steps repeats nothing,
-and a publisher that was frozen can commit nothing. None of this depends on the lease, which only
-keeps relays from fencing each other.
+and a publisher that was frozen can commit nothing. None of this depends on the *lease*, the
+database row that elects one process to publish (lease.py). The lease only keeps processes from
+fencing each other all the time.
 """
 
 from __future__ import annotations
@@ -117,7 +118,7 @@ class Publisher:
                 events = self._tables.find(map(int, named[1].split()))
                 if _make_receipt(events) == offset.metadata:
                     self._tables.delete(events)
-        # Receipts of 0.3.0 have other offsets.
+        # Release 0.3.0 committed its receipts at other offsets. Move them to `_RECEIPT_OFFSET`.
         if lagging := [receipt for receipt in receipts if receipt.offset != _RECEIPT_OFFSET]:
             moved = [
                 TopicPartition(receipt.topic, 0, _RECEIPT_OFFSET, receipt.metadata)
@@ -132,7 +133,7 @@ class Publisher:
     def topic_fault(self, topic: str, *, needs_leaders: bool = False) -> str | None:
         """Return why the topic is unusable, or None.
 
-        A write would report the fault only after its time-out.
+        This check comes before a write, because the write would fail only after its time-out.
         """
         if not is_topic_name(topic):
             return "its name is invalid"
@@ -233,7 +234,8 @@ def _wait_for_result(admin: AdminClient, response: Future[Any], abandoned: threa
         if abandoned.is_set():
             raise Abandoned("the relay stopped before the cluster responded")
     if isinstance(error := response.exception(), KafkaException):
-        # The future's own error would form a cycle with this frame, and keep the client connected.
+        # Raise a copy. The future's own exception would form a reference cycle with this frame,
+        # which would keep the admin client connected.
         raise KafkaException(*error.args)
     return response.result()
 

@@ -1,4 +1,10 @@
-"""The relay of an outbox: a thread that publishes events while its process has the lease."""
+"""The relay of an outbox: a thread that publishes events while its process has the lease.
+
+An *outbox* stores events in a database table. The *lease* is a row that elects one process to
+publish them (lease.py). A *receipt* is committed with each Kafka transaction, and lists the
+published rows (publisher.py). A *step* is one iteration of the relay's loop, and publishes at most
+one transaction.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +45,8 @@ class Relay:
     """A `Runner` for the outbox `app_name`.
 
     Its two threads call `execute`, and each calls `disconnect` to close its own connection.
-    `database` is a label of the metrics. `binds` is False for a test's cluster, since the database
+    `database` is a label of the metrics. With `binds`, the lease is tied to this cluster, so that
+    no relay publishes the outbox elsewhere. It is False for a test's cluster, since the database
     outlives that cluster.
     """
 
@@ -175,10 +182,12 @@ class Relay:
         needs_leaders = first.key is not None and not self._selection.is_working(first.topic)
         try:
             ready.append(self._prepare_event(publisher, first, needs_leaders=needs_leaders))
-            with contextlib.suppress(Refused):  # a refused event is the first of a later step
+            # A later step handles a refused event, when that event is the first.
+            with contextlib.suppress(Refused):
                 for event in events[1:]:
                     ready.append(self._prepare_event(publisher, event))
-            # Without renewals, a silent topic would pass the lease from process to process.
+            # Renew the lease during the write. If the topic's leader does not respond, the lease
+            # would otherwise expire and pass from process to process.
             publisher.publish(ready, lambda: self._candidate.claim(LEASE_SECONDS))
         except Refused as error:
             if ready:

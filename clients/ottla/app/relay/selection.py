@@ -1,13 +1,17 @@
 """Chooses the events of each transaction, so that a failing topic costs the others little.
 
-A failed transaction leaves aborted copies of its events. So a topic is in one of three states:
+The events wait in an outbox table, and are published in Kafka transactions. One bad event or topic
+fails its whole transaction, which leaves aborted copies of all its events in their topics. So each
+topic is in one of three states:
 
 - *Untried*: its next transaction contains no other topic.
 - *Working*: it shares transactions. If one of those fails, all its topics are untried again.
 - *Isolated*, after a failure of its own: its transactions begin with one event, and double with
   each success. Isolated topics take turns, and use half of the time while others have events.
 
-An event is held back only if no earlier event of its key waits, so its retry keeps the order.
+A *refused* event is one that cannot be written. It is retried later, and the later events of its
+key wait for it. An event is marked as refused only if no earlier event of its key is unsent, so a
+retry keeps the order per key.
 """
 
 from __future__ import annotations
@@ -54,8 +58,11 @@ class _Refusal:
 @dataclass(slots=True)
 class _IsolatedTopic:
     until: float = 0.0
+    """The earliest time at which the isolation ends."""
     count: int = 1
+    """The most events in the topic's next transaction."""
     refusals: dict[int, _Refusal] = field(default_factory=dict)
+    """The refused events, by row id."""
 
     @property
     def is_blocked(self) -> bool:
@@ -129,7 +136,8 @@ class Selection:
 
     def _end_turn(self, topic: str, now: float) -> _IsolatedTopic:
         self._next_isolated_turn_at = now + (now - self._chosen_at)
-        order = dict(self._isolated)  # `problem` must see the topic at every moment
+        # Change a copy, so that `problem` on another thread never misses the topic.
+        order = dict(self._isolated)
         isolation = order[topic] = order.pop(topic, _IsolatedTopic())
         self._isolated = order
         return isolation
@@ -166,5 +174,5 @@ class Selection:
                         held.key,
                     ):
                         return [event]
-                del isolation.refusals[held.id]  # an operator has deleted or redirected the event
+                del isolation.refusals[held.id]  # an operator has deleted or edited the row
         return []

@@ -3,14 +3,20 @@
     ottla_outbox        id, event_id, topic, record_key, record_value, headers, timestamp_ms
     ottla_outbox_relay  id, name, owner, beat
 
-The columns are those of 0.3.0, so an upgrade needs no migration, and both versions can run at once.
-`headers` is a JSON list of pairs. Two pairs at its beginning are not headers of the record:
+An application inserts events into the first table, and a *relay* publishes and deletes them. The
+second table has the *lease* of each outbox, which elects one process as its relay.
+
+The columns are those of release 0.3.0, so an upgrade needs no migration, and both versions can run
+at once. `headers` is a JSON list of pairs. Two pairs at its beginning are not headers of the
+record:
 
     ["ottla-outbox", "NAME TIMESTAMP_MS"]  the outbox (percent-encoded) and the time of `send`
     ["ottla-schema", [REQUEST, ...]]       only if the value still lacks its schema id
 
-A relay of 0.3.0 sends the first as a header. It fails at the second, and so sends no wrong id.
-Bits 0 to 32 of `beat` count renewals. Bits 33 to 62 are a hash of the cluster's id, or 0.
+A relay of 0.3.0 knows neither pair. It publishes the first pair as an ordinary header. It cannot
+read the second pair, whose value is a list, and fails on that row. This is intended, since it would
+otherwise publish a value without its real schema id. Bits 0 to 32 of `beat` count renewals. Bits 33
+to 62 are a hash of the cluster's id, or 0.
 
 Each statement of the relay commits by itself, so a frozen relay holds no lock.
 """
@@ -146,7 +152,11 @@ class Lease:
     """The transactional id and the group of all relays of one outbox."""
     owner: str
     beat: int
-    """A counter that grows with each renewal, so that no two machines compare their clocks."""
+    """A counter that grows with each renewal.
+
+    Other processes detect a dead owner because the counter stops changing, so no two machines have
+    to compare their clocks.
+    """
     id: int = 1
 
     @property
@@ -223,9 +233,11 @@ class Tables:
     ) -> list[Event]:
         """Return the `count` oldest events, or only those of the topic `only`.
 
-        The result omits the events of `topics`, the events in `behind`, and other events with their
-        keys. There is no cursor, since an event with a low id can be committed after one with a
-        high id.
+        `topics` and `behind` are exclusion lists. The result omits all events of `topics`. It also
+        omits the events in `behind`, and every event with the same topic and key as one of them.
+
+        Each query starts at the lowest id, because an event with a low id can be committed after
+        one with a high id.
         """
         condition, parameters = ("1 = 1", {}) if scope is None else scope.condition()
         conditions = [condition]

@@ -2,8 +2,9 @@
 
 A host is an ``async with`` block, a web server, a process or a test.
 
-A handler or another task can stop the listeners too. Only the host exits the app's lifespan, since
-a task group or a context variable in the lifespan must end in the task that began it.
+The app *halts* if a handler, the user's function for a record, calls `sys.exit`. A handler or
+another task can also call `App.stop`. But only the host exits the app's lifespan context, since a
+task group or a context variable in the lifespan must end in the task that began it.
 """
 
 from __future__ import annotations
@@ -77,7 +78,8 @@ class Block(Host):
 class TestHost(Host):
     """The host of `App.on`.
 
-    The test reports a halt, and a web application's lifespan joins the running app.
+    A halt needs no action here, since the test raises the SystemExit itself. If the test starts a
+    web application, its lifespan uses the running app and does not start it again.
     """
 
     def on_halted(self, error: SystemExit) -> None:
@@ -101,7 +103,8 @@ class Hosted(Application, Protocol):
 def block_host() -> Host:
     """Return the host for ``async with app:``, which is a plain `Host` inside an ASGI lifespan.
 
-    A web server only logs an exception from its lifespan, and would keep serving without listeners.
+    A `Block` raises a handler's SystemExit from the block. A web server only logs an exception from
+    its lifespan, and would keep serving without listeners. A plain `Host` ends the loop instead.
     """
     for frame, _ in traceback.walk_stack(inspect.currentframe()):
         scope = frame.f_locals.get("scope") if "scope" in frame.f_code.co_varnames else None

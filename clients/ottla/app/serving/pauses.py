@@ -1,6 +1,8 @@
 """Tracks which listeners the program has paused.
 
-A pause lasts through a stop and the next start.
+A *listener* calls a user's function, the *handler*, for each record. Its `Admission` is the object
+that allows or blocks new calls. Each start of the app creates new admissions, so the pauses are
+stored here, and last through a stop and the next start.
 """
 
 from __future__ import annotations
@@ -65,7 +67,8 @@ class Pauses:
     def _apply(self, chosen: Sequence[Listener] | None = None) -> None:
         """Apply the pauses to the `chosen` listeners, or to all listeners by default.
 
-        The others are skipped, since `Admission.resume` also ends an outage.
+        The other listeners must be skipped, since `Admission.resume` would also close their circuit
+        breakers.
         """
         for listener, admission in self._admissions.items():
             if chosen is not None and listener not in chosen:

@@ -190,7 +190,8 @@ class _ProcessHost(Host):
         self._deadline = _call_later(
             seconds_max, lambda: _exit(self.failure_code, "the stop timed out")
         )
-        # Native code that blocks with the GIL stops every Python thread, but not this timer.
+        # Native code that blocks with the GIL stops every Python thread, including the timer above.
+        # The timer of `faulthandler` does not need the GIL.
         last_seconds = seconds_max + _WATCHDOG_GRACE_SECONDS
         faulthandler.dump_traceback_later(last_seconds, exit=True, file=_STDERR)
         if (task := self._task) is not None:
@@ -217,7 +218,8 @@ def _exit_if_threads_remain(code: int) -> None:
 
 
 def _exit(code: int, reason: str) -> None:
-    _call_later(_EXIT_SECONDS_MAX, lambda: os._exit(code))  # a full pipe blocks the log
+    # In case a full pipe blocks the logging below.
+    _call_later(_EXIT_SECONDS_MAX, lambda: os._exit(code))
     logger.error("ending the process: %s; unfinished records will be repeated", reason)
     sys.stdout.flush()
     os._exit(code)

@@ -101,8 +101,8 @@ def _watch_changes(folder: Path, stop: threading.Event) -> Iterator[list[Path]]:
 
 
 def _is_source(file: Path) -> bool:
-    is_foreign = any(part.startswith(".") or part in _THIRD_PARTY_FOLDERS for part in file.parts)
-    return file.suffix == ".py" and not is_foreign
+    is_ignored = any(part.startswith(".") or part in _THIRD_PARTY_FOLDERS for part in file.parts)
+    return file.suffix == ".py" and not is_ignored
 
 
 def _remove_bytecode(files: Sequence[Path]) -> None:

@@ -1,4 +1,8 @@
-"""Starts and stops all listeners and outbox relays of an app together."""
+"""Starts and stops all listeners and outbox relays of an app together.
+
+A *runner* runs one listener, which calls a user's handler for each record, or one *relay*, which
+publishes the events of a database's outbox table.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,8 @@ class Runners:
         self.others: list[tuple[str, Runner]] = []
         """The runners that are not listeners.
 
-        They stop after the listeners, whose work they may continue.
+        These are the outbox relays. They stop after the listeners, so that they can still publish
+        the events of the last calls.
         """
         self.has_started = False
         self.is_stopping = False

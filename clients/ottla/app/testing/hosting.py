@@ -1,4 +1,10 @@
-"""Runs an application beside a test, on the test's cluster, and restores the application after."""
+"""Runs an application beside a test, on the test's cluster, and restores the application after.
+
+The app runs on an event loop in the test's process. A *redirect* makes the other apps of the
+process use the test's cluster too. A *leftover* is a thread or task that outlives the test, and is
+not allowed to send to the app's regular cluster. The `Journal` records what the listeners do, for
+the messages of failed tests.
+"""
 
 from __future__ import annotations
 
@@ -88,7 +94,8 @@ def hosted(
     bootstrap, config, listeners = app.bootstrap, app.config, app.listeners
     test_config = dict(config)
     if "group.protocol" not in test_config and not any(listener.queue for listener in listeners):
-        # The first listener of a group learns by a heartbeat that a second one wants to join.
+        # When a second listener joins a group, the first learns of the rebalance only at its next
+        # heartbeat. Frequent heartbeats make the test start faster.
         test_config.setdefault("heartbeat.interval.ms", 100)
     if any(listener.patterns for listener in listeners):
         test_config.setdefault("topic.metadata.refresh.interval.ms", 200)
@@ -172,7 +179,8 @@ def _restore(app: Hosted, bootstrap: str | None, config: dict[str, object]) -> N
 def _shared_loop() -> asyncio.AbstractEventLoop:
     """Return the loop that all tests share.
 
-    The locks and connections of a module belong to the first loop that uses them.
+    The user's module-level locks and connections are bound to the first loop that uses them, so a
+    new loop for each test would break them.
     """
     loop = asyncio.new_event_loop()
     thread = threading.Thread(target=loop.run_forever, name="ottla-app", daemon=True)

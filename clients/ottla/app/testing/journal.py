@@ -1,4 +1,8 @@
-"""Records what the listeners do during a test, to explain a time-out and to warn of pauses."""
+"""Records what the listeners do during a test, to explain a time-out and to warn of pauses.
+
+In production, a listener pauses if its handler's errors look like an outage of a service. A test
+switches that pause off by default, and gets an `OutageWarning` instead.
+"""
 
 from __future__ import annotations
 

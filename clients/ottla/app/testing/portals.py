@@ -1,7 +1,8 @@
 """Lets the `TestClient` of Starlette and FastAPI run on the loop of the app.
 
-That client asks anyio for a portal, which is a new loop in a new thread. A pool of connections that
-routes and handlers share belongs to one loop, so during a test the portal leads to the app's loop.
+That client asks anyio for a portal, which is a new loop in a new thread. But web routes and record
+handlers may share a connection pool, which works on only one loop. So during a test, this module
+makes anyio return a portal to the app's loop.
 """
 
 from __future__ import annotations
@@ -26,7 +27,8 @@ def portals_to(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
     original, is_active = anyio.start_blocking_portal, True
 
     def start_blocking_portal(backend: str = "asyncio", *others: Any, **options: Any) -> Any:
-        # A caller on that very loop would block it, and so wait for itself.
+        # A caller that already runs on the app's loop gets an ordinary portal. It would otherwise
+        # block the loop that it waits for.
         if is_active and backend == "asyncio" and asyncio._get_running_loop() is not loop:
             return _portal(anyio.BlockingPortal, loop)
         return original(backend, *others, **options)

@@ -1,4 +1,9 @@
-"""Lets a test send records to a running application and read the results."""
+"""Lets a test send records to a running application and read the results.
+
+A *run* is the duration of one ``with app.on(cluster)`` block. A *listener* calls a user's function,
+the *handler*, for each record. A *dead letter* is a record that a listener gave up and wrote to a
+separate topic.
+"""
 
 from __future__ import annotations
 
@@ -184,7 +189,8 @@ class Run:
         for listener in listeners:
             if not self._topics.has_finished(listener, ends):
                 return f"listener {listener.name} did not finish"
-        # What a call sends is in its topic before the call's offset is committed.
+        # A handler's sends reach their topics before its record's offset is committed. So if the
+        # end offsets are still the same, no further work can be pending.
         return None if self._topics.ends(is_read) == ends else "records did not stop arriving"
 
     def _next(self, topic: str, timeout: float) -> ConsumerRecord:

@@ -1,6 +1,7 @@
 """Gives a test its own access to a cluster's topics.
 
-`Cluster.fail` and `Cluster.delay` do not affect this access.
+`Run` uses this module to read results, and to check that the listeners have finished. Its clients
+are exempt from the faults that a test injects with `Cluster.fail` and `Cluster.delay`.
 """
 
 from __future__ import annotations
@@ -57,7 +58,9 @@ class Topics:
                     raise
 
     def skip_earlier_tests(self) -> None:
-        """Skip the records of earlier tests, since a fixture can keep one run for several tests."""
+        """Skip the records of earlier tests, since a fixture can keep one app running for several
+        tests.
+        """
         starts = StartOffsets(self._cluster.start_offsets).by_partition
         with self._lock:
             for key in self._test_start_offsets.keys() - starts.keys():  # its topic was replaced
@@ -165,6 +168,6 @@ class Topics:
 
 
 def receives(listener: Listener, topic: str) -> bool:
-    """Whether the listener reads the topic, or keeps its waiting records there as a queue."""
+    """Whether the listener reads the topic, or has `queue=True` and uses it as a retry topic."""
     copies = [retry_topic(name, listener.group) for name in listener.topics if listener.queue]
     return topic in copies or listener.reads(topic)
