@@ -1,4 +1,8 @@
-"""The kinds of groups that this broker coordinates."""
+"""The kinds of groups that this broker coordinates.
+
+A *kind* is a group type in Kafka's terms: classic, consumer, share or streams. Each kind has a
+`GroupKind` class that handles its requests.
+"""
 
 from __future__ import annotations
 
@@ -16,13 +20,20 @@ _LOADERS: Final[list[Callable[[], type[GroupKind[Any]]]]] = []
 
 
 def register_kind(load: Callable[[], type[GroupKind[Any]]]) -> None:
-    """Add a kind of a higher layer, before any log is loaded. `load` imports and returns it."""
+    """Register a kind that is defined outside this package, such as share groups.
+
+    `load` imports and returns the kind's class. Call this before any coordinator loads its log.
+    """
     if load not in _LOADERS:
         _LOADERS.append(load)
 
 
 def all_kinds() -> Kinds:
-    """Return all kinds. The first call loads the rare ones, which would delay a node's start."""
+    """Return all kinds.
+
+    The first call imports the kinds that are rarely used. Importing them earlier would delay the
+    start of a node.
+    """
     from broker.coordinators.groups.streams.kind import StreamsKind
 
     return (*COMMON_KINDS, *(load() for load in _LOADERS), StreamsKind)

@@ -1,10 +1,10 @@
-"""The interface of one group of any kind.
+"""The base class of a group of any *kind* (group type): classic, consumer, share or streams.
 
 Offsets, retention, tools and metrics use only the methods here. Each kind implements them in its
 own folder. Its `GroupKind` (kind.py) decides the requests of members.
 
 Only `replay` changes the state that the log holds. Sessions and waiting requests are not in the
-log. Decisions change them directly, and they are lost with the coordinator.
+log. Request handlers change them directly, and they are lost when the coordinator changes.
 """
 
 from __future__ import annotations
@@ -43,8 +43,9 @@ class Group(ABC):
     def replay(self, record: Any, *, is_live: bool) -> None:
         """Apply a record of this kind.
 
-        `is_live` is True if this coordinator has just made the decision. It is False while the log
-        is loaded, where compaction may have removed earlier records."""
+        `is_live` is True if this coordinator has just written the record. It is False while the log
+        is loaded, where compaction may have removed earlier records.
+        """
 
     @property
     @abstractmethod
@@ -67,7 +68,7 @@ class Group(ABC):
 
     @property
     def assigned_timestamp_ms(self) -> int | None:
-        """The wall time at which a member last received other partitions, or None if unknown."""
+        """The wall time at which a member's assignment last changed, or None if unknown."""
         return None
 
     def end_sessions(self) -> None:
@@ -80,7 +81,10 @@ class Group(ABC):
     def check_offset_commit(
         self, request: CommitRequest, now_ms: int, *, is_transactional: bool
     ) -> None:
-        """Check a commit, and extend the session; offsets.py lists the errors."""
+        """Check that the sender may commit offsets, and extend its session.
+
+        See offsets.py for errors.
+        """
 
     def check_offset_fetch(self, member_id: str | None, member_epoch: int) -> None:  # noqa: B027
         """Check that a member that reads offsets uses its current epoch (KIP-848)."""
@@ -99,8 +103,9 @@ class Group(ABC):
     def empty_since_ms(self) -> int | None:
         """Return since when the group has been empty, in wall time.
 
-        Offsets expire no earlier than the retention time after that. If this is None, only the time
-        of their commit counts."""
+        Offsets expire no earlier than the retention time after that. If this is None, retention is
+        measured from the time of the commit alone.
+        """
         return None
 
     # ---- deleted topics

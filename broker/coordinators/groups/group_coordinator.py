@@ -1,9 +1,13 @@
 """The interface of the group coordinator, which the request handlers call.
 
 It sends each request to the partition of __consumer_offsets to which the group id hashes (rule 16
-of the safety rules). It rejects requests that no group would accept. Every method makes or
-queues its decision before it returns, so that a connection's requests are decided in order. The
-returned future completes with the response. Cancelling it means that the client is gone.
+in tests/SAFETY.md). It rejects requests that no group would accept. Every method makes or queues
+its decision before it returns, so that a connection's requests are decided in order. The returned
+future completes with the response. Cancelling it means that the client is gone.
+
+A *decision* is the function that handles one request on the state of a partition, its
+`GroupMachine`. It receives a *ticket*, which identifies the request, and a *turn*, which collects
+records and responses. A *shard* is one such partition while this broker leads it.
 """
 
 from __future__ import annotations
@@ -80,7 +84,9 @@ class ShareStateManager(Protocol):
         """Delete the state of a group, and then call `delete_records`."""
 
     def cancel_jobs(self, is_affected: Callable[[str], bool]) -> None:
-        """End the work for the groups whose coordinator has changed."""
+        """Cancel the running jobs of the groups for which `is_affected(group_id)` is true, because
+        their coordinator has changed.
+        """
 
 
 class GroupCoordinator:
@@ -98,8 +104,8 @@ class GroupCoordinator:
         node_id: int | None = None,
     ) -> None:
         self.share_state_manager: ShareStateManager | None = None
-        """The manager of the groups' state at the share coordinator. The owner of share groups sets
-        it.
+        """The manager of the groups' state at the share coordinator. The code that implements share
+        groups sets this attribute.
         """
         self._metadata = metadata
         self._settings = settings
@@ -157,7 +163,7 @@ class GroupCoordinator:
         return self._router.partition_of(group_id)
 
     async def wait_partition(self, group_id: str) -> PartitionMetadata:
-        """Return the partition that owns a group with members.
+        """Return the group's partition of __consumer_offsets, and wait for it if the topic is new.
 
         Raises INVALID_GROUP_ID, or NOT_COORDINATOR while __consumer_offsets does not exist.
         """
@@ -239,7 +245,10 @@ class GroupCoordinator:
         )
 
     def copy_offsets(self, group_id: str, copies: Sequence[OffsetCopy]) -> asyncio.Future[bool]:
-        """Store offsets from a mirror's source. The result is False if local commits differ."""
+        """Store offsets that a mirror has copied from its source cluster.
+
+        The result is False if an offset differs and was not replaced because local clients use it.
+        """
         return self._submit(
             group_id,
             lambda m, ticket, turn: m.copy_offsets(group_id, copies, ticket, turn),
@@ -248,7 +257,10 @@ class GroupCoordinator:
         )
 
     def confirm_mirrored_offsets(self, topics: Sequence[str]) -> None:
-        """Allow offsets in these mirrored topics to expire, unless `copy_offsets` renews them."""
+        """Report that a mirror has copied all of the source's offsets in these topics.
+
+        Their offsets may then expire, unless `copy_offsets` renews them.
+        """
         for index in self.runtime.indexes:
             self.runtime.tell(index, lambda machine, turn: machine.mirrored.confirm(topics, turn))
 
@@ -280,7 +292,8 @@ class GroupCoordinator:
         """
         index = self._index_of(request.group_id)
         if index is not None and self.runtime.has_pending_marker(index, producer_id):
-            # The caller found the transaction open, but these offsets would follow its marker.
+            # The caller checked that the transaction is open, but its end marker is already queued.
+            # These offsets would be written after the marker, outside the transaction.
             return failed_future(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "a transaction is ending")
         return self._submit(
             request.group_id,
@@ -310,7 +323,9 @@ class GroupCoordinator:
             or not (group.has_share_state and self.share_state_manager)
         ):
             return self._delete_records(group_id)
-        # If the shard is busy, the members may be about to leave.
+        # A group with members is rejected by `_delete_records`, and its share state must stay. But
+        # if the shard is busy, queued requests may remove the members first, so this shortcut is
+        # not taken.
         if group.members and not self.runtime.is_busy(index):
             return self._delete_records(group_id)
         deletion = self.share_state_manager.delete(group_id, lambda: self._delete_records(group_id))
@@ -381,7 +396,8 @@ class GroupCoordinator:
     def topics_view(self) -> TopicsView:
         """Return the topics in this broker's current metadata.
 
-        The view is built once for each change. That may pause, and the metadata may change again.
+        The view is cached until the metadata changes. Building it may let the event loop run. If
+        the metadata changes meanwhile, the view is returned but not cached.
         """
         if self._view is not None:
             return self._view
@@ -439,7 +455,8 @@ class GroupCoordinator:
             self.runtime.tell(
                 index, lambda machine, turn: machine.move_offsets(turn, delta.deleted)
             )
-            if delta.snapshot:  # A snapshot may skip both a deletion and an undeletion.
+            # A snapshot may hide that a topic was deleted and undeleted, so check all offsets.
+            if delta.snapshot:
                 self.runtime.tell(index, GroupMachine.move_offsets)
 
     def _forget_topics(self, deleted: Mapping[Uuid, str], *, just_now: bool) -> None:
@@ -455,11 +472,11 @@ class GroupCoordinator:
             self.drop_offsets_of_unknown_topics()
 
     def drop_offsets_of_unknown_topics(self) -> None:
-        """Drop offsets of topics that were deleted while __consumer_offsets was moving.
+        """Drop the offsets of topics whose deletion was missed during a change of coordinator.
 
         A topic counts as deleted if it is unknown in two consecutive calls, one check interval
-        apart. This broker's metadata may lag behind the offsets that another coordinator stored,
-        and has caught up by then.
+        apart. One call is not enough: the former coordinator may have stored offsets for a new
+        topic that is not yet in this broker's metadata.
         """
         suspected, self._unknown_topic_ids = self._unknown_topic_ids, set()
 

@@ -1,11 +1,13 @@
 """Keeps the committed offsets of a deleted topic while it can be undeleted.
 
-The key of an offset has the topic's name, which a new topic may take. The offsets of a deleted
-topic therefore move to the name ``NAME/ID``, which no client can use. They move back when the topic
-is undeleted, and are deleted when it is purged. They do not expire meanwhile.
+A deleted topic can be *undeleted* (restored) until it is *purged* (removed for good). The key of a
+committed offset contains the topic's name, which a new topic may reuse in the meantime. The offsets
+of a deleted topic therefore move to the name ``NAME/ID``, which no client can use. They move back
+when the topic is undeleted, and are deleted when it is purged. They do not expire meanwhile.
 
-The moves follow from the offsets and the metadata alone, so a new coordinator completes what its
-predecessor has missed. Its metadata is newer than that of any earlier leader of the partition.
+The moves are computed from the stored offsets and the metadata alone, so a new coordinator
+completes any moves that its predecessor missed. The new coordinator's metadata is newer than that
+of any earlier leader of the partition.
 """
 
 from __future__ import annotations
@@ -41,8 +43,8 @@ def plan_offset_moves(
 ) -> OffsetMoves:
     """Return the records that put each offset under the name that its topic has in `view`.
 
-    After a change of metadata, `just_deleted` has the topics that the change deleted. Only their
-    names and those of deleted topics are checked then.
+    After a change of metadata, `just_deleted` has the topics that the change deleted. In that case,
+    only the offsets under these topics' names and under ``NAME/ID`` names are checked.
     """
     names = None if just_deleted is None else set(just_deleted.values())
     # An offset without a topic id belongs to the topic that had its name last.
@@ -70,11 +72,14 @@ def plan_offset_moves(
             moved = replace(committed, topic_id=topic_id, expire_timestamp_ms=None)
             if existing is None or _replaces_existing(moved, existing, target):
                 written[group_id, target, index] = moved
-        if (name, index) in in_transactions:  # a tombstone would delete those offsets too
+        # A tombstone would also delete the open transaction's offset for this partition.
+        if (name, index) in in_transactions:
             moves.is_waiting = True
         else:
             vacated.append((group_id, name, index))
-    # If only the first batches are written, no offset is overwritten or deleted without a copy.
+    # The records may span several batches, and a failure may leave only the first ones written. So
+    # the order is: copies to NAME/ID, copies back to NAME, tombstones. No offset is then
+    # overwritten or deleted before it is copied.
     for is_deleted in (True, False):
         moves.records += [
             OffsetRecord(*key, moved)

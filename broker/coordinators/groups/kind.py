@@ -1,8 +1,10 @@
 """The interface of a group kind (classic, consumer, share, streams): records and requests.
 
-A kind consists of a folder with its `Group`, its records and its `GroupKind`, and of one line in
-all_kinds.py. A decision receives a request, a ticket and a turn. It appends records and responses
-to the turn, or raises a ProtocolError before anything has changed.
+A *kind* is what Kafka calls a group type. It consists of a folder with its `Group`, its records and
+its `GroupKind`, and of one line in all_kinds.py. A *decision* is a method that handles one request.
+It receives the request, a *ticket* that identifies the request, and a *turn* that collects the
+effects. The decision appends records and responses to the turn, or raises a ProtocolError before
+anything has changed.
 
 The requests of the classic protocol can reach a group of any kind. If a kind does not support them,
 the default methods here reject them. The property `requests` has the requests that only one kind
@@ -49,8 +51,8 @@ class TopicsView:
     has_undeleted: bool = False
     """Whether one of `topics` was undeleted."""
     mirror_periods: Mapping[str, int] = field(default_factory=dict)
-    """The mirror period of each topic that is mirrored and not promoted, by name
-    (mirrored_offsets.py).
+    """For each topic that is still being mirrored, by name, the number that identifies the current
+    period of mirroring (see mirrored_offsets.py).
     """
 
     @cached_property
@@ -104,7 +106,9 @@ class GroupContext:
     def wake(self, group: Group) -> None:
         """Make sure that `group` is checked at its next deadline.
 
-        If the deadline has become later, no call is needed: see Deadlines."""
+        Call this when the group's deadline may have become earlier. A later deadline needs no call,
+        because the group is scheduled again when it is checked at the old one.
+        """
         deadline_ms = group.next_deadline()
         if deadline_ms is not None:
             self.deadlines.schedule_no_later_than(group.group_id, deadline_ms)
@@ -153,8 +157,10 @@ class GroupKind(ABC, Generic[GroupT]):
 
     @property
     def requests(self) -> Mapping[type[KindRequest[Any]], Decide]:
-        """The requests that only this kind supports. Their groups may not exist, or may be of
-        another kind."""
+        """The handler of each request type that only this kind supports.
+
+        A handler must expect that the requested group does not exist, or is of another kind.
+        """
         return {}
 
     # ---- the classic protocol
@@ -172,8 +178,11 @@ class GroupKind(ABC, Generic[GroupT]):
     def heartbeat(
         self, group: GroupT, request: HeartbeatRequest, ticket: Ticket, turn: Turn[Record]
     ) -> None:
-        """Respond with None. The machine does not read the group's deadline afterwards. A kind
-        whose deadline has become earlier must call `GroupContext.wake`."""
+        """Handle a classic Heartbeat, and respond with None.
+
+        `GroupMachine` does not reschedule the group after a heartbeat. If the group's deadline has
+        become earlier, this method must call `GroupContext.wake`.
+        """
         raise self._unknown_member_error()
 
     def leave(

@@ -1,8 +1,9 @@
 """All groups and offsets of one partition of __consumer_offsets, as a replayed state machine.
 
-The runtime calls a method with (request, ticket, turn) for each request. Requests about one group
-go to its kind (kind.py). Reads are requests too: their responses wait until the state that they
-read is committed.
+The runtime calls a method with (request, ticket, turn) for each request. The *ticket* identifies
+the request. The *turn* collects the records and responses, which the runtime then writes and sends.
+A request about one group is passed to the handler of the group's *kind*, that is, its group type
+(kind.py). Reads are requests too: their responses wait until the state that they read is committed.
 """
 
 from __future__ import annotations
@@ -57,7 +58,7 @@ if TYPE_CHECKING:
 
 GROUPS_PER_TURN: Final = 100
 OFFSETS_PER_TURN: Final = 5_000
-"""The most groups and offsets that one `on_deadline` handles. The rest stays due."""
+"""The most groups and offsets that one `on_deadline` handles. Later calls handle the rest."""
 
 
 class _OffsetMoveState(Enum):
@@ -65,10 +66,11 @@ class _OffsetMoveState(Enum):
 
     DONE = auto()
     MISSED = auto()
-    """The loaded offsets need moves. Until then they must be neither read nor overwritten."""
+    """Offsets that were just loaded must be renamed. Until then, commits and fetches fail."""
     WAITING = auto()
     """A move waits for the end of a transaction."""
     DUE = auto()
+    """A transaction has ended, so the waiting moves are tried again."""
 
 
 class GroupMachine:
@@ -116,15 +118,18 @@ class GroupMachine:
         self._requests: dict[type[KindRequest[Any]], Decide] = {}
         self._add_kinds(COMMON_KINDS)
         self._waiting_requests: dict[Ticket, str] = {}
-        """The group of each request whose response waits for more than a commit of records."""
+        """The group id of each request that has no response yet, such as a JoinGroup in a
+        rebalance.
+        """
         self._has_mirrors = has_mirrors
         self._mirrored: MirroredOffsets | None = None
         self._is_live = False
         self._is_restored = False
-        """Whether the state comes from a restore point, so that `_adopt_restored_state` is due."""
+        """Whether the log was restored from a backup, and `_adopt_restored_state` has yet to run.
+        """
         self._move_state = _OffsetMoveState.DONE
         self._sweep = Sweep(settings.offsets_retention_check_interval_ms)
-        """The progress of retention."""
+        """Tracks which groups the periodic expiry of offsets has yet to check."""
 
     def _add_kinds(self, kinds: Kinds) -> None:
         for kind in kinds:
@@ -154,7 +159,11 @@ class GroupMachine:
             self._is_restored = record.is_set
 
     def _replay_group(self, record: GroupStateRecord) -> None:
-        """Apply a record of a group. Its latest record that is no tombstone determines its kind."""
+        """Apply a record of a group.
+
+        If the record belongs to another kind and is not a tombstone, it replaces the group with one
+        of that kind.
+        """
         group_id = record.group_id
         group = self.groups.get(group_id)
         if group is None or group.kind != record.kind:
@@ -384,8 +393,8 @@ class GroupMachine:
         }
         # Include the offsets of open transactions, or their markers would bring the group back.
         offsets.update(dict.fromkeys(self.pending.of_group(group_id)))
-        # Offsets come first: if only some of the batches are written, the group can be deleted
-        # again.
+        # The offsets are deleted first. If only some of the batches are written, the group still
+        # exists, and the client can repeat the deletion.
         for topic, index in paced(offsets):
             turn.append(OffsetRecord(group_id, topic, index, None))
         turn.records += group.tombstones()
@@ -448,8 +457,8 @@ class GroupMachine:
                 self._kinds[group.kind].expire(group, turn)
                 if group.is_gone and len(turn.records) == before:
                     del self.groups[group_id]
-        # Wake the groups only after the loop. Until its records are replayed, a group may still
-        # seem to be due.
+        # Schedule the groups again only after the loop. A group's deadline may stay in the past
+        # until its records are replayed, so the loop would otherwise pop the same group again.
         for group_id in checked_ids:
             group = self.groups.get(group_id)
             if group is not None:
@@ -463,9 +472,9 @@ class GroupMachine:
     def on_time_jump(
         self, skipped_ms: int, alive: Mapping[str, Container[str]], turn: Turn[Record]
     ) -> None:
-        """Shorten the sessions after a test has moved the wall time.
+        """Shorten the sessions by `skipped_ms`, after a test has advanced the wall clock.
 
-        `alive` has the members that stay, by group id.
+        `alive` lists, by group id, the members whose sessions are not shortened.
         """
         for group in self.groups.values():
             group.shorten_sessions(skipped_ms, alive.get(group.group_id, ()))
@@ -480,7 +489,10 @@ class GroupMachine:
             self._after_decision(group.group_id, turn)
 
     def _adopt_restored_state(self, turn: Turn[Record]) -> None:
-        """Adapt a restored state to this cluster. After an interruption, all of it is repeated."""
+        """Remove all members and renew the offsets of a state that was restored from a backup.
+
+        The `RestoreMark` is cleared last, so all of this is repeated after an interruption.
+        """
         self.remove_all_members(turn)
         renew_restored_offsets(self.offsets, self._context.topics().topics, turn)
         turn.append(RestoreMark(is_set=False))

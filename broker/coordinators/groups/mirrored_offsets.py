@@ -1,11 +1,18 @@
-"""The offsets of mirrored topics, which a link copies (broker/mirror/syncing/groups.py).
+"""Stores the committed offsets of mirrored topics, which are copied from a source cluster.
 
-A *period* identifies one stretch of time in which a topic is mirrored. If a client moves an offset
-in that time, the offset is stored with the period, and the link leaves it alone. A reversed link
-begins another period, so it replaces the earlier commits. No clocks are compared.
+A *link* is the connection through which a mirror copies one source cluster. Its code for offsets is
+in broker/mirror/syncing/groups.py. A *turn* collects the records to append.
 
-The link renews the offsets that the source has, and the others expire as usual. If the link does
-not confirm its work, retention renews all of them, because a failover may follow.
+A *period* is a number that identifies one stretch of time in which a topic is mirrored. If a local
+client commits a different offset during that time, the offset is stored with the period, and the
+link does not overwrite it. Reversing a link begins a new period, so the link then overwrites the
+commits of earlier periods. The clocks of the two clusters are never compared.
+
+To *renew* an offset is to write it again with the current time, so that it does not expire. The
+link renews the offsets that still exist in the source, and the other offsets expire as usual. The
+link regularly *confirms* that it has copied all offsets of a topic. If the confirmations stop, the
+source may be down and a failover may follow, so the retention check renews all offsets of the
+topic.
 """
 
 from __future__ import annotations
@@ -33,12 +40,13 @@ class OffsetCopy(NamedTuple):
     offset: int
     metadata: str
     end_offset: int
-    """The end offset of the partition's copy. A consumer beyond it would reset its position."""
+    """The end offset of the local partition. A consumer beyond it would reset its position."""
 
     def capped_offset(self, present: int | None) -> int:
-        """Return the offset, limited to the copy's end but not lowered below `present`.
+        """Return the source's offset, capped at `end_offset` or `present`, whichever is larger.
 
-        A new leader may report a lower end for a moment. That must not rewind a group.
+        `present` is the offset that is stored locally. A new partition leader may report a lower
+        end for a moment. That must not rewind a group.
         """
         return min(self.offset, max(self.end_offset, present or 0))
 
@@ -57,7 +65,11 @@ class MirroredOffsets:
         """The wall time at which the link had copied all offsets of each topic."""
 
     def copy(self, group: Group, copies: Sequence[OffsetCopy], turn: Turn[Record]) -> bool:
-        """Append the changed offsets. Return False if one differs and belongs to a local client.
+        """Append a record for each copied offset that has changed or is due for renewal.
+
+        An offset is not overwritten if a local client uses it: the group subscribes to the topic,
+        an open transaction contains the offset, or a client committed it in this period. Returns
+        False if such an offset differs from the source's, or if the group is a share group.
 
         Raises COORDINATOR_LOAD_IN_PROGRESS if a topic is not mirrored in that period.
         """
@@ -92,7 +104,12 @@ class MirroredOffsets:
         return is_equal
 
     def mark_commits(self, turn: Turn[Record]) -> None:
-        """Add the period to a client's commits. An idle consumer's repeated commit gets none."""
+        """Add the current period to the commits in `turn`, so that the link does not overwrite
+        them.
+
+        A commit that only repeats the stored offset, as an idle consumer's does, keeps the stored
+        offset's period, if any.
+        """
         view = self._topics()
         for position, record in enumerate(paced(turn.records)):
             if not isinstance(record, OffsetRecord) or record.committed is None:
@@ -117,7 +134,10 @@ class MirroredOffsets:
         self._confirmed = {name: confirmed[name] for name in confirmed.keys() & mirrored.keys()}
 
     def renew(self, group_id: str, turn: Turn[Record]) -> set[str]:
-        """Renew a group's offsets in the unconfirmed topics, and return those topics."""
+        """Renew a group's offsets in the mirrored topics that have no recent confirmation.
+
+        Returns the names of those topics.
+        """
         stored, timestamp_ms = self._store.of_group(group_id), turn.moment.timestamp_ms
         topics = {
             name

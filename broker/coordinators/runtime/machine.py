@@ -1,5 +1,9 @@
 """The interface between the runtime and a coordinator.
 
+A coordinator, or *machine*, is the state of one partition of an internal topic. A *decision* is a
+function that handles one request or deadline. Its *ticket* identifies the request, and its *turn*
+collects the records and responses.
+
 A coordinator is pure: it receives the time in its `Turn` and does no I/O. Only `replay` changes the
 state that is in its log. The runtime handles a request in four steps:
 
@@ -8,8 +12,9 @@ state that is in its log. The runtime handles a request in four steps:
     machine.replay(record)            for each record, in the same step: no other step in between
     the runtime sends the responses   once everything that the decision saw is committed
 
-Only a decision may call `slicing.pause`. The machine does not change during the pause,
-but the cluster's metadata may. `encode`, `replay` and `replay_end` must not pause.
+Only a decision may call `slicing.pause`, which lets the event loop run other tasks. The machine
+does not change during the pause, but the cluster's metadata may. `encode`, `replay` and
+`replay_end` must not pause.
 
 State that is not in the log, such as deadlines and waiting requests, may change in `decide`. It is
 lost with the leadership. A failed append discards the whole machine.
@@ -38,7 +43,10 @@ class DecisionTime:
     now_ms: int
     timestamp_ms: int
     unconfirmed_ms: int = 0
-    """How far `timestamp_ms` is ahead of the time that the cluster has confirmed."""
+    """How far this broker's wall clock is ahead of the time that the cluster has confirmed.
+
+    A clock that jumps ahead must not make stored state expire early.
+    """
 
     @property
     def expiry_timestamp_ms(self) -> int:
@@ -61,8 +69,9 @@ class Turn(Generic[RecordT]):
     """1. The records to append and replay, in order. If they exceed a batch, they form several."""
     responses: list[tuple[Ticket, object]] = field(default_factory=list)
     """2. Responses, sent once `records` and all earlier records are committed. A ProtocolError is
-    raised to the request, and any other value is its result. A later turn may respond to the ticket
-    instead."""
+       raised to the request, and any other value is its result. A decision may also leave its
+       request without a response, and respond to the ticket in a later turn.
+    """
     notes: list[str] = field(default_factory=list)
     """3. Lines for the node's log."""
     counts: list[tuple[str, str, int]] = field(default_factory=list)
@@ -73,7 +82,9 @@ class Turn(Generic[RecordT]):
     on_replayed: Callable[[int], None] | None = None
     """Receives the offset after `records`, in the step that replays them."""
     read_end_offset: int | None = None
-    """If set, the decision saw only records below this offset. Its responses wait only for them."""
+    """If set, the decision read only records below this offset, so its responses wait only until
+    those records are committed.
+    """
 
     def append(self, record: RecordT) -> None:
         self.records.append(record)
@@ -98,7 +109,8 @@ class Coordinator(Protocol[RecordT]):
         ...
 
     def decode(self, key: bytes, value: bytes | None) -> RecordT | None:
-        """Decode what `encode` returned. Returns None if this version does not know the kind.
+        """Decode what `encode` returned. Returns None if this version does not know the record
+        type.
 
         Raises DecodeError if a record of a known kind is damaged, or if its value has an unknown
         version.
@@ -120,7 +132,10 @@ class Coordinator(Protocol[RecordT]):
         ...
 
     def loaded(self, moment: DecisionTime) -> None:
-        """Start the deadlines. The whole log is replayed and committed, and requests follow."""
+        """Start the deadlines.
+
+        Called once the whole log is replayed and committed, before any request.
+        """
         ...
 
     def abandon(self, ticket: Ticket, turn: Turn[RecordT]) -> None:
@@ -132,7 +147,7 @@ class Coordinator(Protocol[RecordT]):
         ...
 
     def on_deadline(self, turn: Turn[RecordT]) -> None:
-        """Do a bounded part of the due work; the rest stays due."""
+        """Do a bounded part of the work whose deadline has passed. Later calls do the rest."""
         ...
 
 

@@ -9,7 +9,7 @@ TopicT = TypeVar("TopicT", str, bytes)
 
 
 class GroupedPartitions(frozenset[tuple[TopicT, int]]):
-    """A set that carries its result of `by_topic`."""
+    """A set of partitions that caches its `by_topic` result in `topics`."""
 
     topics: list[tuple[TopicT, list[int]]]
 

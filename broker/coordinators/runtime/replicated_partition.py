@@ -100,15 +100,15 @@ class ReplicatedPartition(Protocol):
         ...
 
     def fail_reading(self, found: Any, error: OSError) -> NoReturn:
-        """Raise the ProtocolError for a result of `read` that could not be read."""
+        """Raise the ProtocolError for a disk error while reading `found`, a result of `read`."""
         ...
 
 
 def to_coordinator_error(error: BaseException) -> ProtocolError:
-    """Return the error for the requests that depend on a failed append or wait.
+    """Translate the error of a failed append or commit wait into one that clients can handle.
 
-    Codes without a rule become UNKNOWN_SERVER_ERROR, because a retry would fail in the same way.
-    The main example is a batch that is too large for the topic.
+    Codes that are in neither of the two sets above become UNKNOWN_SERVER_ERROR, because a retry
+    would fail in the same way. The main example is a batch that is too large for the topic.
 
     Clients know few error codes in a coordinator's responses. A raw NOT_ENOUGH_REPLICAS in the
     response to an OffsetCommit is fatal to the Java consumer. COORDINATOR_NOT_AVAILABLE makes it

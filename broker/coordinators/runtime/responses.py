@@ -1,4 +1,9 @@
-"""Converts a coordinator's future into the response of an API, at once if the result is known."""
+"""Converts a coordinator's future into the response of an API, at once if the result is known.
+
+Building a large response may *pause*, that is, let the event loop run other tasks in between.
+`Work` runs a function that may pause: `advance` starts it and returns whether it has finished, and
+awaiting the `Work` runs the rest.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +17,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import Work, paced, pause
 
 REQUESTS_MAX: Final = 256
-"""How many groups or transactions of one request are decided at a time."""
+"""The most groups or transactions of one request that are submitted at the same time."""
 KeyT = TypeVar("KeyT")
 ResultT = TypeVar("ResultT")
 ResponseT = TypeVar("ResponseT")

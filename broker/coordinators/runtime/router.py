@@ -1,4 +1,8 @@
-"""Routes a request to its partition of an internal topic, and lets it wait if the topic is new."""
+"""Routes a request to its partition of an internal topic, and lets it wait if the topic is new.
+
+The *key* of a request is its group id or transactional id. A *shard* is the partition's state on
+the broker that leads it. A *decision* is the function that handles the request on that state.
+"""
 
 from __future__ import annotations
 

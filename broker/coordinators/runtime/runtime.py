@@ -1,5 +1,11 @@
 """Runs a pure coordinator over the partitions of an internal topic that this broker leads.
 
+The coordinator's logic does no I/O; this runtime does it instead. A *machine* is the coordinator's
+state for one partition, and a *shard* connects a machine to its partition's log. A *decision* is a
+function that handles one request or deadline. It receives a *ticket*, which identifies the request,
+and a *turn*, which collects records and responses. A *step* runs one decision and writes its
+records.
+
 When this broker becomes leader of a partition, the runtime opens a shard, which loads the state.
 When the broker loses the leadership, or a new leader epoch begins, the runtime closes the shard.
 Requests are routed by partition.
@@ -34,8 +40,9 @@ LOADS_MAX: Final = 4
 """The most shards that load at once. More would not be faster on one core, but need more memory."""
 _INITIAL_WARNINGS_MAX: Final = 10
 _FAILURES_PER_WARNING: Final = 120
-"""The number of failed loads per warning, after the first warnings. A damaged batch can wait for
-days, and then causes a warning every ten minutes.
+"""After the first `_INITIAL_WARNINGS_MAX` failed loads, only one in this many is logged.
+
+A damaged batch can prevent the load for days, and then causes a warning every ten minutes.
 """
 _NEVER_MS: Final = 2**62
 
@@ -123,7 +130,7 @@ class CoordinatorRuntime(Generic[MachineT]):
         return shard is not None and shard.machine is not None
 
     def is_busy(self, index: int) -> bool:
-        """Whether decisions for the partition are under way; see `Shard.is_busy`."""
+        """Whether the partition's shard is in the middle of a step, so that new requests queue."""
         shard = self._shards.get(index)
         return shard is not None and shard.is_busy
 
@@ -146,7 +153,9 @@ class CoordinatorRuntime(Generic[MachineT]):
     def submit(
         self, index: int, decide: Callable[[MachineT, Ticket, Turn[Any]], None]
     ) -> asyncio.Future[Any]:
-        """Decide, at once unless the shard is busy, and return a future of the response.
+        """Run `decide` on the machine of partition `index`, and return a future of the response.
+
+        The decision runs before this returns, unless the shard is busy.
 
         The future is done once everything that the decision saw is committed. Its ProtocolErrors
         can be sent to clients: NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS,
@@ -260,7 +269,8 @@ class CoordinatorRuntime(Generic[MachineT]):
         try:
             async with slots:
                 result = await self._replay_log(machine, shard.partition, shard.leader_epoch)
-            # Outside the slot: the wait may depend on a replica that is down, and others can load.
+            # Wait outside the semaphore. The wait may depend on a replica that is down, and must
+            # not keep other shards from loading.
             await wait_loaded(shard.partition, shard.leader_epoch, result)
         except (OttlaError, OSError) as error:
             self._load_failed(shard, error)

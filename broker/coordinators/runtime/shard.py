@@ -1,4 +1,12 @@
-"""One partition of a coordinator while this broker leads it: decide, append, replay, respond."""
+"""Runs a coordinator on one partition of an internal topic while this broker leads it.
+
+The *machine* is the coordinator's in-memory state for the partition. A *decision* is a function
+that handles one request or deadline. It puts records and responses into a *turn*, and identifies
+each request by a *ticket*. A *step* runs one decision, appends its records to the log and replays
+them on the machine. The responses are sent once the records are committed.
+
+A long step may *pause*, which lets the event loop run other tasks. Steps never overlap.
+"""
 
 from __future__ import annotations
 
@@ -27,8 +35,11 @@ logger = logging.getLogger(__name__)
 
 ACKS_ALL: Final = -1
 RESPONSES_PER_TURN: Final = 32
-"""How many responses of one decision are released in a turn of the loop. Each is then encoded and
-sent, and a classic group's round ends with one for each member."""
+"""The most responses of one decision that are released in one iteration of the event loop.
+
+Each response is then encoded and sent, which takes time. The join phase of a classic group's
+rebalance ends with one response for every member.
+"""
 
 PART_BYTES: Final = 32 * 1024
 """The size of the parts in which a large decision is written, with pauses in between. A commit of
@@ -54,7 +65,7 @@ class ShardLimits:
 
 
 class _AppendFailed(Exception):
-    """An append failed, and the reason is not the producer of the records."""
+    """An append failed for a reason other than a fenced producer, so the state is discarded."""
 
     def __init__(self, error: ProtocolError) -> None:
         super().__init__(str(error))
@@ -135,7 +146,7 @@ class Shard(Generic[MachineT]):
         """Failed loads and appends since the last append that succeeded."""
         self._backoff = Backoff(first_ms=50, max_ms=5_000)
         self.pending_marker_producers: list[int] = []
-        """The producer id of each marker that waits for its step."""
+        """The producer id of each transaction marker that is queued but not yet appended."""
         self.tail = 0
         """Offset after the last record that the machine has replayed (exclusive)."""
         self._clock = clock
@@ -213,7 +224,8 @@ class Shard(Generic[MachineT]):
             except _AppendFailed as failure:
                 self.discard(failure.error)
             except Exception as error:
-                # The machine or the log may have applied only a part. The log decides.
+                # The machine or the log may have applied only a part of the step. Discard the
+                # machine, and load it again from the log.
                 if not isinstance(error, ProtocolError | OSError):
                     logger.exception("%s failed; its state is discarded", self)
                 self.discard(error)
@@ -414,8 +426,8 @@ class Shard(Generic[MachineT]):
         """Let the machine apply the deadlines that had passed at `moment`, when the step was
         queued.
 
-        A session whose heartbeat waits behind this step had not expired by then, however long the
-        shard was busy.
+        While the shard is busy, heartbeats may queue up behind this step. With the current time
+        instead of `moment`, the step could expire sessions whose heartbeats arrived in time.
         """
         self._is_deadline_queued = False
         turn.moment = moment
@@ -426,7 +438,7 @@ class Shard(Generic[MachineT]):
         unconfirmed_ms = max(timestamp_ms - expiry_timestamp_ms(self._clock), 0)
         return DecisionTime(self._clock.now_ms(), timestamp_ms, unconfirmed_ms)
 
-    # ---- life
+    # ---- life cycle
 
     def wants_load(self, now_ms: int) -> bool:
         return self.machine is None and not self.is_loading and self.retry_at_ms <= now_ms
@@ -439,7 +451,10 @@ class Shard(Generic[MachineT]):
         self.tell(lambda machine, turn: machine.loaded(turn.moment))
 
     def note_failure(self) -> int:
-        """Plan the next load and return the pause before it, in ms. It grows with each failure."""
+        """Count a failure, schedule the next load, and return the delay before it in ms.
+
+        The delay grows with each failure.
+        """
         wait_ms = self._backoff.next_ms()
         self.failure_count += 1
         self.retry_at_ms = self._clock.now_ms() + wait_ms

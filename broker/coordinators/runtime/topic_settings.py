@@ -1,8 +1,8 @@
-"""The settings that the coordinators' topics have, whatever the defaults for other topics are.
+"""The settings of the coordinators' internal topics, which override the cluster's defaults.
 
 A topic gets these settings when it is created. If an earlier version created it, or if it lost a
-setting, the broker that leads its partition 0 adds what is missing. A value that was set for the
-topic itself stays.
+setting, the broker that leads its partition 0 adds what is missing. A value that is already set on
+the topic is never changed.
 
     cleanup.policy      compact: the latest record of each key is the coordinator's state
     segment.bytes       small, because compaction skips the active segment
@@ -15,7 +15,8 @@ topic itself stays.
 unclean leader, and has its own minimum of in-sync replicas (transaction.state.log.min.isr). With
 two replicas, the cluster's minimum applies instead, because a minimum of 2 would stop all
 transactions while one broker is down. Only a new topic gets that minimum, and only if the operator
-has set it. `__consumer_offsets` follows the cluster in both, as in Kafka.
+has set it. `__consumer_offsets` uses the cluster's settings for unclean election and for the
+minimum, as in Kafka.
 
 `__share_group_state` has its own minimum in the same way. Its coordinator deletes outdated records
 itself, so neither compaction nor retention may remove any.
@@ -120,7 +121,7 @@ class TopicSettings:
             await asyncio.sleep(CHECK_INTERVAL_SECONDS)
 
     async def complete(self, name: str) -> None:
-        """Add what the topic lacks. If the controller does not respond, the next check retries."""
+        """Add the topic's missing settings. If that fails, the next check retries."""
         missing = self._missing(name)
         if not missing:
             return
@@ -141,6 +142,7 @@ class TopicSettings:
             return {}
         min_isr = self._share_min_isr if name == SHARE_STATE_TOPIC else self._min_isr
         topic_configs = state.configs.get((TOPIC, name), {})
-        # A setting stays, so it must not depend on a move, which may still be cancelled.
+        # A setting is never revised once it is added. So use the replica count from before any
+        # running reassignment, which may still be cancelled.
         wanted = settings_of(name, len(topic.partitions[0].original_replicas), min_isr)
         return {key: value for key, value in wanted.items() if key not in topic_configs}

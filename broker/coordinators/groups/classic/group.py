@@ -1,4 +1,8 @@
-"""The state of one classic group, with queries on it. Other modules make the decisions.
+"""The state of one classic group, with queries on it. Other modules handle requests.
+
+A *round* is the join phase of a rebalance. A *decision* is the code that handles one request or
+deadline. The *machine* is the `GroupMachine` that contains all groups of one partition of
+__consumer_offsets.
 
 The state has two halves that are never mixed:
 
@@ -98,7 +102,7 @@ class ClassicGroup(Group):
         """Members that have not yet requested their assignment of this generation."""
         self.sync_deadline_ms: int | None = None
         self.assigned_generation = 0
-        """The generation that its leader has assigned, even if all assignments are empty."""
+        """The latest generation for which the leader has sent assignments, even empty ones."""
         self.rebalance_reason = ""
         self._protocol_counts: Counter[str] = Counter()
 
@@ -117,7 +121,11 @@ class ClassicGroup(Group):
         return None if self.stored is None else self.stored.protocol
 
     def replay(self, record: GroupRecord, *, is_live: bool) -> None:
-        """Apply a record. Loading may skip states, since compaction keeps only the last record."""
+        """Apply a record of the group.
+
+        The state transition is checked only if `is_live`. While the log is loaded, the group may
+        skip states, because compaction keeps only its last record.
+        """
         stored = record.group
         if stored is None:
             state = GroupState.DEAD
@@ -177,7 +185,10 @@ class ClassicGroup(Group):
 
     @property
     def is_leaderless(self) -> bool:
-        """Whether the group has no leader, because it has just left the consumer protocol."""
+        """Whether the group has members but neither a leader nor an open round.
+
+        This happens just after a consumer group was converted back to a classic group.
+        """
         return bool(self.members) and self.leader_id is None and self.join_round is None
 
     @property
@@ -289,7 +300,8 @@ class ClassicGroup(Group):
                 if name in common:
                     votes[name] += 1
                     break
-        return votes.most_common(1)[0][0]  # keeps the order of arrival among equals
+        # On a tie, `most_common` returns the protocol that received a vote first.
+        return votes.most_common(1)[0][0]
 
     # ---- offsets
 
@@ -306,7 +318,7 @@ class ClassicGroup(Group):
         self.check_generation(request.generation)
         if self.state is GroupState.COMPLETING_REBALANCE:
             if is_transactional:
-                return  # the producer would treat the error as fatal
+                return  # A transactional producer would treat REBALANCE_IN_PROGRESS as fatal.
             # The member's partitions may already belong to another member.
             raise ProtocolError(ErrorCode.REBALANCE_IN_PROGRESS)
         member.refresh(now_ms)
@@ -377,7 +389,7 @@ class ClassicGroup(Group):
         return read_assignment(self.assignments.get(member_id, b""))
 
     def describe(self) -> GroupDescription:
-        """Describe the group. Only a stable group shows metadata and assignments."""
+        """Describe the group. Metadata and assignments are included only if it is stable."""
         protocol = self.protocol if self.state is GroupState.STABLE else None
         members = tuple(
             DescribedMember(

@@ -1,8 +1,12 @@
-"""Decides JoinGroup: who may join, under which id, and whether the group must rebalance.
+"""Handles JoinGroup for a classic group: admits the member and starts a rebalance if needed.
 
 Static members (KIP-345) and dynamic members of old clients join at once. All other new members join
 in two steps: the client first receives an id, and then joins with it. A client that never receives
 its id therefore leaves no member behind (KIP-394).
+
+A *round* is the join phase of a rebalance. A *ticket* identifies a request that waits for its
+response. A *turn* collects the records and responses that result from handling one request; the
+runtime writes and sends them afterwards.
 """
 
 from __future__ import annotations
@@ -27,7 +31,10 @@ from broker.coordinators.runtime.machine import Ticket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
 
 PENDING_MEMBERS_MAX = 10_000
-"""The most ids of one group that were sent out but have not joined. Further clients are refused."""
+"""The most member ids per group that were sent to clients but not yet used to join.
+
+Further clients are rejected with GROUP_MAX_SIZE_REACHED.
+"""
 
 
 def decide_join(
@@ -167,7 +174,8 @@ def _replace_static(
     if request.supports_skipping_assignment:
         response = join_result(replaced, member.member_id, skip_assignment=is_leader)
     else:
-        # An old client would assign if it learned that it is the leader, so send the former id.
+        # An old client that learns that it is the leader would compute a new assignment. To prevent
+        # that, the response reports the leader's id from before the replacement.
         response = JoinResult(
             member_id=member.member_id,
             generation=replaced.generation,
@@ -181,9 +189,9 @@ def _replace_static(
 def _is_same_subscription(group: ClassicGroup, member: Member, protocols: Protocols) -> bool:
     """Whether a restarted member subscribes to the same topics.
 
-    Kafka compares only the chosen protocol, and misses a changed list of topics. The bytes cannot
-    be compared: they contain the partitions that the member owned, and a restarted member owns
-    none.
+    Kafka compares only the chosen protocol, and so misses a changed list of topics. This function
+    compares the topics instead of the subscriptions' raw bytes, because the bytes also contain the
+    partitions that the member owned, and a restarted member owns none.
     """
     if group.protocol_type != CONSUMER_PROTOCOL or group.protocol is None:
         return True
@@ -206,7 +214,8 @@ def _rejoin(
     repeats_response = not is_changed and (
         # The member did not receive the first response.
         group.state is GroupState.COMPLETING_REBALANCE
-        # A leader that joins again wants to assign again.
+        # A leader that joins again wants to compute a new assignment, so it starts a rebalance
+        # instead.
         or (group.state is GroupState.STABLE and not is_leader)
     )
     if repeats_response and stored is not None:
@@ -239,7 +248,7 @@ def _add_to_round(
     reason: str,
     cause: str,
 ) -> None:
-    """Keep the request in the open round or a new round.
+    """Park the JoinGroup request in the open round, and start a round if none is open.
 
     The round ends if this member was the last to join.
     """

@@ -1,4 +1,9 @@
-"""Handles the requests of classic groups, in which the leader assigns the partitions."""
+"""Handles the requests of classic groups, in which the leader assigns the partitions.
+
+A *kind* is a group type, such as classic or consumer. A *ticket* identifies a request that waits
+for its response. A *turn* collects the records and responses that result from handling one request
+or deadline.
+"""
 
 from __future__ import annotations
 
@@ -77,7 +82,10 @@ def replace_by_classic(
     turn: Turn[Record],
     surroundings: GroupContext,
 ) -> None:
-    """Respond to JoinGroup for an empty group of another kind. The group keeps only its offsets."""
+    """Handle JoinGroup for an empty group of another kind, by replacing it with a classic group.
+
+    Only the committed offsets of the old group are kept.
+    """
     if request.member_id != "":
         raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID)
     classic = ClassicGroup(group.group_id)

@@ -1,4 +1,8 @@
-"""One member of a classic group, as its coordinator sees it."""
+"""The coordinator's in-memory state of one member of a classic group.
+
+A *round* is the join phase of a rebalance. A *ticket* identifies a JoinGroup or SyncGroup request
+that waits for its response.
+"""
 
 from __future__ import annotations
 
@@ -9,8 +13,11 @@ from broker.coordinators.groups.requests import JoinRequest
 from broker.coordinators.runtime.machine import Ticket
 
 NEW_MEMBER_JOIN_MS_MAX: Final = 300_000
-"""How long a member that was never in a generation may wait in a round. Otherwise, every later
-round would wait for a client that gave up without closing its connection (KAFKA-7610)."""
+"""The longest time that a new member's JoinGroup may wait before the member is removed.
+
+A member is new if it was never part of a generation. Without this limit, every later round would
+wait for a client that gave up without closing its connection (KAFKA-7610).
+"""
 
 Protocols: TypeAlias = tuple[tuple[str, bytes], ...]
 
@@ -58,7 +65,8 @@ class Member:
         self.has_joined = False
         """Whether the member has joined the open round.
 
-        It has no ticket if its connection was lost since.
+        This stays True if the member's connection is lost afterwards, although `join_ticket` is
+        then None.
         """
         self.is_new = True
         """Whether the member was never in a generation."""
@@ -109,7 +117,11 @@ class Member:
         return b""
 
     def refresh(self, now_ms: int) -> None:
-        """Restart the session after a request, unless the member waits for a response."""
+        """Restart the session time-out after a request.
+
+        While the member waits for a response, its session does not expire. The exception is a new
+        member that waits for JoinGroup, which expires after `NEW_MEMBER_JOIN_MS_MAX`.
+        """
         if self.join_ticket is not None:
             self.deadline_ms = now_ms + NEW_MEMBER_JOIN_MS_MAX if self.is_new else None
         elif self.sync_ticket is not None:

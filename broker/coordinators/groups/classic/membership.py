@@ -1,4 +1,8 @@
-"""Decides SyncGroup, Heartbeat and LeaveGroup, and handles lost connections of members."""
+"""Handles SyncGroup, Heartbeat, LeaveGroup and lost connections for a classic group.
+
+A *round* is the join phase of a rebalance. A *ticket* identifies a request that waits for its
+response. A *turn* collects the records and responses that result from handling one request.
+"""
 
 from __future__ import annotations
 
@@ -61,8 +65,10 @@ def decide_sync(
 
 
 def _check_protocol(request: SyncRequest, stored: StoredGroup) -> None:
-    """Check the protocol that the member expects (KIP-559). With another one, it would misread its
-    assignment."""
+    """Raise INCONSISTENT_GROUP_PROTOCOL if the member expects a different protocol (KIP-559).
+
+    Such a member would misread its assignment.
+    """
     if request.protocol_type not in (None, stored.protocol_type) or request.protocol not in (
         None,
         stored.protocol,
@@ -177,7 +183,7 @@ def decide_leave(
 
 
 def _leaving_member(group: ClassicGroup, leaving: LeavingMember) -> Member | None:
-    """Return the leaving member, or None if its id had not joined yet."""
+    """Return the leaving member, or None if the client received its id but never joined with it."""
     if leaving.member_id == "":
         current = group.static_ids.get(leaving.instance_id or "")
         if current is None:
@@ -193,8 +199,9 @@ def abandon_request(group: ClassicGroup, ticket: Ticket, now_ms: int) -> None:
     """Handle the lost connection of a member that waits for a response.
 
     A member that was never in a generation is removed at once. It owns nothing, and joins again if
-    it is alive. Any other member has its session time-out to return. In an open round it counts as
-    joined, so that the others do not wait for a dead member.
+    it is alive. Any other member stays in the group until its session expires, so that it can
+    reconnect. An open round still treats that member as joined, so the other members do not wait
+    for a client that may be dead.
     """
     for member in group.members.values():
         if member.join_ticket == ticket:

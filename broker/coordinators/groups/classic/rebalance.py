@@ -3,11 +3,12 @@
 A round ends when all members have joined, or at its deadline. At the end, one record stores the
 generation, the chosen protocol and the members. The responses to JoinGroup wait until that record
 is committed. (Kafka stores a generation only with its assignment.) Two coordinators therefore never
-create the same generation. A coordinator that takes over between JoinGroup and SyncGroup knows the
-members.
+create the same generation. A coordinator that takes over between JoinGroup and SyncGroup finds the
+members in the log.
 
-Each function here appends at most one record of a group, as its last step, because the records of a
-decision are replayed after it.
+A *turn* collects the records and responses that result from handling one request or deadline. The
+runtime applies the records to the group only after the handler has returned. A function therefore
+cannot read the effect of its own record, and appends at most one, as its last step.
 """
 
 from __future__ import annotations
@@ -40,8 +41,8 @@ def prepare_rebalance(
     """Start a round, in which all members must join again. `cause` is a label of the metrics.
 
     The first round of an empty group lasts for group.initial.rebalance.delay.ms. Each new member
-    postpones its end, up to the rebalance time-out. A starting group therefore gets its partitions
-    only once (KIP-134).
+    postpones its end, up to the rebalance time-out. Members that start at about the same time
+    therefore cause one rebalance instead of one each (KIP-134).
     """
     now_ms = turn.moment.now_ms
     limit_ms = now_ms + group.rebalance_timeout_ms
@@ -127,14 +128,16 @@ def _complete_join(group: ClassicGroup, join_round: JoinRound, turn: Turn[Record
 def _elect_leader(group: ClassicGroup) -> bool:
     """Choose a leader among the joined members.
 
-    The former leader stays if it waits for a response. Returns False if no member has joined.
+    The former leader is kept if its JoinGroup request is waiting. Returns False if no member has
+    joined.
     """
     leader = group.members.get(group.leader_id or "")
     if leader is not None and leader.join_ticket is not None:
         return True
     candidates = [member for member in group.members.values() if member.join_ticket is not None]
     if not candidates:
-        # Members that lost their connection have joined too, and may return for the response.
+        # No request is waiting. Fall back to members that joined and then lost their connection,
+        # since they may reconnect and ask again.
         candidates = [member for member in group.members.values() if member.has_joined]
     if not candidates:
         return False

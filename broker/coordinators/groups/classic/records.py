@@ -16,7 +16,7 @@ from ottla.protocol.messages.group_metadata_value import GroupMetadataValue, Mem
 CLASSIC: Final = "classic"
 GENERATION_MAX = 2**31 - 1
 _MEMBER_FIELDS_BYTES: Final = 128
-"""An upper bound for the bytes of a member's numbers, its address and the lengths of its fields."""
+"""An upper bound for a member's integer fields, host address and length prefixes, in bytes."""
 _KEY_VERSION: Final = 2
 _VALUE_VERSION: Final = 3
 KEY_VERSIONS: Final = frozenset({_KEY_VERSION})
@@ -49,7 +49,10 @@ class StoredMember:
 
 @dataclass(frozen=True, slots=True)
 class StoredGroup:
-    """One generation. Without members, it records when the group became empty."""
+    """The stored state of one generation.
+
+    A value without members records when the group became empty.
+    """
 
     protocol_type: str
     generation: int

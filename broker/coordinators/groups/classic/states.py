@@ -3,6 +3,9 @@
 The log determines four of the five states: only `replay` moves a group to EMPTY,
 COMPLETING_REBALANCE, STABLE or DEAD. PREPARING_REBALANCE exists only in the coordinator. The log
 does not store which members are joining, so they join again after a change of coordinator.
+
+A *round* is the join phase of a rebalance. Each state's docstring lists how requests are handled in
+it (Action), which states can follow (Transition), and which can precede it (Previous).
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Reads and writes the subscriptions and assignments of classic consumers.
 
-Other members may use any bytes, which the coordinator does not read. Consumers use this format:
+Members that are not consumers may send any bytes, which the coordinator does not parse. Consumers
+use this format:
 
     version int16 | ConsumerProtocolSubscription or ConsumerProtocolAssignment
 

@@ -1,4 +1,9 @@
-"""The assignors `uniform` and `range`, and the choice between them."""
+"""The broker-side assignors `uniform` and `range` of consumer groups (KIP-848).
+
+An assignor computes each member's *target*: the partitions that the member should own once the
+group has rebalanced. A member's *load* is its number of partitions. `paced` wraps a long loop so
+that the event loop can run in between.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +41,11 @@ def assign(
     previous: Mapping[str, TopicPartitions],
     view: TopicsView,
 ) -> dict[str, TopicPartitions]:
-    """Return a target for each of `members`. `regexes` has the topics of their expressions."""
+    """Return the target partitions of each of `members`.
+
+    `regexes` maps each subscribed regular expression to its matching topics. `previous` contains
+    the former targets.
+    """
     counts: dict[Uuid, int] = {}
 
     @cache  # most members have the same subscription
@@ -148,7 +157,8 @@ def _assign_equally(
         free += member_partitions[quota:]
         del member_partitions[quota:]
         if remainder and len(member_partitions) < quota and len(kept) - position > remainder:
-            # Larger shares go to members that already have a larger share, or else to the last
+            # If the partitions do not divide evenly, `remainder` members get one extra. Members
+            # that already own the extra partition keep it, and the remaining extras go to the last
             # members.
             quota -= 1
         elif remainder:

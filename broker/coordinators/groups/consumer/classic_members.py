@@ -4,6 +4,10 @@ The coordinator assigns partitions to these members too. JoinGroup advances a me
 reconciliation step and responds at once. The member epoch is its generation, and no member is the
 leader. SyncGroup returns the member's partitions. Heartbeat returns REBALANCE_IN_PROGRESS when the
 next step is due.
+
+A *reconciliation step* moves a member towards its target assignment: the member either revokes
+partitions, or receives those that have become free. A *ticket* identifies the request to respond
+to, and a *turn* collects the resulting records and responses.
 """
 
 from __future__ import annotations
@@ -119,8 +123,9 @@ def _resolve_member_id(
 ) -> tuple[str, str | None]:
     """Return the member id, and the id of the static member that it replaces, if any.
 
-    The latest client with an instance id wins, even over a member of the consumer protocol that has
-    not left. A classic client would stop at UNRELEASED_INSTANCE_ID.
+    A joining client replaces the member with the same instance id, even if that member uses the
+    consumer protocol and has not left. The alternative is to respond with UNRELEASED_INSTANCE_ID,
+    but that error is fatal to a classic client.
     """
     if request.member_id:
         if request.member_id in group.pending and request.instance_id is None:

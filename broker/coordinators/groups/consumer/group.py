@@ -1,4 +1,9 @@
-"""The state of one consumer group in its log, and the deadlines of its members."""
+"""The state of one consumer group (KIP-848): what its records store, and its members' deadlines.
+
+A member's *target* is the set of partitions that the assignor chose for it. Each heartbeat moves
+the member's current assignment one step towards that target. Fields marked "Not in the log" exist
+only in memory, and are lost when the coordinator changes.
+"""
 
 from __future__ import annotations
 
@@ -68,7 +73,7 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], Current
         super().__init__(group_id)
         self.regexes: dict[str, StoredRegex] = {}
         self.regexes_due_ms = 0
-        """When to evaluate the expressions again, even if no topic has changed. Not in the log."""
+        """When to match the regular expressions again, even if no topic changed. Not in the log."""
         self.assigned_since: dict[str, dict[int, TopicPartitions]] = {}
         """The partitions that each member has not given up, by the epoch in which it received them.
 
@@ -77,15 +82,23 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], Current
         self.held: set[tuple[Uuid, int]] = set()
         """All partitions that any member owns, or has yet to revoke."""
         self.extra_owner_counts: Counter[tuple[Uuid, int]] = Counter()
-        """How many members besides the first have a partition. Usually empty, but a compacted log
-        may name the next owner before the former one gives the partition up."""
+        """For each partition with several owners, the number of owners beyond the first.
+
+        This is usually empty. While a compacted log is loaded, the record of a partition's next
+        owner may be replayed before the record in which the former owner releases it.
+        """
         self.view_version = -1
-        """The version of the topics with which the hash was last compared. Not in the log."""
+        """The `TopicsView.version` at which the subscribed topics were last checked for changes.
+
+        Not in the log.
+        """
         self.pending: dict[str, int] = {}
         """Ids that were sent to clients of the classic protocol (KIP-394), with their expiry time.
         Not in the log."""
         self.needs_downgrade_check = False
-        """Whether to check if any member of the consumer protocol is left. Not in the log."""
+        """Whether to check if only classic members are left, so that the group can become a classic
+        group again. Not in the log.
+        """
 
     def replay(self, record: ModernRecord, *, is_live: bool = True) -> None:
         match record:
@@ -107,7 +120,8 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], Current
             epoch: kept for epoch, partitions in earlier_epochs if (kept := partitions & after)
         }
         if gained:
-            # A static member that is away has the member epoch -2.
+            # A static member that has left temporarily has member epoch -2, so its previous epoch
+            # is used.
             epoch = max(next_state.member_epoch, next_state.previous_epoch)
             since[epoch] = since[epoch] | gained if epoch in since else gained
         put_or_delete(self.assigned_since, member_id, since or None)

@@ -1,4 +1,8 @@
-"""Decides ConsumerGroupHeartbeat, with which members join, stay and leave."""
+"""Handles ConsumerGroupHeartbeat (KIP-848), with which members join, stay and leave.
+
+This module validates the request and builds the response; step.py updates the group. A *turn*
+collects the records that result from one request, and carries the current time.
+"""
 
 from __future__ import annotations
 
@@ -61,8 +65,10 @@ def decide_heartbeat(
     _set_deadlines(group, member_id, subscriber, next_state, turn, settings)
     if next_state.assigned != current.assigned:
         group.reassigned_timestamp_ms = turn.moment.timestamp_ms
-    # After a lost response, Java's client sends all its fields. librdkafka waits only one heartbeat
-    # interval, and then repeats its request. So a changed assignment is sent until it is confirmed.
+    # A response with a changed assignment may be lost. Java's client then sends all its fields,
+    # which makes the coordinator send the assignment again. But librdkafka only repeats its request
+    # after one heartbeat interval. Every response therefore includes a changed assignment until the
+    # member reports that it owns exactly those partitions.
     if request.member_epoch == JOIN_EPOCH or request.owned == next_state.assigned:
         group.unconfirmed.discard(member_id)
     elif next_state.assigned != current.assigned:
@@ -172,7 +178,10 @@ def _set_deadlines(
 
 
 def check_leaving(group: ConsumerGroup, request: ConsumerHeartbeat, turn: Turn[Record]) -> bool:
-    """Whether the member leaves for good. A static member may leave temporarily, with epoch -2.
+    """Validate a leaving member's heartbeat, and return whether the member must be removed.
+
+    A static member that sends epoch -2 leaves only temporarily. In that case, this appends a record
+    that marks it as absent, and returns False.
 
     Raises UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID or INVALID_REQUEST.
     """

@@ -1,4 +1,7 @@
-"""The kind of groups with the consumer protocol (KIP-848), in which the coordinator assigns.
+"""Dispatches the requests of consumer groups (KIP-848), whose partitions the coordinator assigns.
+
+A *kind* is a group type, such as classic or consumer. A *ticket* identifies the request to respond
+to. A *turn* collects the records and responses that result from one request or deadline.
 
 A group may change its kind while it has members (see migration.py). The new group immediately
 replaces the old one among the groups of the partition. `replay` then applies the records of the
@@ -103,7 +106,8 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
         first: Turn[Record] = Turn(turn.moment)
         settings = self._context.settings_of(group.group_id)
         result = heartbeat.decide_heartbeat(group, request, view, first, settings)
-        # Nothing has changed until here, since the first heartbeat may be refused.
+        # The heartbeat above may raise an error, so the classic group is only replaced from here
+        # on.
         turn.records += upgrade + first.records
         turn.respond(ticket, result)
         migration.fail_waiting_requests(classic, turn)
@@ -140,7 +144,7 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
     ) -> None:
         view = self._context.topics()
         classic_members.decide_heartbeat(group, request, view, ticket, turn, self._settings)
-        self._context.wake(group)  # a member may have to take its next step
+        self._context.wake(group)  # The heartbeat may have started the member's rebalance time-out.
 
     def leave(
         self, group: ConsumerGroup, request: LeaveRequest, ticket: Ticket, turn: Turn[Record]
@@ -171,8 +175,10 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
             self._remove(group, expired_ids, turn)
 
     def _remove(self, group: ConsumerGroup, member_ids: list[str], turn: Turn[Record]) -> None:
-        """Remove members. Their partitions become free, and the next step of any other member
-        computes a new target."""
+        """Remove members and free their partitions.
+
+        The next heartbeat of a remaining member computes a new target assignment.
+        """
         pause_before_change()
         if self._downgrade(group, member_ids, turn):
             return

@@ -5,7 +5,9 @@
     downgrade   after the last member of the consumer protocol has left: the others become a
                 classic group without a leader, which rebalances at once
 
-Each change is one decision. It appends tombstones for the old kind and records of the new one.
+Each change happens within one *turn*, which collects the records and responses of one request or
+deadline. The turn receives tombstones for the old group's records, and the records of the new
+group.
 """
 
 from __future__ import annotations
@@ -49,8 +51,11 @@ from ottla.core.identifiers import Uuid
 from storage.process.slicing import paced
 
 _STANDARD_ASSIGNORS: Final = frozenset({"range", "roundrobin", "sticky", "cooperative-sticky"})
-"""Their members do not need their user data. librdkafka's sticky assignor has some in every
-assignment, but uses it only to keep partitions in place, as the broker's assignors do too."""
+"""The classic assignors whose user data may be dropped in an upgrade.
+
+librdkafka's sticky assignor puts user data in every assignment. It uses the data only to keep
+partitions with their owners, which the broker's assignors do too.
+"""
 
 
 def check_upgrade(group: ClassicGroup, settings: GroupSettings) -> None:
@@ -81,7 +86,8 @@ def _needs_user_data(stored: StoredGroup) -> bool:
     """Whether the group has a custom assignor, such as that of Kafka Streams, whose own data the
     consumer protocol would lose.
 
-    Between JoinGroup and SyncGroup a member has no assignment, so its subscription decides.
+    Between JoinGroup and SyncGroup a member has no assignment, so the user data of its subscription
+    is checked instead.
     """
     if stored.protocol in _STANDARD_ASSIGNORS:
         return False
@@ -164,8 +170,9 @@ def downgrade(
 ) -> ClassicGroup | None:
     """Return the classic group that replaces `group` without the members in `gone`.
 
-    Returns None if the group must stay a consumer group. This appends the records, which are all
-    that the log needs. The returned object is for the coordinator that serves the group.
+    Returns None if the group must stay a consumer group. Otherwise this appends all records of the
+    change to `turn`. The caller must replace the group in memory with the returned object, which
+    also contains the members' sessions.
     """
     if any(member.classic is None and m not in gone for m, member in group.members.items()):
         return None

@@ -1,6 +1,8 @@
 """The `uniform` assignor for members that subscribe to different topics.
 
-It starts with the topics that have the most partitions per subscriber.
+A member's *load* is its number of partitions in all topics. The assignor processes the topics that
+have the most partitions per subscriber first. `paced` and `pause` let the event loop run during a
+long computation.
 
     1  Members keep the partitions that they have.
     2  In each topic, partitions without an owner go to the subscribers with the smallest loads.
@@ -102,10 +104,11 @@ def _sorted_by_load(members: Sequence[str], loads: Mapping[str, int]) -> list[st
 
 
 def _least_loaded(ranked: Sequence[str], loads: Mapping[str, int]) -> Iterator[tuple[str, int]]:
-    """Yield the member that receives the next partition, and its load before. This never ends.
+    """Yield the member that receives the next partition, with its current load, endlessly.
 
     All members with the smallest load receive one partition each. They then have the same load as
-    the next members, and continue together with them."""
+    the next members, and continue together with them.
+    """
     level, end = loads[ranked[0]], 0
     while True:
         while end < len(ranked) and loads[ranked[end]] == level:
@@ -118,7 +121,7 @@ def _least_loaded(ranked: Sequence[str], loads: Mapping[str, int]) -> Iterator[t
 def _most_loaded(
     ranked: Sequence[str], loads: Mapping[str, int], indexes_by_member: Mapping[str, Sequence[int]]
 ) -> Iterator[tuple[str, int]]:
-    """Yield the member that gives up the next partition, and its load before.
+    """Yield the member that gives up the next partition, with its current load.
 
     Members without partitions in `indexes_by_member` are left out.
     """

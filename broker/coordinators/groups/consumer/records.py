@@ -1,7 +1,7 @@
 """The records of consumer groups in Kafka's schemas, with keys 3, 5 to 8 and 16.
 
-They are in __consumer_offsets. Key 4 (topic metadata of Kafka before 4.0) is not read, since the
-hash in key 3 replaces it.
+The records are stored in __consumer_offsets. The number at the start of a key identifies the record
+type. Key 4 (topic metadata of Kafka before 4.0) is not read, since the hash in key 3 replaces it.
 """
 
 from __future__ import annotations
@@ -88,15 +88,15 @@ class StoredSubscriber:
     rebalance_timeout_ms: int
     assignor: str | None
     regex: str = ""
-    """An expression for further topics, which must match their whole names.
+    """A regular expression that subscribes to further topics, or "" if there is none.
 
-    Empty if there is none.
+    It must match a topic's whole name.
     """
     classic: ClassicMemberState | None = None
 
     @property
     def assignment_inputs(self) -> tuple[tuple[str, ...], str, str | None]:
-        """The fields that influence the group's target."""
+        """The fields whose change requires a new target assignment for the group."""
         return self.topics, self.regex, self.assignor
 
 

@@ -5,7 +5,9 @@
 3  compute a target for the newest epoch    unless the group waits for more changes
 4  compute the member's next state          with `reconcile`
 
-Most requests change nothing, and read only the state of the one member.
+A *target* is the set of partitions that the assignor chooses for a member. An *expression* is a
+regular expression with which a member subscribes to topics. The `turn` argument collects the
+records to append. Most requests change nothing, and read only the state of the one member.
 """
 
 from __future__ import annotations
@@ -101,13 +103,16 @@ def apply_member_update(
     view_version, regexes_due_ms = group.view_version, group.regexes_due_ms
     is_outdated = view.version != view_version or (bool(group.regexes) and now_ms >= regexes_due_ms)
     if is_changed and not may_assign and is_regex_known:
-        # The step that assigns compares the topics, once for all members that join until then.
+        # The next assignment is delayed, so only the epoch is raised. The later request that
+        # computes the assignment checks the topics once, for all members that have joined by then.
         records.append(group.next_epoch_record())
     elif is_changed or is_outdated or (may_assign and epoch > target_epoch):
         members = dict(group.members)
         members.pop(known_id, None)
         members[member_id] = step.subscriber
-        # A member that only joins must not take topics from members that have more rights.
+        # Expressions are matched with the ACLs of the requesting client. A mere join does not match
+        # the other members' expressions again, because a client with fewer permissions would remove
+        # topics from them.
         refreshes_regexes = (is_outdated or not group.regexes) and step.may_describe is not None
         kept = (
             ()
@@ -185,8 +190,8 @@ def _resolve_regexes(
 ) -> Mapping[str, StoredRegex]:
     """Return the topics that match each expression in use, and append a record for each change.
 
-    The expressions in `kept` keep their topics. For the others, the rights of the client whose
-    request leads to this apply to all members, as in Kafka.
+    The expressions in `kept` keep their topics. The other expressions match only topics that the
+    requesting client may describe. That result applies to all members, as in Kafka.
     """
     used = {member.regex for member in members.values() if member.regex}
     if not used and not group.regexes:
@@ -232,8 +237,10 @@ def _check_subscription_size(subscriber: StoredSubscriber, settings: GroupSettin
 
 
 def _check_target_size(target: TopicPartitions, settings: GroupSettings) -> None:
-    """Check that a member's record can hold the target twice: one record holds both the
-    partitions that the member has and those that it gives up."""
+    """Raise INVALID_REQUEST if twice the target's size does not fit in a record.
+
+    A member's record contains both its assigned partitions and those that it must still revoke.
+    """
     topics = {topic_id for topic_id, _ in paced(target)}
     size = len(target) * PARTITION_BYTES + len(topics) * TOPIC_BYTES
     if 2 * size > settings.record_bytes_max:

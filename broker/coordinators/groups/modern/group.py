@@ -1,4 +1,9 @@
-"""The state that consumer, share and streams groups have in common (Kafka's ModernGroup)."""
+"""The state that consumer, share and streams groups have in common (Kafka's ModernGroup).
+
+A *kind* is one of these group types. A member's *target* is the set of partitions or tasks that the
+assignor chose for it. Fields marked "Not in the log" exist only in memory, and are lost when the
+coordinator changes.
+"""
 
 from __future__ import annotations
 
@@ -32,11 +37,13 @@ STATIC_LEAVE_EPOCH: Final = -2
 """A static member leaves temporarily. Its partitions stay reserved for it."""
 SMALL_GROUP_SIZE_MAX: Final = 500
 MEMBER_SIZE_IN_PARTITIONS: Final = 10
-"""The size of a member, in partitions. A group up to SMALL_GROUP_SIZE_MAX partitions is small, and
-never waits for its next assignment, because that takes only a few milliseconds.
+"""How many partitions one member counts as when the size of a group is estimated.
+
+The size is the number of assigned partitions plus this amount per member. Up to
+`SMALL_GROUP_SIZE_MAX`, an assignment takes only a few milliseconds, so it is never delayed.
 """
 SHOWN_LENGTH_MAX: Final = 255
-"""The most characters of a client's text that a message repeats."""
+"""The most characters of a client's string that an error message quotes."""
 _UNGROUPED_PARTITIONS_MAX: Final = 2_000
 MemberT = TypeVar("MemberT")
 CurrentT = TypeVar("CurrentT")
@@ -90,10 +97,12 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         self.unconfirmed: set[str] = set()
         """The members that have not yet reported their changed assignment back. Not in the log."""
         self.reassigned_timestamp_ms: int | None = None
-        """When a consumer last received other partitions. Not in the log."""
+        """The wall time at which a consumer's assignment last changed. Not in the log."""
         self._next_assignment_ms = 0
         self._interval_ms = 0
-        """The assignment interval, until `start_assignment_interval` has added it to the time."""
+        """The length of a delay that `delay_next_assignment` has requested and
+        `start_assignment_interval` has not yet started, or 0.
+        """
 
     @property
     def group_epoch(self) -> int:
@@ -192,8 +201,9 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
     def start_assignment_interval(self, now_ms: int) -> None:
         """Start the assignment interval, at the first deadline after an assignment.
 
-        If it were counted from the start of the assignment, it could end before the requests that
-        have waited meanwhile are decided.
+        Requests queue up while a large assignment is computed. If the interval began with that
+        computation, it could be over before these requests are handled, and they would cause
+        another assignment at once.
         """
         if self._interval_ms:
             self._next_assignment_ms, self._interval_ms = now_ms + self._interval_ms, 0
@@ -205,7 +215,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         return self.reassigned_timestamp_ms
 
     def forget(self, member_id: str) -> None:
-        """Drop the state of a member that is not in the log."""
+        """Drop a member's in-memory state: its deadlines and its entry in `unconfirmed`."""
         self.sessions.pop(member_id, None)
         self.revocation_deadlines.pop(member_id, None)
         self.unconfirmed.discard(member_id)
@@ -223,8 +233,9 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
     def expire_unknown_members(self, now_ms: int) -> None:
         """After a load, make assignments without a member due for removal.
 
-        If a damaged batch was given up, an assignment may lack its member, and would keep its
-        partitions for ever.
+        If a damaged batch of the log was skipped, a member's record may be lost while its
+        assignment remains. No session would ever expire for that assignment, so its partitions
+        would never be freed.
         """
         for member_id in chain(self.current_assignments, self.targets):
             if member_id not in self.members:
@@ -249,8 +260,11 @@ def pause_before_change() -> None:
 
 
 def pregroup_by_topic(partitions: TopicPartitions) -> TopicPartitions:
-    """Return an equal set that is quick to encode. Grouping 100,000 partitions by topic takes up to
-    90 ms, so the decision does it: `encode` must not pause."""
+    """Return an equal set that carries its partitions already grouped by topic, if it is large.
+
+    Grouping 100,000 partitions takes up to 90 ms. The request handler calls this because it may let
+    the event loop run in between, which `encode` must not do.
+    """
     if len(partitions) <= _UNGROUPED_PARTITIONS_MAX:
         return partitions
     prepared = GroupedPartitions(partitions)

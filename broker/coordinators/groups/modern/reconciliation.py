@@ -1,4 +1,6 @@
-"""Exclusive ownership (KIP-848): a member gives up a partition before another one receives it.
+"""Moves each member towards its *target*, the partitions that the assignor chose for it (KIP-848).
+
+Ownership is exclusive: a member must revoke a partition before another member receives it.
 
 A partition is free once its former owner has confirmed that it does not use it. The owner does so
 with a heartbeat that does not list the partition. Until then, the partition is in the owner's
@@ -19,8 +21,9 @@ from storage.process.slicing import paced
 
 WAITING_INTERVAL_MS: Final = 500
 WAITING_MS_PER_MEMBER: Final = 10
-"""The waiting interval per member. It is longer in a large group, so that waiting members do not
-overload their coordinator.
+"""What each member of the group adds to `waiting_interval_ms`.
+
+The interval grows with the group, so that waiting members do not overload their coordinator.
 """
 
 
@@ -51,7 +54,9 @@ class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
 
     @property
     def waiting_interval_ms(self) -> int:
-        """The heartbeat interval of a member that waits for work. It would otherwise be idle."""
+        """The shorter heartbeat interval of a member that waits for partitions or tasks, so that it
+        receives them soon after they are free.
+        """
         return max(WAITING_INTERVAL_MS, len(self.members) * WAITING_MS_PER_MEMBER)
 
     def static_member(self, instance_id: str) -> str | None:
@@ -119,9 +124,10 @@ class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
 def check_epoch(
     current: MemberAssignment[UnitT], member_epoch: int, owned: frozenset[UnitT] | None
 ) -> None:
-    """Check the member epoch.
+    """Raise FENCED_MEMBER_EPOCH unless the heartbeat has the member's current epoch.
 
-    The previous epoch is valid too, until the client knows the new one.
+    The response with the new epoch may have been lost. The previous epoch is therefore accepted
+    too, if the member reports only partitions that are still assigned to it.
     """
     if member_epoch == current.member_epoch:
         return

@@ -3,7 +3,9 @@
     key     record type int16 | group id | member id, if the record belongs to a member
     value   version int16 | body
 
-Each record replaces its predecessor completely. A value of None is a tombstone.
+Each record completely replaces the previous record with the same key. A value of None is a
+tombstone. A *kind* is a group type. A member's *target* is the set of partitions or tasks that the
+assignor chose for it.
 """
 
 from __future__ import annotations
@@ -125,7 +127,10 @@ class Schema(NamedTuple):
 
 
 class Schemas:
-    """The `RecordFormat` of one kind. `schemas` has a schema for each version of a key."""
+    """Encodes and decodes the records of one kind of group; implements `RecordFormat`.
+
+    `schemas` maps the record type at the start of a key to its schema.
+    """
 
     def __init__(self, kind: str, schemas: Mapping[int, Schema]) -> None:
         self._kind = kind
