@@ -1,8 +1,13 @@
 """The coordinators' part in the restore of a cluster (broker/archive/restore/restoring.py).
 
+A *restore point* is the backup that is being restored, and its *manifest* lists the records in the
+archive. The *outcome* of a transactional id is its state in the restore point, with any unfinished
+transaction committed or aborted.
+
 `__transaction_state` is not restored as a topic: this cluster may have its own, with open
 transactions and another number of partitions. Each coordinator reads the restore point's copy, and
-appends the outcomes of the ids that it owns and does not know. A mark ends that work.
+appends the outcomes of the ids that hash to its partitions and are not in use. It then appends a
+`RestoreMark` record, which shows that the partition is done.
 """
 
 from __future__ import annotations
@@ -121,7 +126,8 @@ async def read_outcomes(store: Store, manifest: Manifest) -> dict[str, StoredTra
             transaction.producer_id for part in partitions for transaction in part.open_transactions
         }
         is_complete = not any(topic.is_partial and topic.is_backed_up for topic in manifest.topics)
-        # A manifest that became a partial point later does not list itself.
+        # The last restore point that the manifest lists must be this manifest, and must lack no
+        # partition. A manifest that was made a partial restore point later does not list itself.
         is_complete &= not any(
             point.lacks or point.generation != manifest.generation for point in manifest.points[-1:]
         )

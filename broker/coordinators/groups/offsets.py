@@ -1,4 +1,9 @@
-"""Committed offsets of all groups of one partition: who may commit, and retention (KIP-211)."""
+"""Stores, checks and expires the committed offsets of one partition of __consumer_offsets.
+
+Expiry follows KIP-211. Functions that change offsets append records to a *turn*, which collects the
+effects of one request or deadline; the runtime then writes the records and calls `replay`. A
+*pending* offset belongs to a transaction that is still open.
+"""
 
 from __future__ import annotations
 
@@ -92,8 +97,7 @@ def append_offsets(
             continue
         committed = CommittedOffset(
             offset=offset.offset,
-            # The only format with an expiry time has no fields for the leader epoch and the topic
-            # id.
+            # The only record format with an expiry time has no leader epoch and no topic id.
             leader_epoch=offset.leader_epoch if expire_ms is None else -1,
             metadata=offset.metadata,
             commit_timestamp_ms=timestamp_ms,
@@ -148,8 +152,8 @@ def forget_topics(
     """Append tombstones for the offsets of deleted topics, including those of open transactions.
 
     An offset that was committed for a new topic of the same name has another topic id, and stays.
-    Offsets without an id are deleted only if the topic was deleted `just_now`. Later, they may
-    belong to the new topic.
+    Offsets without an id are deleted only if the topic was deleted `just_now`. If the deletion was
+    earlier, such offsets may belong to a new topic with the same name.
     """
     ids: dict[str, set[Uuid]] = {}
     for topic_id, topic in deleted.items():  # a name may have been deleted more than once
@@ -214,7 +218,8 @@ def check_offset_commit(
         elif request.generation >= 0:
             raise ProtocolError(ErrorCode.GROUP_ID_NOT_FOUND, "the group has no members")
     except ProtocolError as error:
-        # Old clients join again on ILLEGAL_GENERATION. That would not help with a share group.
+        # Old clients do not know the newer error codes, but join again after ILLEGAL_GENERATION.
+        # The error of a share group is not translated, because joining again would not help.
         if request.is_old and (group is None or error.code is ErrorCode.STALE_MEMBER_EPOCH):
             raise ProtocolError(ErrorCode.ILLEGAL_GENERATION, error.message) from error
         raise
@@ -227,7 +232,9 @@ def expire_offsets_and_group(
     settings: GroupSettings,
     spared: Container[str] = (),
 ) -> int:
-    """Append the tombstones that are due. Returns the number of offsets that were checked.
+    """Append tombstones for a group's expired offsets. Returns the number of offsets checked.
+
+    The table shows when an offset expires.
 
         group empty                     offsets.retention.minutes after both that and the commit
         no group, only offsets          offsets.retention.minutes after the commit

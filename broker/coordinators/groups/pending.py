@@ -1,8 +1,9 @@
-"""Offsets of open transactions. They become valid when the transaction's marker is written.
+"""The *pending* offsets of open transactions, which take effect when the transaction commits.
 
 If two transactions have offsets for one partition, the record that is later in the log wins,
-whichever transaction ended first. Compaction keeps the later record, and a state that is loaded
-afterwards must be the same. Only `replay`, `overwrite` and `end` change this state.
+whichever transaction ended first. The reason is that compaction keeps only the later record, and
+loading the compacted log must produce the same state. Only `replay`, `overwrite` and `end` change
+this state.
 """
 
 from __future__ import annotations
@@ -39,10 +40,11 @@ class PendingOffsets:
         partitions.setdefault(key, set()).add(producer_id)
 
     def overwrite(self, record: OffsetRecord, number: int | None = None) -> None:
-        """Note that `record` is valid, so that older records for its partition never become valid.
+        """Discard older pending offsets for the partition of `record`, which has just taken effect.
 
-        `number` is its position in the order of the log, or None for the end. A tombstone removes
-        all pending offsets of the partition."""
+        `number` is the position of `record` in the order of the log, or None if it is the newest
+        record. A tombstone removes all pending offsets of the partition.
+        """
         key = (record.topic, record.partition)
         if record.committed is None:
             self._forget(record.group_id, key)
@@ -64,7 +66,11 @@ class PendingOffsets:
             self._producers_by_group.pop(group_id, None)
 
     def end(self, producer_id: int) -> list[tuple[int, OffsetRecord]]:
-        """Remove and return offsets of a producer's transaction. Repeat this while it `is_open`."""
+        """Remove and return up to `OFFSETS_PER_END_MAX` offsets of a producer's transaction.
+
+        Each comes with its position in the order of the log. Overwritten offsets are removed but
+        not returned. Call this again while `is_open` returns True.
+        """
         remaining = self._records.pop(producer_id, {})
         records = {key: remaining.pop(key) for key in [*islice(remaining, OFFSETS_PER_END_MAX)]}
         if remaining:

@@ -1,4 +1,8 @@
-"""Computes the lag of the groups that a broker coordinates (ottla/core/health/lag.py)."""
+"""Computes the lag of the groups that a broker coordinates, for ottla/core/health/lag.py.
+
+The lag needs the bounds of each partition's log. They come from this broker's replica if it is in
+sync, and otherwise from the leader's last report, which `RemoteOffsetCache` stores.
+"""
 
 from __future__ import annotations
 
@@ -16,11 +20,13 @@ from ottla.core.identifiers import NIL_UUID
 def group_positions(
     groups: GroupCoordinator,
 ) -> Iterator[tuple[str, str, list[tuple[int, int | None]]] | None]:
-    """Yield (group, topic, [(partition, offset)]), and None where the caller may pause.
+    """Yield (group, topic, [(partition, offset)]), for each topic of each group.
+
+    In between, this yields None at points where the caller may let the event loop run.
 
     A partition that a member owns has the offset None until its first commit. Offsets of deleted
     topics are left out, also if a topic with the same name exists. The groups may change while the
-    caller pauses.
+    event loop runs.
     """
     for machine in groups.runtime.machines():
         for group_id in dict.fromkeys([*machine.offsets.group_ids, *machine.groups]):
@@ -53,7 +59,7 @@ def partition_lag(
 ) -> int | None:
     """Return the lag of an offset, or None if the leader has not reported its log yet.
 
-    Without an offset, the whole log counts.
+    If `offset` is None, the lag is that of a consumer that has read nothing.
     """
     offset = offset or 0
     if (replica := _in_sync_replica(replicas, topic, index)) is not None:

@@ -4,8 +4,10 @@
     value   version int16 | body      null is a tombstone
 
 This module encodes the committed offsets. Values are written in version 1 if they have an expiry
-time, in version 4 if they have a topic id, and otherwise in version 3, as in Kafka 4.3.
-The period of a mirror is a second tagged field of version 4, which other readers skip.
+time, in version 4 if they have a topic id, and otherwise in version 3, as in Kafka 4.3. Ottla adds
+one field. If a client commits an offset while the topic is mirrored from another cluster, the value
+stores the *mirror period*, a number that identifies that stretch of mirroring. It is a second
+tagged field of version 4, which other readers skip.
 """
 
 from __future__ import annotations
@@ -41,8 +43,10 @@ _FIRST_OF_TWO_TAGS: Final = b"\2\0\x10"
 _PERIOD_TAG: Final = b"\x90\x4e\x08"
 """The start of the period's tagged field: number 10,000, far above Kafka's, with 8 bytes."""
 KEYS_WITH_HISTORY: Final = (VERSION.pack(8),)
-"""The key prefix of consumers' current assignments. Their earlier records show since when a member
-has a partition.
+"""The key prefix of consumers' current assignments.
+
+For these keys, a load also replays some records before the latest one. They tell the coordinator in
+which epoch a member received each partition.
 """
 _OFFSET_KEY_VERSION: Final = 1
 _OFFSET_VALUE_VERSION: Final = 3

@@ -1,13 +1,15 @@
 """Delays errors that end a membership, until the broker proves that it is the coordinator.
 
-A coordinator may have been fenced without knowing it. It then does not know members that joined
-since, or generations and epochs that other coordinators started. Its errors would make a healthy
-member give up its partitions, and fail the member's commits. FENCED_INSTANCE_ID and
+Another broker may have replaced this coordinator before this broker has learned of it. The old
+coordinator is then *fenced*: its records cannot be committed. Its state lacks the members that
+joined since, and the generations and epochs that other coordinators started. Its errors would make
+a healthy member give up its partitions, and fail the member's commits. FENCED_INSTANCE_ID and
 UNRELEASED_INSTANCE_ID even stop a client for good.
 
-This module therefore sends such an error only after a record was committed. A fenced coordinator
-cannot commit, so it responds with COORDINATOR_NOT_AVAILABLE, and the member finds the current
-coordinator. The current coordinator responds with Kafka's codes, even to an epoch above its own.
+This module therefore sends such an error only after a dummy record, `LEADERSHIP_PROOF`, is
+committed. A fenced coordinator cannot commit, so it responds with COORDINATOR_NOT_AVAILABLE, and
+the member finds the current coordinator. The current coordinator commits the record and then sends
+the same error as Kafka would, even if the member's epoch is higher than the stored one.
 """
 
 from __future__ import annotations
@@ -38,8 +40,10 @@ _MEMBERSHIP_ENDING_ERRORS: Final = frozenset(
 
 
 def with_leadership_proof(decide: Decide) -> Decide:
-    """Wrap `decide`, so that an error that ends a membership waits until `LEADERSHIP_PROOF` is
-    committed.
+    """Wrap the request handler `decide`, so that it appends `LEADERSHIP_PROOF` to fatal errors.
+
+    These are the errors that end a membership. The runtime sends the error only after the records
+    in `turn` are committed.
     """
 
     def run(machine: GroupMachine, ticket: Ticket, turn: Turn[Any]) -> None:

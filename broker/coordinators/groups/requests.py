@@ -30,7 +30,10 @@ class JoinRequest:
     protocols: tuple[tuple[str, bytes], ...]
     """The member's protocols as (name, metadata), in order of preference."""
     fresh_member_id: str
-    """An id to use for a new member. The caller creates it, since logic draws no random numbers."""
+    """The id to assign if the member is new.
+
+    The caller generates it, because the group's logic must be deterministic.
+    """
     reason: str = ""
     requires_known_member_id: bool = False
     """Whether a new dynamic member first gets an id and joins again with it (KIP-394, version 4).
@@ -54,7 +57,7 @@ class JoinResult:
     protocol: str | None = None
     leader_id: str = ""
     members: tuple[JoinedMember, ...] = ()
-    """All members, for the leader, which assigns. Empty for the others."""
+    """All members, so that the leader can compute the assignment. Empty for other members."""
     skip_assignment: bool = False
     error: ErrorCode = ErrorCode.NONE
     """MEMBER_ID_REQUIRED tells the client to join again with `member_id`."""
@@ -129,7 +132,7 @@ class CommitRequest:
 
     @property
     def is_anonymous(self) -> bool:
-        """Whether the request names no member."""
+        """Whether the request has no member id, no instance id and no generation."""
         is_named = self.member_id != "" or self.instance_id is not None
         return self.generation < 0 and not is_named
 

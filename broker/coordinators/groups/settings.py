@@ -236,7 +236,10 @@ class GroupSettings(StreamsSettings):
     what __consumer_offsets accepts (runtime/topic_settings.py)."""
 
     def of_group(self, configs: Mapping[str, str]) -> GroupSettings:
-        """Return a group's settings, with its own values (ottla/core/configs/group_configs.py)."""
+        """Return these settings with one group's overrides from `configs` applied.
+
+        ottla/core/configs/group_configs.py defines the overrides.
+        """
         if not configs:
             return self
         session_ms = int(configs.get(SESSION_TIMEOUT_MS, self.consumer_session_timeout_ms))

@@ -1,6 +1,7 @@
 """The records of committed offsets, and the common parts of group records.
 
-Records are immutable. Decisions create them, and `replay` applies them.
+Records are immutable. Request handlers create them, and `GroupMachine.replay` applies them to the
+coordinator's state. A *kind* is a group type, such as classic or consumer.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ class Record:
 
 
 class GroupStateRecord(Record):
-    """A record that belongs to a group of one kind. Each kind has its own."""
+    """The base of the records that store a group's own state. Each kind has its own subclasses."""
 
     __slots__ = ()
     kind: str
@@ -46,7 +47,10 @@ class CommittedOffset:
     topic_id: Uuid = NIL_UUID
     """The topic's id. It is nil if the offset was committed before topic ids were stored."""
     mirror_period: int | None = None
-    """The mirror period in which a client moved the offset, if any (mirrored_offsets.py)."""
+    """Set if a local client committed the offset while the topic was mirrored from another cluster.
+
+    The number identifies that period of mirroring (see mirrored_offsets.py).
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +64,7 @@ class OffsetRecord(Record):
 
 @dataclass(frozen=True, slots=True)
 class RestoreMark(Record):
-    """Marks that the earlier records are from a restore point, which another cluster wrote."""
+    """Marks that the earlier records were restored from another cluster's backup."""
 
     is_set: bool
     """Whether this is the mark itself, and not its tombstone."""

@@ -124,7 +124,10 @@ class StreamsSettings:
     )
 
     def streams_rules(self, configs: Mapping[str, str]) -> StreamsRules:
-        """Apply a group's own settings, within this broker's bounds."""
+        """Return the settings of one group, with its overrides from `configs` applied.
+
+        Each override is clamped to this broker's minimum and maximum.
+        """
 
         def clamped_value(name: str, default: int, least: int = 0, most: int = INT_MAX) -> int:
             return max(least, min(int(configs[name]), most)) if name in configs else default

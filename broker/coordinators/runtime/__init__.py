@@ -1,1 +1,1 @@
-"""The runtime that runs a pure coordinator over the partitions of a replicated topic."""
+"""Runs a coordinator, a state machine without I/O, over the partitions of a replicated topic."""

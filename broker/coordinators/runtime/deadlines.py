@@ -20,9 +20,10 @@ def earlier_deadline(one_ms: int | None, other_ms: int | None) -> int | None:
 class Deadlines(Generic[KeyT]):
     """A priority queue of keys by deadline. All times are monotonic ms.
 
-    The entry of a key may be earlier than its true deadline, but never later. Code that postpones a
-    deadline therefore does not update the heap, which matters for heartbeats: they do so thousands
-    of times per second. Code that is woken too early schedules the key again.
+    The entry of a key may be earlier than its true deadline, but never later. Postponing a deadline
+    therefore needs no update of the heap. This matters because heartbeats postpone deadlines
+    thousands of times per second. If `pop_due` returns a key before its true deadline, the caller
+    must schedule the key again.
     """
 
     __slots__ = ("_entry_of", "_heap", "_last_sequence")
@@ -36,7 +37,7 @@ class Deadlines(Generic[KeyT]):
         return len(self._entry_of)
 
     def schedule_no_later_than(self, key: KeyT, deadline_ms: int) -> None:
-        """Make `key` due at `deadline_ms` at the latest. Costs nothing if it already is."""
+        """Make `key` due at `deadline_ms` at the latest. An earlier entry of the key is kept."""
         entry = self._entry_of.get(key)
         if entry is not None and entry[0] <= deadline_ms:
             return
@@ -94,9 +95,10 @@ class Sweep:
         return self.due_ms is not None and self.due_ms <= now_ms
 
     def part(self, keys: Callable[[], Iterable[str]], count_max: int, now_ms: int) -> Iterator[str]:
-        """Yield the next keys of the round. Keys that the caller does not take stay for later.
+        """Yield up to `count_max` keys of the round. If the caller stops early, a later call
+        continues.
 
-        `keys` is called when a round over all keys begins. So a yielded key may not exist any more.
+        `keys` is called only when a round begins, so a yielded key may have been deleted since.
         """
         if not self._remaining_keys:
             self._remaining_keys.extend(keys())

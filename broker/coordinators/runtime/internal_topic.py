@@ -1,6 +1,11 @@
 """Creates a coordinator's topic on first use, never with fewer replicas than configured.
 
-A broker that is registered but down counts, as for any topic. Its replicas catch up later.
+As for any topic, replicas may be placed on a broker that is registered but down. They catch up when
+the broker returns.
+
+If the topic cannot be created, `InternalTopic.problems` reports a *problem*, which `ottla doctor`
+shows with steps to fix it. A broker is *cordoned* if an operator has excluded all its log
+directories from receiving new replicas.
 """
 
 from __future__ import annotations
@@ -27,7 +32,7 @@ logger = logging.getLogger(__name__)
 TOPIC: Final = OFFSETS
 CREATE_TIMEOUT_MS: Final = 5_000
 FAILURE_REPORTED_MS: Final = 300_000
-"""How long a failure of the controller stays a problem if no client retries."""
+"""How long a failed creation is reported as a problem, if no client causes another attempt."""
 
 
 NEW_TOPIC_WAIT_MS_MAX: Final = 1_000
@@ -109,7 +114,7 @@ class InternalTopic:
         return {**settings_of(self.name, self._replication_factor, self._min_isr), **self._settings}
 
     def problems(self) -> Iterator[Problem]:
-        """Report that a client has needed the topic, and that it cannot be created."""
+        """Yield a problem if a client has needed the topic and it cannot be created."""
         if not self._was_requested or self.metadata is not None:
             return
         factor, broker_count = self._replication_factor, len(self._metadata.state.brokers)
@@ -141,9 +146,10 @@ class InternalTopic:
                 )
 
     def _cordon_problems(self) -> Iterator[Problem]:
-        """Report the cordons that prevent the creation according to the current metadata.
+        """Yield a problem if cordoned brokers still prevent the creation of the topic.
 
-        The controller's refusal may be minutes old, because only a client causes another attempt.
+        This checks the current metadata. The controller's error may be minutes old, because only a
+        client causes another attempt.
         """
         state = self._metadata.state
         cordoned = cordoned_brokers(state)

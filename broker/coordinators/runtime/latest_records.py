@@ -1,8 +1,11 @@
 """Finds the records of a log that compaction would keep, without decoding any of them.
 
 A coordinator with a compacted topic must load the same state whether or not compaction has run. A
-load therefore replays only the latest record of each key. Nearly all of the log is commits that
-later ones replace, and passing over one costs a tenth of replaying it.
+load therefore replays only the latest record of each key. Nearly all of the log consists of offset
+commits that later commits replace. Skipping such a record costs a tenth of replaying it.
+
+The *machine* is the coordinator's state machine, which replays the records. `pause` and `paced` let
+the event loop run during long loops.
 """
 
 from __future__ import annotations
@@ -45,7 +48,8 @@ class LatestRecords:
     """The latest record of each key, and the records of open transactions.
 
     A key that starts with one of `with_history` also keeps up to `HISTORY_MAX` earlier values. They
-    are replayed just before the latest one. A machine may gain from them, but must not need them.
+    are replayed just before the latest one. A machine may use these values, but must not depend on
+    them, because compaction may have removed them.
     """
 
     def __init__(self, with_history: tuple[bytes, ...] = ()) -> None:
@@ -72,11 +76,11 @@ class LatestRecords:
         return offset
 
     def _add_batches_fast(self, data: bytes, position: int, offset: int) -> tuple[int, int]:
-        """Add batches until one is unusual. Return its position, and the offset before it.
+        """Add batches until one needs the slow path. Return its position, and the offset reached.
 
-        A usual batch is not compressed, and is no marker. Each of its records has a key, no
-        headers, and the timestamp of the batch. This is one loop that reads varints in place, since
-        a call for each batch or varint would double the time.
+        This fast path handles a batch that is neither compressed nor a transaction marker. Each of
+        its records has a key, no headers, and the timestamp of the batch. This is one loop that
+        reads varints in place, since a call for each batch or varint would double the time.
         """
         with_history, unpack = self._with_history, _HEADER.unpack_from
         pause_at = position + _BYTES_PER_PAUSE
@@ -119,7 +123,8 @@ class LatestRecords:
                     end = cursor + (size >> 1)
                     if data[end]:  # headers
                         break
-                    former = values.pop(key, None)  # keeps the order of the log
+                    # Inserting the key again keeps the dict in the order of the log.
+                    former = values.pop(key, None)
                     if former and key.startswith(with_history):
                         self._history[key].append(former[1])
                     values[key] = base, None if size & 1 else data[cursor:end]
@@ -146,7 +151,9 @@ class LatestRecords:
             values = self._open.setdefault(header.producer_id, {})
         for record in paced(iter_records(data, position, header)):
             if record.offset >= offset:
-                self._history.pop(record.key, None)  # A key's history must have no gaps.
+                # This path does not add to the history. Drop the key's history, which would
+                # otherwise have a gap.
+                self._history.pop(record.key, None)
                 values.pop(record.key, None)
                 values[record.key] = header.base_offset, record.value
                 self.record_count += 1
@@ -158,7 +165,8 @@ class LatestRecords:
                 del self._open[header.producer_id]
             elif kind is ControlRecordType.COMMIT:
                 for key, later in paced(self._open.pop(header.producer_id).items()):
-                    # The position of the record decides, not that of its marker.
+                    # Of two records with one key, the later one in the log wins, regardless of when
+                    # its transaction was committed.
                     if self._latest.get(key, later)[0] <= later[0]:
                         self._latest.pop(key, None)
                         self._latest[key] = later

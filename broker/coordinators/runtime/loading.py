@@ -3,6 +3,9 @@
 The log is replayed up to its end, not only up to the high watermark. This broker is the leader, so
 everything in the log will be committed, and decisions must take it into account. The coordinator
 serves requests only after everything that was replayed is committed (SAFETY rule 15).
+
+The *machine* is the state machine that replays the records. `Work` runs a function in time slices,
+so that the event loop can serve other tasks in between.
 """
 
 from __future__ import annotations
@@ -23,10 +26,16 @@ from storage.lookups import run_lookup
 from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, Work, paced, pause
 
 READ_BYTES_MAX: Final = 256 * 1024
-"""The most bytes of one read. A larger batch is read whole. A smaller read has few whole blocks,
-and the batches outside them are checked one by one. Without any block, the check takes 2 ms."""
+"""The most bytes of one read. A larger batch is still read whole.
+
+The log has a checksum for each *block* of about 32 KiB. Batches outside the whole blocks of a read
+are checked one by one, which is slower, so smaller reads would cost more. For a read without any
+whole block, that check takes 2 ms.
+"""
 REPAIR_WAIT_MS: Final = 500
-"""How long a load waits for a repair. It then fails and is retried, so that other shards can load.
+"""How long a load waits for a damaged batch to be repaired.
+
+The load then fails and is retried later, so that other partitions can load meanwhile.
 """
 
 

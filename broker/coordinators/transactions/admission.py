@@ -3,17 +3,22 @@
     the partition has the producer's transaction open   append at once
     else                                                ask the coordinator, then append
 
+This code runs on the partition's leader. An *admission* is one request to the transaction
+coordinator to confirm that the partition belongs to the producer's open transaction. A *marker* is
+the record that commits or aborts a transaction in a partition. The *origin* of a batch is its
+transactional id, producer id and epoch.
+
 If a marker arrives while the request to the coordinator is under way, the response is useless. The
 marker may have ended this very transaction, and a batch after it would stay open for ever. The
-marker therefore invalidates the admission, and the leader asks the coordinator again. A refusal
-would cost more time, because clients retry only after a pause, franz-go after seconds. After
-`ATTEMPTS_MAX` requests the batch is refused with a code that lets the client retry. The admission
-stays valid if the marker's epoch proves that it ends an earlier transaction.
+marker therefore invalidates the admission, and the leader asks the coordinator again. Rejecting the
+batch instead would cost more time, because clients retry only after a pause, franz-go after
+seconds. After `ATTEMPTS_MAX` requests the batch is refused with a code that lets the client retry.
+The admission stays valid if the marker's epoch proves that it ends an earlier transaction.
 
 With transaction.version 2, every transaction begins with sequence 0. If the partition does not know
 the producer, a later sequence means that the first batch is still on its way. The later batch gets
-OUT_OF_ORDER_SEQUENCE_NUMBER. Before version 2, any first sequence is accepted, because the history
-of the producer may have been deleted.
+OUT_OF_ORDER_SEQUENCE_NUMBER. Before version 2, any first sequence is accepted, because the
+producer's earlier batches may have been deleted from the log.
 
 Later batches of the producer for this partition wait in a queue, in order (SAFETY.md, rule 19). A
 response is valid only for batches of the same origin. If a batch has another epoch or transactional
@@ -44,8 +49,10 @@ ATTEMPTS_MAX: Final = 3
 """How often the coordinator is asked about a batch if a marker arrives each time."""
 REFUSED_BATCHES_MAX: Final = 10_000
 RESEND_WAIT_SECONDS: Final = 30.0
-"""How long later batches are refused until a refused one is sent again. Clients retry in
-seconds."""
+"""The longest time for which later batches are refused while a refused batch is not resent.
+
+Clients normally retry within seconds.
+"""
 ACKS_ALL: Final = -1
 
 _UNTRANSLATED_CODES: Final = frozenset(
@@ -177,7 +184,8 @@ class Admissions:
     def __init__(self, gate: TransactionGate, *, verifies: bool) -> None:
         """Create empty queues. `verifies` is the setting transaction.partition.verification.enable.
 
-        Without it, the coordinator is asked only about batches that add their partition themselves.
+        If it is False, the coordinator is asked only about batches that implicitly add their
+        partition to the transaction (`BatchOrigin.is_implicit`).
         """
         self._gate = gate
         self.verifies = verifies
@@ -282,7 +290,8 @@ class Admissions:
         attempts: int,
     ) -> bool:
         """Ask the coordinator once more. Returns False if that is impossible, or if the leader
-        epoch has changed, because the waiting batches belong to the old one."""
+        epoch has changed, because the waiting batches were accepted in the old leader epoch.
+        """
         try:
             admission = self._begin_admission(partition, origin)
         except ProtocolError:

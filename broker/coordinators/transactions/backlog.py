@@ -1,4 +1,8 @@
-"""Bounds the transactions whose markers are being written, and delays new ones behind them."""
+"""Limits how many transactions a coordinator completes at once, and applies back pressure.
+
+To *complete* a transaction is to write its commit or abort markers to all its partitions. If too
+many completions are under way, new transactions are delayed until the coordinator has caught up.
+"""
 
 from __future__ import annotations
 
@@ -8,12 +12,14 @@ from collections.abc import Hashable
 from typing import Final
 
 BACKLOG_THRESHOLD: Final = 500
-"""The number of active completions from which new transactions wait."""
+"""New transactions wait while at least this many completions are active."""
 ACTIVE_COMPLETIONS_MAX: Final = 1_000
 STALLED_COMPLETIONS_MAX: Final = 10_000
 DELAY_MS_MAX: Final = 3_000
-"""The longest delay of a new transaction. It is below the time-outs of an admission and of clients'
-requests.
+"""The longest delay of a new transaction.
+
+It is shorter than the time-outs of clients' requests, and of a partition leader's request to the
+coordinator.
 """
 
 
@@ -21,8 +27,9 @@ class Backlog:
     """Tracks the transactions whose markers this broker is writing (*completions*).
 
     A completion is *active* during its first attempt, and *stalled* if a partition was unavailable.
-    Stalled ones delay nobody, so an outage of one partition does not stop the transactions of the
-    others. Above `STALLED_COMPLETIONS_MAX`, they stay active.
+    Stalled completions do not count towards the limits, so an outage of one partition does not stop
+    the transactions of the others. Once `STALLED_COMPLETIONS_MAX` are stalled, further ones remain
+    active.
     """
 
     def __init__(self) -> None:

@@ -1,6 +1,9 @@
-"""The brokers' own channel for transactions: calls to the internal listeners of other brokers.
+"""The gRPC client with which a broker calls other brokers about transactions.
 
-Requests to this broker itself are handled locally.
+It makes two calls to their internal listeners. A coordinator sends commit or abort *markers* to the
+leaders of partitions. A leader asks the coordinator for an *admission*: the confirmation that a
+partition belongs to a producer's open transaction. Requests to this broker itself are handled
+locally.
 """
 
 from __future__ import annotations
@@ -92,7 +95,10 @@ class TransactionChannel:
     async def write_markers(
         self, broker_id: int, writes: Sequence[MarkerWrite]
     ) -> list[dict[TopicPartition, ErrorCode]]:
-        """Write markers to partitions that `broker_id` leads. `MarkerChannel` has the results."""
+        """Write markers to partitions that `broker_id` leads.
+
+        See `MarkerChannel` for the result.
+        """
         if broker_id == self._node_id:
             return list(
                 await asyncio.gather(*(self._writer.write(w.marker, w.partitions) for w in writes))
@@ -134,7 +140,7 @@ class TransactionChannel:
         *,
         verify_only: bool,
     ) -> asyncio.Future[dict[TopicPartition, ErrorCode]]:
-        """Ask the coordinator to verify or add partitions. `TransactionGate` has the results."""
+        """Ask the coordinator to verify or add partitions. See `TransactionGate` for the result."""
         admitted: asyncio.Future[dict[TopicPartition, ErrorCode]] = (
             asyncio.get_running_loop().create_future()
         )
@@ -200,7 +206,8 @@ class TransactionChannel:
                 verify_only=request.verify_only,
             )
             return dict(zip(partitions, codes, strict=True))
-        if request.producer_epoch < 0:  # the call would fail, as if the broker were down
+        # The receiver would reject the call, and that error would look as if the broker were down.
+        if request.producer_epoch < 0:
             raise ProtocolError(ErrorCode.INVALID_PRODUCER_EPOCH, "the producer has no epoch")
         leader_id = state_partition.leader_id
         request.receiver_id = leader_id

@@ -1,4 +1,11 @@
-"""Holds COMMIT markers for a moment, so that a restore point has each transaction whole or not."""
+"""Briefly delays COMMIT markers, so that a backup contains each transaction wholly or not at all.
+
+A *restore point* is a backup of all partitions at one moment. If it were taken while a commit's
+markers are being written, only some of the partitions would have the marker. The backup therefore
+starts a *hold* on the coordinators: a short period in which they write no markers for new commits.
+A commit is *decided* once its PREPARE_COMMIT record is appended. The caller identifies each hold
+with a unique *token*.
+"""
 
 from __future__ import annotations
 
@@ -34,14 +41,15 @@ class _Hold:
 class CommitHold:
     """Divides the commits of this broker into those before a hold and those after it.
 
-    Every commit that is decided when `hold` is called gets all its markers first. It may have been
-    acknowledged, and this coordinator or an earlier one may have written some of them. No later
-    commit gets a marker until the hold ends. ABORT markers are not held, because a restore aborts
-    what has no marker.
+    `hold` first waits until every commit that is already decided has all its markers. Such a commit
+    may have been acknowledged, and this coordinator or an earlier one may have written some of its
+    markers. No later commit gets a marker until the hold ends. ABORT markers are not held, because
+    a restore aborts every transaction without a marker anyway.
 
-    No clock decides whether a hold was valid: `release` succeeds only if it is what ends the hold.
-    A broker may not know that it has lost a partition. After the release, the caller must therefore
-    compare the leader epochs with metadata that is proven to be current.
+    The caller needs no clock to learn whether the hold lasted: `release` fails if the hold has
+    already expired or was replaced. However, this broker may have lost the leadership of a
+    partition of __transaction_state without knowing it. After the release, the caller must
+    therefore compare the leader epochs with metadata that is proven to be current.
 
     `complete_soon` makes the coordinator look for decided transactions.
     """
@@ -53,7 +61,7 @@ class CommitHold:
         self._complete_soon = complete_soon
         self._hold: _Hold | None = None
         self._stuck_commits: dict[str, tuple[int, StoredTransaction]] = {}
-        """The commits for which a hold has waited in vain."""
+        """The commits that were still incomplete when an earlier hold stopped waiting for them."""
         self._used_tokens: deque[Hashable] = deque(maxlen=TOKENS_MAX)
         """The tokens of recent holds. A repeated or late call must not begin a second hold that is
         mistaken for the first.
@@ -71,8 +79,9 @@ class CommitHold:
         """Begin a hold in place of any other. Returns the leader epoch of each held partition.
 
         Each call needs a new token. Raises COORDINATOR_LOAD_IN_PROGRESS or
-        COORDINATOR_NOT_AVAILABLE, and then holds nothing. While a partition loads, or a commit
-        stays stuck, it fails at once, so that other transactions do not wait.
+        COORDINATOR_NOT_AVAILABLE, and then holds nothing. The call fails at once while a partition
+        is loading, or while a commit that made an earlier hold fail is still incomplete. Other
+        transactions are then not delayed by a hold that cannot succeed.
         """
         if token in self._used_tokens:
             raise _unavailable_error("the token of the hold was used before")
@@ -112,7 +121,8 @@ class CommitHold:
     def release(self, token: Hashable) -> dict[int, int]:
         """End the hold. Returns the leader epoch of each partition that this broker leads now.
 
-        Raises COORDINATOR_NOT_AVAILABLE if the hold has lapsed, was replaced or was not reached.
+        Raises COORDINATOR_NOT_AVAILABLE if the hold has expired, was replaced, or was still waiting
+        for earlier commits.
         """
         hold = self._hold
         if hold is None or hold.token != token:

@@ -1,8 +1,11 @@
-"""Recognizes a request from a connection that its producer has replaced (SAFETY.md, rule 57). Pure.
+"""Detects late requests from a connection that a producer has replaced (SAFETY.md, rule 57).
 
 A producer that gets no response connects again, and repeats its request. The first request may
 still arrive later. Without transaction.version 2, all transactions of a producer have one epoch, so
 that request would end or extend the next transaction (KAFKA-17754).
+
+A producer may also be *pooled*: it reaches the broker through a pool of connections, and so keeps
+returning to older ones although its requests are not late. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -18,10 +21,9 @@ PRODUCERS_MAX: Final = 20_000
 been silent longest is forgotten.
 """
 LATE_REQUESTS_MAX: Final = 2
-"""A producer with more refused requests in one epoch counts as behind a pool of connections."""
+"""A producer is treated as pooled once more than this many requests were refused in one epoch."""
 RETRIES_MAX: Final = 10
-"""How often in a row a producer behind a pool is asked to retry. That takes librdkafka up to 8 s.
-"""
+"""How many times in a row a pooled producer is asked to retry. This takes librdkafka up to 8 s."""
 
 
 @dataclass(slots=True)
@@ -36,9 +38,9 @@ class ProducerConnections:
     """The newest connection on which each producer has reached one coordinator of this broker.
 
     Connections are numbered in the order in which the broker accepted them. Only requests with the
-    same transactional id, producer id and epoch are compared. The epoch itself fences older ones.
-
-    An entry outlives its connection and the leadership, because a late request can do so too.
+    same transactional id, producer id and epoch are compared. Requests with an older epoch pass
+    here, because the coordinator rejects them anyway. An entry is kept after its connection closes
+    and after the coordinator moves, because a late request can still arrive then.
     """
 
     __slots__ = ("_producers",)
@@ -48,7 +50,10 @@ class ProducerConnections:
         """The producers, least recently used first."""
 
     def admit(self, transactional_id: str, identity: ProducerIdentity, connection: int) -> bool:
-        """Note a request. Return False if the producer has used a newer connection."""
+        """Record a request's connection.
+
+        Return False if the producer has used a newer connection.
+        """
         key = _key(transactional_id, identity)
         producer = self._producers.pop(key, None)
         if producer is None or producer.producer_epoch < identity.producer_epoch:
@@ -76,5 +81,6 @@ class ProducerConnections:
 
 
 def _key(transactional_id: str, identity: ProducerIdentity) -> int:
-    # Rights are granted for the transactional id, so it is part of the key. It may have 32 KiB.
+    # ACLs are granted per transactional id, so the id is part of the key: a client cannot affect
+    # the entry of an id that it may not use. The key is a hash, because an id may have 32 KiB.
     return hash((transactional_id, identity.producer_id))

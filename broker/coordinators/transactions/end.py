@@ -7,6 +7,9 @@ Epochs (KIP-890): with transaction.version 2 every end gives the producer a new 
 markers carry too. Batches that the producer sent before the end and that arrive late can then not
 become part of its next transaction. If the coordinator itself aborts a transaction, it raises the
 epoch in every version, to fence the producer.
+
+An *identity* is a producer id with its epoch. A *ticket* identifies the request to respond to, and
+a *turn* collects the records and responses that result from it.
 """
 
 from __future__ import annotations
@@ -96,19 +99,21 @@ def decide_end(
             ErrorCode.PRODUCER_FENCED, "the coordinator aborted the transaction before its commit"
         )
     else:
-        # Without KIP-890, this error also ends a producer that commits, begins a new transaction
-        # and aborts it before it has added a partition. Its abort looks like one of the committed
-        # transaction. Kafka does the same.
+        # Without KIP-890, a producer also gets this fatal error if it commits, begins a new
+        # transaction, and aborts before it has added a partition. The coordinator cannot tell that
+        # request from an abort of the committed transaction. Kafka does the same.
         raise ProtocolError(
             ErrorCode.INVALID_TXN_STATE, f"the transaction is in state {state.shown}"
         )
 
 
 def _may_abort_without_transaction(stored: StoredTransaction, *, is_retry: bool) -> bool:
-    """Whether an abort may give a new epoch although no transaction is open. A retry gets the
-    result of the first request instead. The exception is an epoch that no producer may use: the
-    coordinator has aborted the transaction with the last epoch, and the producer still needs
-    another id."""
+    """Whether an abort may bump the epoch although no transaction is open.
+
+    A retried abort may not, because it must get the result of the first request. The exception is a
+    transaction that the coordinator aborted with the highest epoch. No producer may use that epoch,
+    so the producer still needs a new producer id.
+    """
     if not stored.state.is_idle:
         return False
     return not is_retry or (

@@ -7,12 +7,14 @@
                                                                  INVALID_PRODUCER_ID_MAPPING
     the stored id, a later epoch  the log lacks its end          PRODUCER_FENCED
 
-A later epoch has two causes. If another coordinator has taken over, this one cannot commit the
-proof that every fatal code needs (`TransactionMachine`), and the producer looks for the other one.
-Otherwise a power cut has lost the epoch, and no retry can succeed.
+A request can have a later epoch than the log for two reasons. First, another coordinator may have
+taken over and raised the epoch. A fatal error is sent only after a dummy record is committed (see
+`TransactionMachine`), which this outdated coordinator cannot do. The producer therefore gets a
+retriable error and finds the new coordinator. Second, a power failure may have lost the record with
+that epoch, and then no retry can succeed.
 
-The log contains all of this, so the next coordinator also recognises a retry. Kafka keeps the
-previous epoch only in memory (`lastProducerEpoch`).
+The log contains everything that these comparisons need, so the next coordinator also recognises a
+retry. Kafka keeps the previous epoch only in memory (`lastProducerEpoch`).
 """
 
 from __future__ import annotations
@@ -31,7 +33,8 @@ from ottla.core.errors import ErrorCode, ProtocolError
 def identity_of(stored: StoredTransaction) -> ProducerIdentity:
     """Return the stored producer id and epoch.
 
-    In PREPARE_*, they are those of the markers. Otherwise they are the last that the producer got.
+    In PREPARE_COMMIT and PREPARE_ABORT, this is the identity that the markers carry. In other
+    states, it is the last identity that the producer received.
     """
     return ProducerIdentity(stored.producer_id, stored.producer_epoch)
 

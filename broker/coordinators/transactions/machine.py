@@ -1,4 +1,11 @@
-"""All transactional ids of one partition of __transaction_state, rebuilt by replaying its log."""
+"""All transactional ids of one partition of __transaction_state, rebuilt by replaying its log.
+
+The runtime calls one method of `TransactionMachine` per request. A *ticket* identifies the request,
+and a *turn* collects the resulting records and responses. A transaction is *prepared* once its
+commit or abort is decided. The coordinator then *claims* it, which means that a task takes on
+writing its markers. An id is *restored* if it was copied from the backup of another cluster, the
+*old cluster*.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +38,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import no_pauses, paced
 
 IDS_PER_TURN: Final = 200
-"""How many ids one `on_deadline` checks. The others stay due."""
+"""The most ids that one call of `on_deadline` checks. Later calls check the rest."""
 LEADERSHIP_PROOF: Final = Record("", None)
 """A record that changes nothing, because no transactional id is empty. Its commit proves that this
 broker was the coordinator when it decided."""
@@ -70,10 +77,11 @@ class TransactionMachine:
     request too. Its response, like every other, waits until the state that it saw is committed.
     Therefore no marker is written for an end that could still be lost.
 
-    An error that ends a producer for good waits until a record is committed for it. A broker that
-    was fenced and does not know it yet lacks the producers and transactions that started since. It
-    cannot commit, so it responds with COORDINATOR_NOT_AVAILABLE, and the producer finds the current
-    coordinator.
+    An error that is fatal to a producer is sent only after the dummy record `LEADERSHIP_PROOF` is
+    committed. This broker may have been replaced as coordinator without knowing it. Its state would
+    then lack the newer producers and transactions, and the error would be wrong. Such a broker
+    cannot commit the record, so it responds with COORDINATOR_NOT_AVAILABLE, and the producer finds
+    the current coordinator.
     """
 
     __slots__ = (
@@ -103,8 +111,9 @@ class TransactionMachine:
         seen.
         """
         self._added_offsets: dict[str, int] = {}
-        """For each open transaction, the offset after its last record. A loaded transaction has
-        none.
+        """For each open transaction, the log offset after its last record in __transaction_state.
+
+        A transaction that was loaded from the log has no entry.
         """
         self._is_live = False
         self._sweep = Sweep(settings.cleanup_interval_ms)
@@ -181,8 +190,8 @@ class TransactionMachine:
             if record.transaction is not None:
                 self._schedule(record.transactional_id, record.transaction, turn.moment)
                 turn.on_replayed = partial(self._record_added_offset, record.transactional_id)
-        # The transaction has the partitions already, so the response need not wait for other
-        # transactions.
+        # Nothing was appended. The response then needs to wait only until this transaction's own
+        # last record is committed, not for the later records of other transactions.
         if not turn.records:
             turn.read_end_offset = self._added_offsets.get(request.transactional_id)
 
@@ -199,7 +208,7 @@ class TransactionMachine:
             decide_end(stored, request, ticket, turn)
 
     def abandon(self, ticket: Ticket, turn: Turn[Record]) -> None:
-        """Does nothing, because requests wait here only for the commit."""
+        """Does nothing, because no request is kept waiting inside this machine."""
 
     # ---- restores
 
@@ -219,8 +228,11 @@ class TransactionMachine:
     def _check_not_restored(
         self, stored: StoredTransaction | None, identity: ProducerIdentity
     ) -> None:
-        """Fence a producer of the old cluster, also if the restore point lacks its id. After
-        INVALID_PRODUCER_ID_MAPPING, a Flink job would restart for ever."""
+        """Raise PRODUCER_FENCED for a producer of the old cluster, even if the backup lacks its id.
+
+        An unknown producer would otherwise get INVALID_PRODUCER_ID_MAPPING, after which a Flink job
+        restarts for ever.
+        """
         if stored is not None and stored.is_restored:
             raise restored.restored_producer_error()
         producer_id = identity.producer_id
@@ -254,8 +266,9 @@ class TransactionMachine:
     def is_prepared(self, prepared: PreparedTransaction) -> bool:
         """Whether this very transaction still waits for its completion.
 
-        Without KIP-890, another marker for a complete transaction would end the producer's next
-        one.
+        Check this before writing markers. Without KIP-890, a producer's transactions share one
+        epoch, so a repeated marker for a complete transaction would end the producer's next
+        transaction.
         """
         return self.transactions.get(prepared.transactional_id) is prepared.transaction
 
@@ -314,7 +327,9 @@ class TransactionMachine:
     def _time_left_ms(self, name: str, stored: StoredTransaction, moment: DecisionTime) -> int:
         """Return the time until a transaction times out.
 
-        The monotonic clock counts too, because a clock that was ahead may have stamped the start.
+        The start timestamp may come from a wall clock that was ahead, which would postpone the
+        time-out. The age is therefore at least the monotonic time since this coordinator first saw
+        the transaction.
         """
         start_ms, since = stored.start_timestamp_ms, self._open_since.get(name)
         if since is None or since[0] != start_ms:
@@ -343,7 +358,7 @@ class TransactionMachine:
             turn.note(
                 f"transactional id {name}: open for more than {stored.timeout_ms} ms, aborted"
             )
-        # An id that changes in this turn is checked later, once its record is replayed.
+        # If this turn has appended records, the expiry of unused ids waits until they are replayed.
         if self._sweep.is_due(moment.now_ms) and not turn.records:
             self._expire_unused_ids(turn)
 

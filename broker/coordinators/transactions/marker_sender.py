@@ -1,4 +1,9 @@
-"""Writes the markers of transactions whose end is decided, until every partition has its marker."""
+"""Sends commit or abort markers to all partitions of a transaction, and retries until done.
+
+The transaction coordinator uses this once the outcome of a transaction is stored. A deleted topic
+can be *undeleted* (restored) for some time. A *missed marker* is a marker for such a topic, which
+the controller stores because the topic's partitions cannot accept it.
+"""
 
 from __future__ import annotations
 
@@ -48,8 +53,9 @@ class StateSource(Protocol):
 class _Outbox:
     """Queues the markers for one broker, and sends them with one call at a time.
 
-    One task sends them, and a response releases all its writers at once. A lock would release one
-    writer in each turn of the loop, while a busy broker acknowledges hundreds of commits in a turn.
+    A single task makes the calls, and each response wakes all callers of `write` whose markers it
+    covers. A lock would wake only one caller per iteration of the event loop. That is too slow,
+    because a busy broker acknowledges hundreds of commits per iteration.
     """
 
     def __init__(self, broker_id: int, channel: MarkerChannel) -> None:
@@ -112,7 +118,8 @@ class _Outbox:
                 if not future.done():
                     future.set_exception(error)
         except asyncio.CancelledError:
-            # gRPC also raises this if its channel closes. No writer may wait for ever then.
+            # gRPC also raises CancelledError if its channel closes. Cancel all waiting callers of
+            # `write`, which would otherwise wait for ever.
             if self._sending is asyncio.current_task():
                 batch, self._waiting = batch + self._waiting, []
             for _, future in batch:
@@ -124,13 +131,14 @@ class MarkerSender:
     """Sends markers from the coordinator to the leaders of partitions.
 
     Each transaction has its own task. Markers that wait for the same broker are sent in one call. A
-    marker is sent again, with pauses, until its partition confirms it. Until then the leader may be
-    dead, or too few replicas may be in sync. A partition also counts as done if its topic is
-    deleted, or if it refuses the marker because the producer has a higher epoch. In that case the
-    transaction was ended before.
+    marker is sent again, with pauses, until its partition confirms it. Retries are needed while the
+    leader is down, or while too few replicas are in sync. A partition also counts as done if its
+    topic is deleted, or if it refuses the marker because the producer has a higher epoch. In that
+    case the transaction was ended before.
 
     If a deleted topic can be undeleted, the controller stores its markers before the transaction is
-    complete. Otherwise the producer's next marker would decide the records of this transaction.
+    complete. Otherwise the transaction would still be open in the undeleted topic, and the marker
+    of the producer's next transaction would commit or abort its records.
 
     If another broker becomes the coordinator, it sends all markers again. Partitions refuse markers
     of an older coordinator epoch, and a second marker changes nothing.

@@ -51,8 +51,12 @@ class MarkerWriter:
         partitions: Sequence[TopicPartition],
         if_mirrored: ErrorCode = ErrorCode.NONE,
     ) -> dict[TopicPartition, ErrorCode]:
-        """Append the marker to all partitions, then wait for all. The code is NONE if it is
-        committed. A mirrored topic gets no marker, which would shift all later offsets."""
+        """Append the marker to all partitions, and wait until it is committed in each.
+
+        Returns a code for each partition, which is NONE if the marker is committed. A topic that is
+        mirrored from another cluster gets no marker, because the extra record would shift all later
+        offsets. If this broker leads such a partition, its code is `if_mirrored`.
+        """
         return await run_coroutine(self._write(marker, partitions, if_mirrored))
 
     async def _write(

@@ -1,7 +1,10 @@
 """AddPartitionsToTxn and AddOffsetsToTxn: add partitions to a transaction, or verify them.
 
-The log of the transaction contains a partition before the partition contains its first record. The
-coordinator that ends the transaction therefore knows which partitions need a marker.
+A partition is stored in __transaction_state before the producer's first record is appended to that
+partition. The coordinator that ends the transaction therefore knows which partitions need a marker.
+
+A *ticket* identifies the request to respond to, and a *turn* collects the resulting records and
+responses.
 """
 
 from __future__ import annotations
@@ -30,7 +33,8 @@ def decide_add(
     partitions than a transaction may have.
     """
     if stored is not None and stored.state.is_prepared and not request.verify_only:
-        # This comes before the check of the producer, which may already use its next identity.
+        # Check this before the producer's identity. The producer may already use the id and epoch
+        # that it gets after the completion, and must not be fenced for that.
         raise ProtocolError(
             ErrorCode.CONCURRENT_TRANSACTIONS, "the previous transaction is being completed"
         )

@@ -1,4 +1,8 @@
-"""InitProducerId: which id and epoch a transactional producer gets (KIP-98, KIP-360).
+"""Handles InitProducerId: which id and epoch a transactional producer gets (KIP-98, KIP-360).
+
+In this table, the rows are the stored state of the transactional id, and the columns are the
+producer id and epoch in the request. "The same" repeats the cell to its left. *Idle* means that no
+transaction is under way.
 
     state       the request names no id      it names the stored   it names the previous ones and
                 (the producer has started)   id and epoch          may continue
@@ -9,7 +13,7 @@
                 aborted with the next epoch
     PREPARE_*   CONCURRENT_TRANSACTIONS      the same              the same
 
-After the last epoch, the producer gets a new id with epoch 0. A producer that names anything else
+After the last epoch, the producer gets a new id with epoch 0. A request that fits no column
 gets PRODUCER_FENCED.
 
 A producer repeats its request after CONCURRENT_TRANSACTIONS and after a lost response, with the
@@ -18,6 +22,9 @@ this does not fence it.
 
 Difference from Kafka: a producer that was replaced does not abort the transaction of its successor.
 Kafka compares the epoch only after the abort.
+
+A *ticket* identifies the request to respond to, and a *turn* collects the resulting records and
+responses.
 """
 
 from __future__ import annotations
@@ -59,10 +66,11 @@ def decide_init(
         turn.respond(ticket, identity_of(created))
         return
     if stored.state.is_prepared:
-        # This comes before the check of the producer, which may already use its next identity.
+        # Check this before the producer's identity. The producer may already use the id and epoch
+        # that it gets after the completion, and must not be fenced for that.
         raise ProtocolError(ErrorCode.CONCURRENT_TRANSACTIONS, "a transaction is being completed")
-    is_next = expected is None or expected == identity_of(stored)
-    if stored.state is TransactionState.ONGOING and is_next:
+    wants_next_epoch = expected is None or expected == identity_of(stored)
+    if stored.state is TransactionState.ONGOING and wants_next_epoch:
         turn.append(Record(name, prepare(stored, turn, is_commit=False, is_bumped=True)))
         turn.note(f"transactional id {name} starts again: its open transaction is aborted")
         turn.respond(
@@ -70,7 +78,7 @@ def decide_init(
             ProtocolError(ErrorCode.CONCURRENT_TRANSACTIONS, "an open transaction is aborted"),
         )
         return
-    if expected is not None and not is_next:
+    if expected is not None and not wants_next_epoch:
         if not may_continue_from(stored, expected):
             raise producer_fenced_error(stored, expected)
         if not stored.has_fencing_epoch:

@@ -10,8 +10,9 @@ an *entry*. At `ottla.producer.state.max.entries` the broker does two things:
 2. If that frees too little, it refuses batches that would add an entry, with an error after which
    clients retry. Producers that a partition knows continue. KIP-936 also delays only new producers.
 
-Near the limit, the entries are counted once a second, so those of one second can exceed it.
-Followers refuse nothing.
+Near the limit, the entries are counted once a second, so the limit can be exceeded by the entries
+added within one second. Only leaders refuse batches. Reaching the limit is reported as a *problem*,
+which `ottla doctor` shows with a *remedy*, the steps to fix it.
 """
 
 from __future__ import annotations
@@ -41,15 +42,16 @@ logger = logging.getLogger(__name__)
 COUNT_INTERVAL_MS: Final = 1_000
 _COUNT_INTERVAL_MS_MAX: Final = 10_000
 _GROWTH_PER_COUNT_MAX: Final = 50_000
-"""The assumed largest growth in `COUNT_INTERVAL_MS`. A broker counts less often while it cannot
-reach the limit meanwhile.
+"""The most entries that are assumed to be added within `COUNT_INTERVAL_MS`.
+
+While the broker is several times this far from the limit, it counts less often.
 """
 _ENTRIES_PER_PAUSE_MS: Final = 50
-"""Determines the pause after a search for idle entries that freed too little: 10 s for 500,000
-entries.
+"""After a search for idle entries has freed too little, the next one waits 1 ms per this many
+entries. That is 10 s for 500,000 entries.
 """
 PROBLEM_DURATION_MS: Final = 15 * 60_000
-"""How long the problem lasts after the limit was reached."""
+"""How long the problem is reported after the limit was last reached."""
 _ENTRIES_PER_TURN: Final = 2_000
 _SHORT_EXPIRATION_MS: Final = 3_600_000
 _LIMIT_SETTING: Final = "ottla.producer.state.max.entries"
@@ -119,7 +121,9 @@ class ProducerLimit:
         ):
             return
         if self._ageing.producer_expiration_ms < self._reached_expiration_ms:
-            return  # The operator has followed the remedy. The limit may not be reached again.
+            # The operator has lowered producer.id.expiration.ms, so the limit might not be reached
+            # again.
+            return
         topic, index = self._largest_partition
         effect = "refuses new producers" if self.is_full else "forgets idle producers early"
         yield Problem.with_steps(
@@ -151,7 +155,8 @@ class ProducerLimit:
     async def _recount_and_evict(self) -> None:
         """Count again by partition, and forget idle entries if the limit is still reached.
 
-        The first count may be too high, since an open log may have no replica.
+        The first count may be too high, since it includes open logs that belong to none of this
+        broker's replicas.
         """
         sizes: dict[Partition, int] = {}
 
@@ -221,8 +226,10 @@ class ProducerLimit:
 def _last_write_ms(partition: Partition, producer: Producer) -> int:
     """Return when the producer last wrote to the partition.
 
-    A replica that copies an old log sees all its producers at once. Only the timestamps of their
-    records show that they are idle. Otherwise, such a copy would keep new producers out.
+    Normally this is the time at which the replica saw the producer's last batch. But a replica that
+    catches up on an old log has just seen every producer, so none would look idle, and new
+    producers would be refused. A replica outside the ISR therefore uses the batch's timestamp if it
+    is earlier.
     """
     if partition.machine.node_id in partition.isr or not producer.batches:
         return producer.seen_ms

@@ -6,7 +6,8 @@
 Values are written in version 1, which has the fields of KIP-890, as Kafka does with
 transaction.version 2. Version 0 can also be read.
 
-From metadata.version 28 on, a restore adds one record to each partition, which Kafka's tools skip:
+From metadata.version 28 on, restoring another cluster's backup (a *restore point*) adds one
+`RestoreMark` record to each partition, which Kafka's tools skip:
 
     key     version int16 = 30000
     value   end of the old producer ids int64 | key of the manifest, UTF-8
@@ -34,7 +35,7 @@ USABLE_EPOCH_MAX: Final = EPOCH_MAX - 1
 TEXT_BYTES_MAX: Final = 32_767
 """Limit for a transactional id, because the key's format has an int16 for its length."""
 RESTORED_TIMEOUT_MS: Final = 0
-"""The time-out that marks a restored id. No producer may ask for it."""
+"""The time-out value that marks an id as restored from a backup. No producer may request it."""
 
 TRANSACTION_VERSION_0: Final = 0
 TRANSACTION_VERSION_2: Final = 2
@@ -62,13 +63,15 @@ class StoredTransaction:
     previous_producer_id: int = NO_PRODUCER_ID
     """The id that the current one replaced, because its epochs were used up."""
     next_producer_id: int = NO_PRODUCER_ID
-    """In PREPARE_*, the id that the producer gets once the markers are written. In EMPTY, the
-    current id if the producer named its previous identity when it asked for this one, and so may
-    repeat the request."""
+    """In PREPARE_*, the new producer id that takes effect once the markers are written, if any.
+
+    In EMPTY, the field has a second use. It equals `producer_id` if the producer sent its previous
+    id and epoch in InitProducerId. That producer may then repeat the request without being fenced.
+    """
 
     @property
     def is_restored(self) -> bool:
-        """Whether the producer is one of another cluster (restored.py)."""
+        """Whether the id was restored from another cluster's backup (see restored.py)."""
         return self.timeout_ms == RESTORED_TIMEOUT_MS
 
     @property
@@ -78,7 +81,10 @@ class StoredTransaction:
 
     @property
     def has_fencing_epoch(self) -> bool:
-        """Whether the epoch is the one that only fences, which no producer may use."""
+        """Whether the epoch is `EPOCH_MAX`, which is reserved for fencing.
+
+        No producer may use it.
+        """
         return self.producer_epoch > USABLE_EPOCH_MAX
 
 

@@ -23,8 +23,10 @@ class ProducerIdentity:
 
 @dataclass(frozen=True, slots=True)
 class NeedsProducerId:
-    """A result: nothing has changed, and the caller must repeat the request with
-    `fresh_producer_id`."""
+    """The result of a request that needs a new producer id.
+
+    Nothing has changed. The caller must repeat the request with `fresh_producer_id` set.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +36,10 @@ class InitRequest:
     expected: ProducerIdentity | None = None
     """The identity that the producer already has (KIP-360)."""
     fresh_producer_id: int | None = None
-    """A new id from a block of the controller. Only set if one is needed."""
+    """An unused producer id.
+
+    It is set only when the request is repeated after `NeedsProducerId`.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,8 +78,11 @@ class TransactionListing:
 
 
 def fenced_code_for_version(code: ErrorCode, *, is_new: bool) -> ErrorCode:
-    """Replace PRODUCER_FENCED for older versions. Their clients do not know this code, and treat
-    INVALID_PRODUCER_EPOCH as fatal."""
+    """Return INVALID_PRODUCER_EPOCH instead of PRODUCER_FENCED for old request versions.
+
+    `is_new` is True if the version supports PRODUCER_FENCED. Older clients do not know that code,
+    and treat INVALID_PRODUCER_EPOCH as fatal.
+    """
     if code is ErrorCode.PRODUCER_FENCED and not is_new:
         return ErrorCode.INVALID_PRODUCER_EPOCH
     return code

@@ -1,11 +1,14 @@
-"""Transactional ids that a restore has carried over from another cluster. Pure.
+"""The rules for transactional ids that were restored from another cluster's backup.
 
-A producer of that cluster may have written more after the restore point. If it continued, it would
-commit a part of a transaction. So it is fenced, and a producer that starts gets a new producer id.
+The *restore point* is the moment that the backup captures. A producer of the old cluster may have
+written more records after that point. If it continued in this cluster, it would commit only a part
+of a transaction. Such a producer is therefore fenced, and a producer that starts anew gets a new
+producer id.
 
-The only request that succeeds is the repetition of a commit that is proven to be in the point.
-With KIP-890, an epoch names one transaction. Without it, the commit of a later transaction, which
-is lost, looks the same. It is therefore confirmed only if the cluster stopped at the point.
+The only request of an old producer that succeeds is a repeated commit, and only if the backup
+provably contains that transaction. With KIP-890, each transaction has its own epoch, so the request
+identifies it. Without KIP-890, the commit of a later transaction, which the backup lacks, looks
+exactly the same. Such a commit succeeds only if the old cluster stopped at the restore point.
 """
 
 from __future__ import annotations
@@ -28,14 +31,19 @@ from ottla.core.errors import ErrorCode, ProtocolError
 def restored_outcome(
     stored: StoredTransaction, *, is_whole: bool, is_final: bool
 ) -> StoredTransaction:
-    """Return the outcome of an id in a restore point. With `EPOCH_MAX`, no commit is confirmed.
+    """Return the state with which a transactional id is restored.
+
+    An unfinished transaction is completed. Unless the outcome is proven, the epoch becomes
+    `EPOCH_MAX`, so that a repeated commit is rejected.
 
     `is_whole` means that the restore aborts no record of this producer, and lacks no partition.
     `is_final` means that the cluster stopped at the point, and completed its decided commits.
     """
     state = stored.state
-    is_named = stored.is_restored or stored.client_version >= TRANSACTION_VERSION_2
-    is_proven = is_whole and (is_final or (is_named and state is TransactionState.COMPLETE_COMMIT))
+    has_unique_epoch = stored.is_restored or stored.client_version >= TRANSACTION_VERSION_2
+    is_proven = is_whole and (
+        is_final or (has_unique_epoch and state is TransactionState.COMPLETE_COMMIT)
+    )
     if not state.is_idle:
         if state is not TransactionState.PREPARE_COMMIT or not is_whole:
             stored = replace(stored, state=TransactionState.PREPARE_ABORT)

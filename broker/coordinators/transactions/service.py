@@ -1,4 +1,9 @@
-"""Serves the calls that other brokers make through `channel`, on the internal listener."""
+"""The gRPC service for the transaction calls that other brokers make with channel.py.
+
+It runs on the internal listener. `WriteMarkers` appends commit or abort markers to partitions that
+this broker leads. `Admit` asks this broker's coordinator whether partitions belong to a producer's
+open transaction, or adds them.
+"""
 
 from __future__ import annotations
 
@@ -35,8 +40,10 @@ PARTITIONS_MAX: Final = 20_000
 
 
 class TransactionService(TransactionsServicer):
-    """Refuses calls without the right cluster id and broker id, so that a stranger learns
-    nothing."""
+    """Serves both calls.
+
+    A call with the wrong cluster id or broker id is rejected, and learns nothing about this broker.
+    """
 
     def __init__(
         self, node_id: int, cluster_id: str, writer: LocalWriter, coordinator: LocalCoordinator
@@ -111,7 +118,7 @@ class TransactionService(TransactionsServicer):
             )
 
     async def _check_epoch(self, producer_epoch: int, context: _Context) -> None:
-        """Check the range, because the epoch is an int16 everywhere else."""
+        """Reject an epoch outside the int16 range that Kafka's formats allow."""
         if not 0 <= producer_epoch <= EPOCH_MAX:
             await context.abort(
                 grpc.StatusCode.INVALID_ARGUMENT, f"{producer_epoch} is not a producer epoch"

@@ -84,6 +84,7 @@ class TransactionSettings:
     partitions_max: int = 10_000
     """The most partitions of one transaction, because a single record contains all of them."""
     given: frozenset[str] = explicit_setting_names()
+    """The names of the settings that the operator has set explicitly."""
 
     @property
     def chosen_topic_settings(self) -> dict[str, str]:

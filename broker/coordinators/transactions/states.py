@@ -3,6 +3,9 @@
 The log contains the state, and only `replay` changes it. Once PREPARE_* is committed, the
 transaction *will* end in this way, whatever fails. The next coordinator finds the state and writes
 the markers, again if necessary.
+
+Each state's docstring lists how requests are handled in it (Action), which states can follow
+(Transition), and which can precede it (Previous).
 """
 
 from __future__ import annotations

@@ -1,4 +1,15 @@
-"""The entry point to transactions for handlers and the internal channel."""
+"""The interface of the transaction coordinator, which request handlers and other brokers call.
+
+A *decision* is a function that handles one request on the `TransactionMachine` of a partition. Its
+*ticket* identifies the request, and its *turn* collects records and responses.
+
+A transaction is *decided* once its PREPARE_COMMIT or PREPARE_ABORT record is appended. This module
+then *claims* it, so that only one task works on it. The task runs the *completion*: it writes the
+markers, and then the COMPLETE_* record. The *backlog* is the set of running completions. A *hold*
+delays commit markers while a backup is taken (commit_hold.py).
+
+`ProducerIds` hands out producer ids from blocks that the controller allocates.
+"""
 
 from __future__ import annotations
 
@@ -157,7 +168,8 @@ class TransactionCoordinator:
                 f"transaction.timeout.ms must be between 1 and {self._settings.timeout_ms_max}, "
                 f"the broker's transaction.max.timeout.ms; it is {timeout_ms}",
             )
-        # An id has one transaction at a time, so only new ids can grow the backlog without end.
+        # Only unknown ids wait. A known id has one transaction at a time, so known ids cannot grow
+        # the backlog without limit.
         must_wait = self._backlog.is_behind and self._stored_transaction(transactional_id) is None
         if must_wait and not await self._backlog.wait():
             raise ProtocolError(
@@ -189,8 +201,9 @@ class TransactionCoordinator:
         """Add or verify partitions. The result has a code for each; see `decide_add`.
 
         If the previous transaction is being completed, the request waits for that. While the
-        markers are behind, the response that begins a transaction is delayed. The decision is not,
-        because the producer's EndTxn must not overtake it.
+        backlog is too large, the response to the request that begins a transaction is delayed. The
+        request itself is still handled without that delay, because the producer's EndTxn must not
+        overtake it.
         """
         request = AddRequest(
             transactional_id, identity, tuple(partitions), client_version, verify_only
@@ -205,7 +218,8 @@ class TransactionCoordinator:
         added = self._waiting.add(transactional_id, submit) if is_early else submit()
         if not self._backlog.is_behind:
             return added
-        # The transaction's time-out runs meanwhile, and would fence the producer.
+        # Delay by at most a tenth of the transaction's time-out. The time-out is already running,
+        # and its expiry would fence the producer.
         return asyncio.ensure_future(self._delay_for_backlog(added, before.timeout_ms // 10))
 
     async def _delay_for_backlog(
@@ -229,7 +243,10 @@ class TransactionCoordinator:
         *,
         verify_only: bool,
     ) -> asyncio.Future[list[ErrorCode]]:
-        """Serves the request of a partition's leader (KIP-890); see TransactionGate."""
+        """Verify or add partitions for a partition's leader (KIP-890).
+
+        See `TransactionGate.admit`.
+        """
         if any(topic == OFFSETS_TOPIC for topic, _ in partitions):
             self.on_offsets_sent(transactional_id)
         return self.add_partitions(
@@ -316,7 +333,8 @@ class TransactionCoordinator:
     def _queue_if_decided(self, index: int, machine: TransactionMachine) -> None:
         """Queue the partition for completions if it has unclaimed transactions.
 
-        This runs after each step, so it notices EndTxn, a fence, a time-out and a load alike.
+        The runtime calls this after each decision. It therefore finds every decided transaction,
+        whether the cause was EndTxn, the fencing of a producer, a time-out, or loading the log.
         """
         if machine.has_unclaimed:
             self._partitions_to_complete.add(index)
@@ -345,8 +363,9 @@ class TransactionCoordinator:
     async def _complete_partition(self, index: int, tasks: asyncio.TaskGroup) -> None:
         """Claim the decided transactions of a partition, and start their completions.
 
-        The claim follows the decision at once, so both wait for the same commit. A skipped
-        transaction is claimed again when the hold or the other completion has ended.
+        The claim is submitted right after the decision, so both wait for the same round of
+        replication. A transaction is skipped if a hold delays it, or if another completion for its
+        id is still running. It is claimed again when that hold or completion has ended.
         """
         leader_epoch = self.runtime.leader_epoch(index) or 0
         try:
@@ -401,7 +420,8 @@ class TransactionCoordinator:
         completed = self.runtime.submit(
             index, lambda m, ticket, turn: m.completed(prepared, ticket, turn)
         )
-        # The next transaction's record follows in the same log, so one commit serves both.
+        # Release the requests of the producer's next transaction before waiting. Their record
+        # follows the COMPLETE_* record in the same log, so one round of replication commits both.
         self._waiting.release(transactional_id)
         await completed
 
@@ -414,8 +434,9 @@ class ProducerIds:
     """The unused rest of this broker's block of producer ids.
 
     No producer id is used twice. A block is committed in the metadata before its first id is used.
-    The ids that a broker has not used when it stops are lost for ever. So is the rest of a block
-    while `is_outdated` returns True, which the next allocation must end.
+    The ids that a broker has not used when it stops are lost for ever. The rest of a block is also
+    discarded if `is_outdated` returns True. Allocating the next block must make `is_outdated`
+    return False again.
     """
 
     __slots__ = ("_end", "_is_outdated", "_lock", "_next", "_prefetch_wanted", "before_block")
@@ -495,6 +516,8 @@ class ProducerIds:
         if self.before_block is not None:
             await self.before_block()
         if self._is_outdated():
-            self._next = self._end  # `allocate` ends that state before it returns the new block
+            # Drop the old block first. `allocate` makes `is_outdated` False before it returns the
+            # new block, so the old ids could otherwise be used meanwhile.
+            self._next = self._end
         first, count = await allocate()
         self._next, self._end = first, first + count

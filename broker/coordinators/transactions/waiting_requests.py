@@ -1,4 +1,4 @@
-"""Requests that begin a transaction while the markers of the previous one are being written."""
+"""Parks requests that begin a transaction while the previous one's markers are being written."""
 
 from __future__ import annotations
 
@@ -14,8 +14,10 @@ _Request: TypeAlias = tuple[_Submit, asyncio.Future[asyncio.Future[Any]]]
 
 
 class WaitingRequests:
-    """Delays a request that would get CONCURRENT_TRANSACTIONS, which a client retries only after a
-    pause of 20 to 300 ms. A waiting request has changed nothing, as if the network had delayed it.
+    """Delays requests that would otherwise fail with CONCURRENT_TRANSACTIONS.
+
+    A client retries that error only after 20 to 300 ms, so waiting here is faster. A waiting
+    request has not changed any state, so the delay is as harmless as a delay in the network.
     """
 
     def __init__(self) -> None:
@@ -23,7 +25,11 @@ class WaitingRequests:
         self._count = 0
 
     def add(self, transactional_id: str, submit: _Submit) -> asyncio.Future[Any]:
-        """Call `submit` at `release`, or when a limit is reached. Returns its outcome."""
+        """Delay `submit` until `release` is called for the id, and return a future of its result.
+
+        The delay ends after `WAIT_MS_MAX` at the latest. If `REQUESTS_MAX` requests are already
+        waiting, `submit` is called at once.
+        """
         if self._count >= REQUESTS_MAX:
             return submit()
         loop = asyncio.get_running_loop()
@@ -36,7 +42,10 @@ class WaitingRequests:
         return loop.create_task(_await_response(submitted))
 
     def release(self, transactional_id: str) -> None:
-        """Submit the requests in order before returning, so that no EndTxn overtakes them."""
+        """Submit the id's waiting requests, in order.
+
+        They are submitted before this returns, so that no EndTxn can overtake them.
+        """
         if transactional_id not in self._waiting:
             return
         timer, requests = self._waiting.pop(transactional_id)

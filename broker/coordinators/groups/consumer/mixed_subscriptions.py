@@ -109,13 +109,13 @@ def _least_loaded(ranked: Sequence[str], loads: Mapping[str, int]) -> Iterator[t
     All members with the smallest load receive one partition each. They then have the same load as
     the next members, and continue together with them.
     """
-    level, end = loads[ranked[0]], 0
+    load, end = loads[ranked[0]], 0
     while True:
-        while end < len(ranked) and loads[ranked[end]] == level:
+        while end < len(ranked) and loads[ranked[end]] == load:
             end += 1
         for member_id in ranked[:end]:
-            yield member_id, level
-        level += 1
+            yield member_id, load
+        load += 1
 
 
 def _most_loaded(
@@ -127,14 +127,14 @@ def _most_loaded(
     """
     remaining = list(ranked)
     donors: list[str] = []
-    level = 0
+    load = 0
     while remaining or donors:
-        level = level - 1 if donors else loads[remaining[-1]]
-        while remaining and loads[remaining[-1]] == level:
+        load = load - 1 if donors else loads[remaining[-1]]
+        while remaining and loads[remaining[-1]] == load:
             donors.insert(0, remaining.pop())
         for position in reversed(range(len(donors))):
             if indexes_by_member[donors[position]]:
-                yield donors[position], level
+                yield donors[position], load
             else:
                 donors[position] = donors[-1]
                 donors.pop()

@@ -1,4 +1,7 @@
-"""The sticky assignor: it balances tasks, and leaves them where their state is.
+"""The sticky assignor of streams groups: it balances tasks, and keeps them near their state.
+
+A *member* is one stream thread, and a *process* is one instance of the application. A member's
+*target* is the set of tasks chosen for it, and its *load* is their number.
 
 The numbers of active tasks of any two members differ by at most one, and so do the numbers of their
 stateful active tasks. Within that limit, a task is assigned to the first of:
@@ -62,7 +65,8 @@ def assign(
     active: dict[Task, str] = {}
     for tasks in (stateful, stateless):
         capacity = _Capacity(processes, threads, loads, len(tasks))
-        # In this order, a member that has too many tasks keeps some of each subtopology.
+        # Sort by partition index, so that a member with too many tasks keeps some of each
+        # subtopology.
         for task in sorted(tasks, key=lambda task: task[1]):
             if task in owners:
                 capacity.offer(task, owners[task])
@@ -108,10 +112,11 @@ def _place_near_state(
 
 
 class _Capacity:
-    """The free places for `count` more active tasks. Placing a task updates `loads`.
+    """Tracks which members can accept `count` more active tasks. Placing a task updates `loads`.
 
-    Every member has capacity up to the mean load, rounded down. The remaining tasks need extra
-    places. A member gets at most one of these, and a process at most its share, rounded up.
+    Every member has capacity up to the mean load, rounded down. The remaining tasks need *extra
+    slots*. A member gets at most one extra slot. A process gets at most a share of them in
+    proportion to its members, rounded up.
     """
 
     def __init__(
@@ -160,7 +165,8 @@ class _Capacity:
         while members and task not in self.placed:
             member = members.popleft()
             if self.offer(task, member):
-                members.append(member)  # a member without capacity never has capacity again
+                # Only a member that accepted is queued again. A full member stays full.
+                members.append(member)
 
     def _use_extra_slot(self, member: str) -> None:
         self._extra_slots -= 1

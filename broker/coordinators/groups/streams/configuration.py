@@ -1,4 +1,7 @@
-"""Fits a topology to the cluster's topics: numbers of partitions and tasks, and what is missing.
+"""Computes the partition and task counts of a Kafka Streams topology, and finds missing topics.
+
+In these steps, a topic's *number* is its partition count. A repartition topic has *its own number*
+if the application specified one.
 
 1  every source topic must exist
 2  a repartition topic without its own number gets the largest one among its writers' inputs
@@ -32,7 +35,8 @@ _LISTED_NAMES_MAX: Final = 5
 class Status(IntEnum):
     """A condition that a heartbeat's response reports. The values are those of the protocol.
 
-    Kafka Streams puts the details into its exceptions and logs, so they have Kafka's words.
+    Kafka Streams puts the details into its exceptions and logs, so the details use the same wording
+    as Kafka's broker.
     """
 
     STALE_TOPOLOGY = 0
@@ -129,7 +133,9 @@ def _partition_and_task_counts(
 def repartition_counts(topology: Topology, sources: Mapping[str, int]) -> dict[str, int]:
     """Return the numbers of partitions of `sources`, and of the repartition topics that follow.
 
-    The largest number spreads first, so each subtopology is handled once, also in a loop.
+    Counts are propagated downstream, starting with the largest. The first count that reaches a
+    subtopology is therefore its largest input, so each subtopology is visited once, even if the
+    topology has a cycle.
     """
     counts = dict(sources)
     for part in topology.subtopologies:

@@ -1,7 +1,8 @@
 """The description of a topology, with all its processors and stores, for tools (KIP-1331).
 
-The coordinator asks a member for it, and never reads it. It is stored as the body of a
-StreamsGroupTopologyDescriptionUpdate request of version 0, without the ids.
+The coordinator of a streams group asks one member for the description, and only stores it for
+tools. It is stored as the body of a StreamsGroupTopologyDescriptionUpdate request of version 0,
+without the ids.
 """
 
 from __future__ import annotations
@@ -46,9 +47,9 @@ def unpack(data: bytes) -> TopologyDescription:
 def should_request_description(group: StreamsGroup, request: StreamsHeartbeat, now_ms: int) -> bool:
     """Whether to ask this member for the description of its topology.
 
-    The group asks at most one member in each interval.
-    A joining member is asked even if a description is stored: a new version of the application may
-    have other processors with the same topics.
+    The group asks at most one member per `DESCRIPTION_REQUEST_INTERVAL_MS`. A joining member is
+    asked even if a description is stored: a new version of the application may have other
+    processors with the same topics.
     """
     topology_epoch, stored = group.topology.topology_epoch, group.stored
     handled_epochs = (stored.described_topology_epoch, stored.undescribed_topology_epoch)
@@ -64,7 +65,10 @@ def should_request_description(group: StreamsGroup, request: StreamsHeartbeat, n
 
 
 def description_records(group: StreamsGroup, request: StoreDescription) -> list[ModernRecord]:
-    """Store a description, or that it was refused. Raises UNKNOWN_MEMBER_ID or INVALID_REQUEST."""
+    """Return the records that store a description, or that mark it as rejected for its size.
+
+    Raises UNKNOWN_MEMBER_ID or INVALID_REQUEST.
+    """
     group.check_member(request.member_id)
     topology_epoch = group.topology.topology_epoch
     if request.topology_epoch != topology_epoch:

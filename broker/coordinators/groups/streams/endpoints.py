@@ -1,4 +1,6 @@
-"""Which instance has which partitions, so that an application can route interactive queries.
+"""The table that maps each endpoint (host and port) of a streams group to its partitions.
+
+Kafka Streams applications use the table to route interactive queries.
 
 A member receives the whole table if its endpoint epoch differs from the group's. That epoch is a
 hash of the table. A counter would start again at the next coordinator, and could then equal the

@@ -1,4 +1,8 @@
-"""The state of one streams group: what its log holds, and what only its coordinator knows."""
+"""The state of one streams group (KIP-1071): the part stored in the log, and the part in memory.
+
+A member's *target* is the set of tasks that the assignor chose for it. A *configuration* contains
+the partition and task counts of the group's topology, given the cluster's current topics.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +42,7 @@ class StreamsGroupState(Enum):
     NOT_READY = "NotReady"
     """Topics are missing or have wrong numbers of partitions. No member's target has a task."""
     ASSIGNING = "Assigning"
-    """The group's epoch is ahead of the target's."""
+    """The group has changed, and the targets have not yet been computed for its new epoch."""
     RECONCILING = "Reconciling"
     """Members give up tasks and receive others."""
     STABLE = "Stable"
@@ -46,7 +50,7 @@ class StreamsGroupState(Enum):
 
 @dataclass(slots=True)
 class TransientState:
-    """The state that is not in the log. Decisions change it directly. Times are monotonic."""
+    """The state that is not in the log. Handlers change it directly. Times are monotonic."""
 
     task_offsets: dict[str, TaskOffsets] = field(default_factory=dict)
     task_end_offsets: dict[str, TaskOffsets] = field(default_factory=dict)
@@ -90,7 +94,10 @@ class StreamsGroup(ReconcilingGroup[StoredMember, TaskCopy, CurrentTasks]):
                 self.description = record.value
 
     def with_records_replayed(self, records: Iterable[ModernRecord]) -> StreamsGroup:
-        """Return a copy that has replayed `records`. It shares all unstored state."""
+        """Return a copy of the group with `records` applied.
+
+        State that is not in the log is shared.
+        """
         group = copy(self)
         group.members = dict(self.members)
         group.targets = dict(self.targets)
@@ -109,7 +116,7 @@ class StreamsGroup(ReconcilingGroup[StoredMember, TaskCopy, CurrentTasks]):
             return records
         return [DescriptionRecord(self.group_id, None), *records]
 
-    # ---- questions
+    # ---- queries
 
     @property
     def state(self) -> StreamsGroupState:

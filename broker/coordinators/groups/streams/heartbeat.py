@@ -6,8 +6,10 @@
 4  compute a target for the newest epoch    unless the group waits for more changes
 5  compute the member's next state
 
-Each step reads a copy of the group that has replayed the records of the earlier steps. Most
-heartbeats append nothing, and so copy nothing.
+A member's *target* is the set of tasks that the assignor chose for it. The steps append records to
+a *turn*, which collects the effects of one request. The runtime applies these records to the group
+only afterwards. Each step therefore reads a copy of the group with the records of the earlier steps
+applied. Most heartbeats append nothing, and so copy nothing.
 """
 
 from __future__ import annotations
@@ -84,7 +86,8 @@ def decide_heartbeat(
         group.revocation_deadlines.pop(member_id, None)
     set_deadlines(group, member_id, rules, now_ms)
 
-    # A client that has lost a response reports its tasks again.
+    # The assignment is omitted if the member already has it. A client that has lost a response
+    # reports its tasks again, and receives the assignment if they differ.
     is_unchanged = next_state is current or next_state.assigned == current.assigned
     is_known = not is_joining and is_unchanged and request.owned in (None, next_state.assigned)
     table = group.transient.endpoints
@@ -132,7 +135,8 @@ def _assign_if_due(
 ) -> list[ModernRecord]:
     if group.group_epoch <= group.assignment_epoch or now_ms < group.transient.first_assignment_ms:
         return []
-    if configuration.problem is None:  # otherwise all tasks are revoked at once
+    # If topics are missing or wrong, all tasks are revoked without waiting for the interval.
+    if configuration.problem is None:
         if now_ms < group.transient.next_assignment_ms:
             return []
         group.transient.next_assignment_ms = now_ms + rules.assignment_interval_ms
@@ -192,7 +196,7 @@ def _statuses(
 
 
 def topology_records(group: StreamsGroup, topology: Topology) -> list[ModernRecord]:
-    """Give an empty group the topology of its first member."""
+    """Return the records that give an empty group the topology of its first member."""
     group_id = group.group_id
     if topology == group.topology and group.topology is not NO_TOPOLOGY:
         return []
@@ -211,7 +215,10 @@ def topology_records(group: StreamsGroup, topology: Topology) -> list[ModernReco
 def epoch_records(
     group: StreamsGroup, configuration: Configuration, rules: StreamsRules, *, is_member_new: bool
 ) -> list[ModernRecord]:
-    """Start a new group epoch if the members, the topics or the assignor's settings differ."""
+    """Return the record that starts a new group epoch, if one is needed.
+
+    It is needed if the member is new, or if the topics or the assignor's settings have changed.
+    """
     settings = [("num.standby.replicas", str(rules.standby_replicas))]
     if rules.zone_tags:
         settings.append(("rack.aware.assignment.tags", ",".join(rules.zone_tags)))
@@ -229,7 +236,7 @@ def epoch_records(
 def target_records(
     group: StreamsGroup, configuration: Configuration, rules: StreamsRules
 ) -> list[ModernRecord]:
-    """Compute the target of the group's epoch."""
+    """Run the assignor, and return the records of the changed targets and of their epoch."""
     stateful: list[Task] = []
     stateless: list[Task] = []
     for subtopology_id, count in configuration.task_counts.items():

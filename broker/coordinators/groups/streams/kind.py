@@ -1,4 +1,9 @@
-"""The kind of streams groups. An empty group can change between this kind and the classic one."""
+"""Dispatches the requests of streams groups (KIP-1071).
+
+A *kind* is a group type. An empty group can change between the streams kind and the classic kind. A
+*ticket* identifies the request to respond to. A *turn* collects the records and responses that
+result from one request or deadline.
+"""
 
 from __future__ import annotations
 

@@ -87,7 +87,11 @@ def updated_member(before: StoredMember | None, request: StreamsHeartbeat) -> St
 def member_records(
     group: StreamsGroup, known_id: str, member_id: str, member: StoredMember
 ) -> list[ModernRecord]:
-    """Store a new or changed member. A static member takes over the target of its former id."""
+    """Return the records that store a new or changed member.
+
+    `known_id` differs from `member_id` if a static member returns under a new id. The member then
+    takes over the target assignment of its former id.
+    """
     stored = group.member_record(member_id, member)
     if known_id == member_id:
         return [] if group.members.get(member_id) == member else [stored]
@@ -97,7 +101,10 @@ def member_records(
 
 
 def leave(group: StreamsGroup, request: StreamsHeartbeat) -> list[ModernRecord]:
-    """Remove a member. With epoch -2, a static member keeps its tasks until its session ends.
+    """Return the records for a member that leaves.
+
+    A static member that sends epoch -2 is not removed, and keeps its tasks until its session
+    expires.
 
     Raises UNKNOWN_MEMBER_ID or FENCED_INSTANCE_ID.
     """
@@ -113,7 +120,10 @@ def leave(group: StreamsGroup, request: StreamsHeartbeat) -> list[ModernRecord]:
 
 
 def remove(group: StreamsGroup, member_ids: Collection[str]) -> list[ModernRecord]:
-    """Remove members. The next heartbeat of another member assigns their tasks."""
+    """Return the records that remove members.
+
+    Another member's next heartbeat reassigns the tasks.
+    """
     pause_before_change()
     for member_id in member_ids:
         group.forget(member_id)

@@ -1,8 +1,9 @@
 """Moves a member of a streams group towards its target tasks, as KIP-848 does for partitions.
 
 No task is active on two members, and no two members of a process have a copy of one task: they
-would share its state folder. A member that only changes its role for a task keeps the task
-throughout. Closing it would discard the stores that are in memory.
+would share its state folder. A member may be *promoted* from the standby copy of a task to the
+active copy, or *demoted* the other way. In both cases the task is never removed from the member,
+because closing the task would discard its in-memory stores.
 """
 
 from __future__ import annotations
@@ -37,7 +38,8 @@ def next_tasks(
         for task, role in assigned | next_state.pending_revocation
         if role == ACTIVE
     }
-    # If the epoch stays, the member may still not have received it.
+    # If the epoch does not advance, keep the previous epoch valid. The member may still not have
+    # received the response with the current one.
     has_advanced = next_state.member_epoch != current.member_epoch
     previous = current.member_epoch if has_advanced else current.previous_epoch
     return replace(
@@ -46,7 +48,10 @@ def next_tasks(
 
 
 def apply_missed_promotions(owned: Tasks | None, current: CurrentTasks) -> Tasks | None:
-    """Count a reported standby copy as active if the member has missed its promotion."""
+    """Return `owned`, with standby copies replaced by active ones where they were promoted.
+
+    A member that lost the response with a promotion still reports the task as a standby copy.
+    """
     if owned is None:
         return None
     unassigned = owned - current.assigned

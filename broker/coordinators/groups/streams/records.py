@@ -1,4 +1,6 @@
-"""The bytes of a streams group in __consumer_offsets: Kafka's schemas, with keys 17 and 19 to 23.
+"""The records of streams groups in __consumer_offsets, in Kafka's schemas.
+
+The number at the start of a key identifies the record type. Keys 17 and 19 to 23 are Kafka's.
 
 Key 10,000 is Ottla's own, and holds the description of the topology. Kafka leaves descriptions to a
 plugin, and skips records of types that it does not know.
@@ -60,12 +62,12 @@ class StoredGroup(StoredEpoch):
     """The group's epoch, and the conditions under which it began."""
 
     ready_topology_epoch: int | None = None
-    """The epoch of the topology if all its topics were in order."""
+    """The topology's epoch if all its topics exist with the right partition counts, else None."""
     assignor_settings: tuple[tuple[str, str], ...] = ()
     described_topology_epoch: int | None = None
     """The epoch of the topology if its description is stored."""
     undescribed_topology_epoch: int | None = None
-    """The epoch of the topology if its description was refused."""
+    """The topology's epoch if its description was too large to store, else None."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,7 +227,7 @@ def _read_topology(value: StreamsGroupTopologyValue) -> Topology:
 
 @dataclass(frozen=True, slots=True)
 class _Description:
-    """The value of key 10,000, with the methods of a message."""
+    """The value of key 10,000. It has `encode` and `decode` like a generated message class."""
 
     data: bytes
 

@@ -35,12 +35,13 @@ class StreamsHeartbeatResult:
     heartbeat_interval_ms: int
     statuses: Mapping[Status, str]
     assignment: Tasks | None = None
-    """The member's tasks, or None if the member knows them. `endpoints` is None likewise."""
+    """The member's tasks, or None if the member already has this assignment."""
     endpoint_epoch: int = 0
     endpoints: tuple[EndpointRow, ...] | None = None
+    """The partitions of each endpoint, or None if the member already has this table."""
     needs_description: bool = False
     missing_topics: tuple[ManagedTopic, ...] = ()
-    """The missing internal topics. The handler creates them, with the rights of the member."""
+    """The missing internal topics. The handler creates them, subject to the member's ACLs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,9 +125,9 @@ class DescribeStreams(KindRequest[tuple[StreamsGroup, Configuration]]):
 
 
 def check_level(state: ClusterState) -> None:
-    """Raise UNSUPPORTED_VERSION if the cluster cannot have streams groups.
+    """Raise UNSUPPORTED_VERSION if the cluster's `metadata.version` is too low for streams groups.
 
-    Older brokers would skip their records.
+    Brokers of older releases would skip the records of such groups.
     """
     if fault := level_fault(state, Level.STREAMS_GROUPS, "streams groups need"):
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)

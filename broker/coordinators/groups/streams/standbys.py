@@ -16,8 +16,10 @@ from broker.coordinators.groups.streams.topology import Task
 from storage.process.slicing import paced
 
 _SPREAD_DOMAINS_MAX: Final = 8
-"""New copies of one member's tasks take turns among this many domains. If the member fails, the
-copies can then take over without upsetting the balance."""
+"""The number of domains over which the new standby copies of one member's active tasks are spread.
+
+If that member fails, its tasks then move to several members, and the load stays balanced.
+"""
 _BALANCE_PASSES_MAX: Final = 8
 """The most passes of balancing in one assignment. The next assignment continues the work."""
 
@@ -31,9 +33,9 @@ def place_standbys(
 ) -> list[tuple[Task, str]]:
     """Return (task, member) for each added copy, up to `replicas` standby copies per task.
 
-    `placed` has the members that already have a copy of each task, the active copy first.
-    `holders` has those that had one before. `counts` has each member's number of tasks, and is
-    updated.
+    `placed` has the members that already have a copy of each task, the active copy first. `holders`
+    has the members that had a copy in the former assignment. `domains` maps each member to its
+    domain. `counts` has each member's number of tasks, and is updated.
     """
     replicas = min(replicas, len(set(domains.values())) - 1)
     if not replicas:

@@ -1,4 +1,4 @@
-"""The topology of an application, its tasks, and their conversion from and to Kafka's messages.
+"""A Kafka Streams topology and its tasks, and their conversion from and to Kafka's messages.
 
 All lists are sorted, so two topologies are equal whatever order their clients used.
 """

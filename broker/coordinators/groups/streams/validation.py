@@ -1,4 +1,4 @@
-"""Rejects topologies that are too large, or that could not run on any cluster."""
+"""Rejects Kafka Streams topologies that are too large, or that could not run on any cluster."""
 
 from __future__ import annotations
 
