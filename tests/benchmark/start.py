@@ -62,9 +62,8 @@ def _ottla_up(measures: list[Measure], tries: int) -> None:
                 command = _children_cpu_seconds() - cpu_before  # with its launcher
                 record.cpu_seconds.append(command + sum(map(_cpu_seconds, pids)))
                 if attempt == tries:
-                    time.sleep(
-                        PRELOAD_DELAY_SECONDS + 3
-                    )  # until the nodes have loaded all handlers
+                    # Wait until the nodes have loaded all handlers.
+                    time.sleep(PRELOAD_DELAY_SECONDS + 3)
                     for field, measure in memory.items():
                         measure.values += [_megabytes(pid, field) for pid in pids]
             finally:

@@ -162,7 +162,7 @@ class Producer:
                 key=str(key),
                 value=str(number).ljust(self._value_bytes),
                 partition=key if self._key_is_partition else -1,
-                on_delivery=self._complete_batch,
+                on_delivery=self._delivered,
             )
         except BufferError:
             sent[key] = number
@@ -175,7 +175,7 @@ class Producer:
         if left := self._producer.flush(FLUSH_SECONDS_MAX):
             self._history.failed.append(f"{left} records had no response at the end")
 
-    def _complete_batch(
+    def _delivered(
         self, error: confluent_kafka.KafkaError | None, message: confluent_kafka.Message
     ) -> None:
         if error is not None:

@@ -93,7 +93,7 @@ def kill_two(scene: Scene, rng: random.Random, seconds: float) -> Steps:
 
 
 def kill_all(scene: Scene, rng: random.Random, seconds: float) -> Steps:
-    scene.pop_all()
+    scene.take_all()
     scene.cluster.kill_all()
     yield Harm("every node", seconds, frozenset(scene.nodes))
     _start(scene, *rng.sample(scene.nodes, len(scene.nodes)))
@@ -132,7 +132,7 @@ def terminate_all(scene: Scene, rng: random.Random, seconds: float) -> Steps:
     """SIGTERM of every node at once."""
     for node in scene.nodes:
         scene.check_serves(node)
-    scene.pop_all()
+    scene.take_all()
     if not scene.cluster.stop_all():
         raise OttlaError("not every node stopped cleanly on SIGTERM")
     yield Harm("every node", seconds, frozenset(scene.nodes))
@@ -141,7 +141,7 @@ def terminate_all(scene: Scene, rng: random.Random, seconds: float) -> Steps:
 
 def rolling_restart(scene: Scene, rng: random.Random, seconds: float) -> Steps:
     """SIGTERM one after the other, each once everything is in sync again."""
-    scene.pop_all()
+    scene.take_all()
     order = rng.sample(scene.nodes, len(scene.nodes))
     for node in order:
         _stop(scene, node)

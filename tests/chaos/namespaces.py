@@ -97,7 +97,7 @@ class Network:
         self._folder = folder
         self._lock: int | None = None
         self._faults: dict[str, tuple[Drop, ...]] = {}
-        self._checkpoints_directory = -1
+        self._home = -1
 
     def __enter__(self) -> Network:
         RUNS.mkdir(parents=True, exist_ok=True)
@@ -106,11 +106,9 @@ class Network:
         self._lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         fcntl.flock(self._lock, fcntl.LOCK_EX)
         os.write(self._lock, str(self._folder).encode())
-        self._checkpoints_directory = os.open(
-            "/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC
-        )
+        self._home = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
         try:
-            self._create_runner()
+            self._make()
         except BaseException:
             self.close()
             raise
@@ -128,8 +126,8 @@ class Network:
         """Everything is removed, processes inside included."""
         if self._lock is None:
             return
-        _set_namespace(self._checkpoints_directory)
-        os.close(self._checkpoints_directory)
+        _set_namespace(self._home)
+        os.close(self._home)
         _remove_run(self.run, self._folder)
         (RUNS / self.run).unlink(missing_ok=True)
         os.close(self._lock)
@@ -180,7 +178,7 @@ class Network:
         finally:
             os.close(descriptor)
 
-    def _create_runner(self) -> None:
+    def _make(self) -> None:
         switch = f"{self.run}-{_SWITCH}"
         _run("ip", "netns", "add", switch)
         _run("ip", "-n", switch, "link", "add", "br0", "type", "bridge")

@@ -113,7 +113,7 @@ class Scene:
         self.taken.add(node)
         return node
 
-    def pop_all(self) -> None:
+    def take_all(self) -> None:
         if self.taken:
             raise NotNow(f"nodes {sorted(self.taken)} are another fault's victims")
         self.taken.update(self.nodes)

@@ -53,8 +53,8 @@ class Sites(Network):
             self._router.communicate()
         super().close()
 
-    def _create_runner(self):
-        super()._create_runner()
+    def _make(self):
+        super()._make()
         with contextlib.ExitStack() as opened:
             devices = {host: self._add_device(host, opened) for host in self.hosts}
             hosts = {host: (devices[host], self._site_of[host]) for host in self.hosts}

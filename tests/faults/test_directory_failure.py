@@ -25,7 +25,7 @@ PARTITIONS = 8
 VICTIM = 1
 
 
-def former_directories(folder: Path, topic: str = TOPIC) -> set[int]:
+def held_in(folder: Path, topic: str = TOPIC) -> set[int]:
     """The partitions whose logs are in a directory."""
     found = (path.name.rpartition("-") for path in folder.glob(f"{topic}-*"))
     return {int(number) for name, _, number in found if name == topic and number.isdecimal()}
@@ -61,7 +61,7 @@ def test_a_directory_fails_alone(tmp_path: Path, failing: str) -> None:
         create_topic(cluster.bootstrap, TOPIC, partitions=PARTITIONS)
         cluster.wait_in_sync(TOPIC)
         wait_for_logs(broken.path.parent)
-        lost = former_directories(broken.path / "log")
+        lost = held_in(broken.path / "log")
         assert lost
         assert len(lost) < PARTITIONS
 
@@ -118,7 +118,7 @@ def test_a_directory_that_is_gone_at_start_leaves_the_others(tmp_path: Path) -> 
         create_topic(cluster.bootstrap, TOPIC, partitions=PARTITIONS)
         cluster.wait_in_sync(TOPIC)
         wait_for_logs(broken.path.parent)
-        lost = former_directories(broken.path / "log")
+        lost = held_in(broken.path / "log")
         assert lost
         cluster.stop(VICTIM)
         broken.shut_down()
@@ -132,8 +132,5 @@ def test_a_directory_that_is_gone_at_start_leaves_the_others(tmp_path: Path) -> 
 
         wait_until(serves_the_rest, "what is in the other directory is in sync again")
         # Nothing that may be in the failed directory was made anew in the other.
-        assert (
-            former_directories(tmp_path / f"disk-{VICTIM}" / "b" / "log")
-            == {*range(PARTITIONS)} - lost
-        )
+        assert held_in(tmp_path / f"disk-{VICTIM}" / "b" / "log") == {*range(PARTITIONS)} - lost
         assert f"log directory {broken.path / 'log'} is offline" in cluster.log(VICTIM)

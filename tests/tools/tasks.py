@@ -160,7 +160,7 @@ class Runner:
     def __init__(self, table: Table, *, dry_run: bool) -> None:
         self._table = table
         self._dry_run = dry_run
-        self._create_runner = f"{table.variables.get('MAKE', 'make')} --no-print-directory"
+        self._make = f"{table.variables.get('MAKE', 'make')} --no-print-directory"
         self._children: list[subprocess.Popen[bytes]] = []
         self._stop_signal: int | None = None
         for number in (signal.SIGINT, signal.SIGTERM):
@@ -192,7 +192,7 @@ class Runner:
                 _show(command)
             if command.startswith("make "):
                 option = " -n" if self._dry_run else ""
-                commands.append(self._create_runner + option + command.removeprefix("make"))
+                commands.append(self._make + option + command.removeprefix("make"))
             elif not self._dry_run:
                 commands.append(command)
         codes = self._execute(commands) if commands and not self._stop_signal else []

@@ -72,7 +72,7 @@ class Comparison:
     ) -> None:
         self.samples: dict[str, list[Sample]] = {family: [] for family in families}
         self.failures: list[str] = []
-        self._create_runner = make
+        self._make = make
         self._families = families
         self._systems = systems
         self._is_short = is_short
@@ -104,9 +104,7 @@ class Comparison:
         for _ in range(_ATTEMPTS):
             print(f"{time.strftime('%X')} {name}, {family}", flush=True)
             try:
-                session = self._session(
-                    self._create_runner(name) if family == START else self._warm(name)
-                )
+                session = self._session(self._make(name) if family == START else self._warm(name))
                 self._families[family](session)
                 session.delete_topics()
             except Exception as error:
@@ -120,7 +118,7 @@ class Comparison:
 
     def _warm(self, name: str) -> System:
         if name not in self._running:
-            system = self._running[name] = self._create_runner(name)
+            system = self._running[name] = self._make(name)
             system.spawn_all()
             starts.wait_first_acknowledged(system, _FIRST_TOPIC)
             warm_up.run(self._session(system))

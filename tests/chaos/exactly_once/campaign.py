@@ -154,13 +154,13 @@ class Input(threading.Thread):
                     f"{number:09d}".encode(),
                     key,
                     partition=number % PARTITIONS,
-                    on_delivery=self._complete_batch,
+                    on_delivery=self._delivered,
                 )
             self._producer.poll(0)
         left = self._producer.flush(SETTLE_SECONDS_MAX)
         assert not left, f"{left} records of the input were not acknowledged"
 
-    def _complete_batch(self, error: ck.KafkaError | None, message: ck.Message) -> None:
+    def _delivered(self, error: ck.KafkaError | None, message: ck.Message) -> None:
         # One that failed may be in the log: with idempotence only a record that is too old fails.
         assert error is None, f"input record: {error}"
         self.acknowledged.append(_pair(message))

@@ -34,13 +34,13 @@ class Member(threading.Thread):
                 "enable.auto.commit": False,
             }
         )
-        self._consumer.subscribe(["t"], on_assign=self._assigned, on_revoke=self._close_with_error)
+        self._consumer.subscribe(["t"], on_assign=self._assigned, on_revoke=self._lost)
         self.start()
 
     def _assigned(self, _: object, partitions: list[ck.TopicPartition]) -> None:
         self.given.append(sorted(p.partition for p in partitions))
 
-    def _close_with_error(self, _: object, partitions: list[ck.TopicPartition]) -> None:
+    def _lost(self, _: object, partitions: list[ck.TopicPartition]) -> None:
         self.revoked += not self._stopping.is_set()
 
     def run(self) -> None:

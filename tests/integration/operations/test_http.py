@@ -226,7 +226,7 @@ def test_a_peer_that_receives_nothing_loses_its_connection(monkeypatch: pytest.M
 def test_a_route_that_hangs_is_cancelled(
     monkeypatch: pytest.MonkeyPatch, peer_leaves: bool
 ) -> None:
-    monkeypatch.setattr(http, "ANSWER_SECONDS_MAX", 1_000 if peer_leaves else 0.1)
+    monkeypatch.setattr(http, "RESPONSE_SECONDS_MAX", 1_000 if peer_leaves else 0.1)
 
     async def test() -> None:
         begun, ended = asyncio.Event(), asyncio.Event()

@@ -65,7 +65,7 @@ def kind(request):
 @pytest.fixture
 def node(folder, kind, tmp_path, monkeypatch):
     for module in (start, variables):
-        monkeypatch.setattr(module, "SECRETS", str(folder))
+        monkeypatch.setattr(module, "SECRETS_FOLDER", str(folder))
     folders = {"log.dirs": str(tmp_path / "log"), "metadata.log.dir": str(tmp_path / "metadata")}
     monkeypatch.setattr(start, "folder_settings", lambda _: folders)
 
@@ -128,7 +128,7 @@ def test_several_keys_work_with_a_warning(node, kind):
 
 @pytest.mark.parametrize("part", ["KEYSTORE", "TRUSTSTORE", "KEY"])
 def test_a_wrong_password_names_its_setting(node, kind, part):
-    changes = {f"{part}_CREDENTIAL_KEYS": "mistyped"}
+    changes = {f"{part}_CREDENTIALS": "mistyped"}
     if part == "KEY":  # only JKS has a password for each key
         changes["KEYSTORE_FILENAME"] = "jks.keys"
     with pytest.raises(ConfigError, match=f"ssl.{part.lower()}.password") as raised:

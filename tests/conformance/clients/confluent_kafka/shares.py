@@ -27,7 +27,7 @@ class Shares:
         self._printing = threading.Lock()
         self._in_transaction = False
 
-    def apply_faults(self, command: list[str]) -> None:
+    def obey(self, command: list[str]) -> None:
         match command:
             case ["join", worker, group, topic, "0"]:
                 self._actions[worker] = queue.SimpleQueue()
@@ -110,7 +110,7 @@ def serve(bootstrap: str, prefix: str) -> None:
     shares = Shares({"bootstrap.servers": bootstrap, **more}, prefix)
     try:
         for line in sys.stdin:
-            shares.apply_faults(line.split())
+            shares.obey(line.split())
     except Exception as error:
         _fail(error)
     os._exit(0)

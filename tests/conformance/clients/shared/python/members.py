@@ -18,7 +18,7 @@ class Member:
     """
 
     def __init__(self, make: Callable[[], Consumer]) -> None:
-        self._create_runner = make
+        self._make = make
         self._leaving = threading.Event()
         self._error: BaseException | None = None
         self.records: list[Record] = []
@@ -40,7 +40,7 @@ class Member:
 
     def _run(self) -> None:
         try:
-            consumer = self._create_runner()
+            consumer = self._make()
             while not self._leaving.is_set():
                 self.records += consumer.poll(0.1)
                 self.assignment = consumer.assignment()
