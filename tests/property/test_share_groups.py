@@ -24,7 +24,7 @@ IN_THE_LOG = (
     "assignment_epoch",
     "members",
     "targets",
-    "currents",
+    "current_assignments",
     "topics",
 )
 EXPECTED = {

@@ -32,7 +32,14 @@ def fail_over(driver: StreamsDriver) -> None:
     last = {key: position for position, (key, _) in enumerate(driver.log)}
     driver.log = [driver.log[position] for position in sorted(last.values())]
     driver.reload()
-    for name in ("stored", "assignment_epoch", "topology", "members", "targets", "currents"):
+    for name in (
+        "stored",
+        "assignment_epoch",
+        "topology",
+        "members",
+        "targets",
+        "current_assignments",
+    ):
         assert getattr(driver.streams, name) == getattr(before, name)
 
 

@@ -51,7 +51,7 @@ def test_a_plain_docstring_passes(docstring):
         "for one in replicas: pass",
         "ids = [one.id for one in replicas]",
         "key = lambda one: one.id",
-        "def _activate(): pass",
+        "def _take_office(): pass",
         "async def let_go(): pass",
         "self.rungs = []",
         "class ElectionLadder: pass",

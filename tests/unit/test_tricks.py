@@ -23,7 +23,7 @@ ALWAYS_TRICKS = (
 )
 PRIVATE_NAMES = (r"\.(_[a-zA-Z]\w*)", r'attr\([^,]+, "(_[a-zA-Z]\w*)"', r"import (_[a-zA-Z]\w*)")
 PUBLIC = re.compile(
-    r"_(replace|asdict|fields|exit|get_running_loop|[A-Z_]+)|(except|unraisable)hook"
+    r"_(make|replace|asdict|fields|exit|get_running_loop|[A-Z_]+)|(except|unraisable)hook"
 )
 """Exported by Python, or an error code of librdkafka."""
 MANGLED = re.compile(r"_[A-Z][A-Za-z]*__\w+")
