@@ -73,7 +73,7 @@ class Simulation:
         self._word = random.Random(seed)
         self.word_share = 0.7
         """Of the voters that see a process die, rather than lose their connection to it."""
-        self._complete_batch: dict[tuple[int, int], int] = {}
+        self._delivered: dict[tuple[int, int], int] = {}
         self._links: dict[tuple[int, int], Uuid] = {}
         settings = founders({voter_id: address_of(voter_id) for voter_id in range(1, voters + 1)})
         for voter_id in range(1, voters + 1):
@@ -245,8 +245,8 @@ class Simulation:
             voter = self.voters[target]
             if voter.engine is not None and (source, target) in self._links:
                 self.counts["message"] += 1
-                self.counts["reorder"] += sequence < self._complete_batch.get((source, target), 0)
-                self._complete_batch[source, target] = sequence
+                self.counts["reorder"] += sequence < self._delivered.get((source, target), 0)
+                self._delivered[source, target] = sequence
                 message = decode_message(raft_pb2.Message.FromString(data))
                 try:
                     if voter.engine.receive(source, message):
