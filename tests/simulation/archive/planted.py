@@ -46,9 +46,9 @@ def short_run(*faults: str, **plan: Any) -> Settings:
 def _upload_not_awaited() -> list[Patch]:
     async def finish(self: Packer) -> None:
         await self.end_object()
-        storing, self._storing = self._storing, None
-        if storing is not None:
-            storing.add_done_callback(lambda done: done.cancelled() or done.exception())
+        upload, self._upload_task = self._upload_task, None
+        if upload is not None:
+            upload.add_done_callback(lambda done: done.cancelled() or done.exception())
 
     async def slow_put(self: Packer, *arguments: Any, real: Any = Packer._put) -> None:
         await asyncio.sleep(2)  # records take longer than the small objects that follow them
