@@ -1,4 +1,4 @@
-"""Counts, texts and topics in Kafka's two encodings, for the direct codecs of Produce and Fetch.
+"""Reads and writes array lengths (counts), strings (texts) and topic ids in Kafka's two encodings.
 
                classic                  flexible (KIP-482)
     count      int32                    unsigned varint, one higher; 0 is null
@@ -8,6 +8,10 @@
 A reader receives a position, and returns the value and the position after it. It raises one of
 `FALLBACK_ERRORS` for a null, a malformed value, or a value beyond the limits of the direct codecs.
 The generated codec then decodes the request.
+
+The *direct codecs* are the hand-written fast paths for Produce and Fetch
+(network/direct_produce.py, fetching/wire.py). The *generated codec* is the general message classes
+in `ottla.protocol.messages`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,11 @@
-"""Finds the partitions and coordinators whose requests this broker keeps refusing.
+"""Detects partitions and coordinators for which this broker keeps returning a retriable error.
 
-Clients retry a retriable error silently, so nobody else would report it. Only errors arrive here.
-Successful requests are not tracked, for speed. A refusal ends after a pause without errors.
+Clients retry such errors silently, so nobody else would report them. A *refusal* is a run of errors
+with the same API, code and partition. If it lasts for a minute, the broker reports a `Problem`,
+which `ottla doctor` prints.
+
+For speed, successful requests are not tracked. A refusal therefore counts as ended once no error
+has occurred for `ERROR_GAP_MS_MAX`.
 """
 
 from __future__ import annotations
@@ -42,8 +46,10 @@ _REFUSAL_CODES: Final = frozenset(
         ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
     }
 )
-"""The retriable errors that a healthy leader does not return. It does return others all the time,
-such as CONCURRENT_TRANSACTIONS."""
+"""The retriable errors that a healthy leader does not return.
+
+Other retriable errors, such as CONCURRENT_TRANSACTIONS, occur in normal operation.
+"""
 _TRANSACTION_APIS: Final = frozenset(
     {
         ApiKey.INIT_PRODUCER_ID,

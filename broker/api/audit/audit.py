@@ -1,15 +1,19 @@
 """Creates the entries of the audit log from refused requests and from changes.
 
-Dispatch passes the table of handlers through `wrap`, which replaces the handlers of these
-APIs:
+The router (network/router.py) passes each request handler through `Audit.wrap`, which adds auditing
+to the handlers of these APIs:
 
 - those that change something (changes.py). Their response waits until the entries are made, but not
   until they are written. The limits for waiting requests therefore also bound this work.
 - those that check rights by themselves, if there is an authorizer, and those that check passwords.
-- Fetch, if reads over HTTP are written.
+- Fetch, if `audit.log.http.reads` is on.
 
-All other handlers stay as they are, so that they cost nothing. Dispatch reports its own refusals
-with `note_refused`.
+All other handlers stay as they are, so that they cost nothing. If the dispatcher refuses a request
+before its handler runs, it reports that with `note_refused`.
+
+A *refusal* is a failed authorization or authentication, and a *right* is a permission that ACLs
+grant. Each entry is passed to every `Journal`, which is the queue of one destination: the audit
+file or the audit topic.
 """
 
 from __future__ import annotations
@@ -66,7 +70,10 @@ _CREATED_CODES: Final = (ErrorCode.NONE, ErrorCode.LEADER_NOT_AVAILABLE)
 _LOGIN_APIS: Final = (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE)
 _TOKEN_CHANGE_APIS: Final = (ApiKey.RENEW_DELEGATION_TOKEN, ApiKey.EXPIRE_DELEGATION_TOKEN)
 _HTTP: Final = "HTTP"
-"""The API of entries about HTTP requests, and the mechanism of their users' sessions."""
+"""The `api` value in entries about HTTP requests.
+
+It is also the `Session.mechanism` of HTTP users.
+"""
 _ENTRIES_PER_SLICE: Final = 100
 """How many entries are made before the event loop does other work."""
 
@@ -237,7 +244,7 @@ class Audit:
         if change_spec.applies is not None and not change_spec.applies(request):
             return spec.handle(services, context, request)
         if spec.api_key in _TOKEN_CHANGE_APIS and services.tokens is not None:
-            # the token may not exist after the request
+            # Look up the token's id first, because the request may delete the token.
             token = services.tokens.find_by_hmac(request.hmac)
             change_spec = dataclasses.replace(change_spec, name=lambda _: token and token.token_id)
         reply: Reply[Response] | Exception
@@ -261,7 +268,7 @@ class Audit:
     ) -> Response:
         """Wait for the response, make the entries, and return the response."""
         response = None
-        code = ErrorCode.UNKNOWN_SERVER_ERROR  # also if the node stops before the response
+        code = ErrorCode.UNKNOWN_SERVER_ERROR  # kept if the node stops before the response
         try:
             if isinstance(reply, Exception):
                 raise reply
@@ -317,8 +324,8 @@ class Audit:
     ) -> Reply[Response]:
         """Call the handler, and make entries for the topics that it creates on demand.
 
-        Metadata creates the topics that it does not find (`auto.create.topics.enable`). Its
-        response then waits.
+        Metadata creates the topics that it does not find (`auto.create.topics.enable`). The handler
+        then returns a coroutine, so a response that is ready at once has created no topic.
         """
         reply = spec.handle(services, context, request)
         if isinstance(reply, Coroutine):
@@ -406,8 +413,9 @@ class Audit:
     ) -> Reply[Response]:
         """Call the Fetch handler, and make entries for its refusals.
 
-        Fetch counts its errors, so only a response with a refusal is inspected. Such a response
-        never waits.
+        The handler increments `services.errors.refusals` for each refusal. The response is
+        inspected only if that counter has changed, which keeps ordinary fetches cheap. A fetch with
+        a refusal responds at once, so `reply` is then the response itself and not a future.
         """
         refusals = services.errors.refusals
         reply = spec.handle(services, context, request)
@@ -552,8 +560,10 @@ def _series_entry(
     resource_type: str | None = None,
     name: str | None = None,
 ) -> AuditEntry:
-    """Return the entry for a login or a read. Clients repeat these events, so the entry belongs to
-    a series.
+    """Return the entry for a login or a read.
+
+    Clients repeat these events all the time, so the entry is marked as part of a *series*, whose
+    events may share one line (series.py).
     """
     is_named = session.client_id is not None and session.mechanism != _HTTP
     client_id = truncate_text(session.client_id or "") if is_named else None

@@ -1,8 +1,11 @@
-"""The table of the APIs that change something, by which the audit log finds their changes.
+"""Lists the APIs that change something, and extracts the changed resources for the audit log.
 
 A `ChangeSpec` describes where the request lists the changed resources, and where the response has
 their results. Each resource becomes one entry of the audit log, or one for each result of its
 partitions.
+
+A *part* is one item of a list in a request or a response, such as one topic of CreateTopics. If the
+message has no such list, the whole message is the only part.
 """
 
 from __future__ import annotations
@@ -32,11 +35,15 @@ class ChangeSpec:
     resource: str | Callable[[Any], str]
     """The type of the changed resources, or a function that finds it in a part."""
     lists: tuple[str, ...] = ()
-    """The lists of the request that have a part for each changed resource. If empty, the request
-    changes one resource."""
+    """The names of the request's list fields that have a part for each changed resource.
+
+    If empty, the request changes one resource.
+    """
     results: str = ""
-    """The list of the response that has an error code for each part. If empty, one code applies to
-    all parts."""
+    """The name of the response's list field that has an error code for each part.
+
+    If empty, one code applies to all parts.
+    """
     name: Callable[[Any], Any] = name_of
     """Returns the name of the resource in a part."""
     is_in_order: bool = False
@@ -45,19 +52,29 @@ class ChangeSpec:
     is_in_response: bool = False
     """Whether the changes are read from the response, since the request has only ids."""
     details: str = ""
-    """A list of the result that belongs to the summary, such as the ACLs that a filter deleted."""
+    """The name of a list in the result, such as the ACLs that a filter deleted.
+
+    If it is set, the summary of the change also includes the result.
+    """
     has_partitions: bool = False
     """Whether each partition of a part has its own result (partitions.py)."""
     repeats_first: bool = False
-    """Whether the response reports the repetitions of a partition before its first entry."""
+    """Whether, for a partition that the request lists several times, the response has the results
+    of the repeated entries before the result of the first entry.
+    """
     parts: Callable[[Any], Iterable[Any]] | None = None
     """Finds the parts of a request, if no list has them."""
     applies: Callable[[Any], bool] | None = None
-    """Returns whether a request is an administrator's. If the field is None, all requests are."""
+    """Returns whether a request is an administrative change, and so is audited.
+
+    If this field is None, all requests of the API are audited.
+    """
     complete_request: Callable[[Any, Any], Any] | None = None
     """Returns the request, completed with values that only its response has."""
     is_frequent: bool = False
-    """Whether ordinary clients may send such requests all the time (series.py)."""
+    """Whether ordinary clients may send such requests all the time, so that equal changes may share
+    one line of the log (series.py).
+    """
     describe: Callable[[Any, int], Iterator[ChangedResource]] | None = None
     """Finds the changes from a request and its error code, in place of the fields above."""
 
@@ -71,6 +88,9 @@ class ChangedResource:
     error: int
     change: dict[str, Any]
     places: tuple[LeafPartition, ...] = ()
+    """The (topic, partition) pairs to which the change applies, if the API has a result for each
+    partition.
+    """
     operation: str | None = None
     """The right that the change needs, if it is not the first right of the API."""
 
@@ -191,7 +211,8 @@ def _markers_by_topic(request: Any) -> Iterator[Any]:
 def _removes_members(request: Any) -> bool:
     """Return whether a LeaveGroup request comes from an administrator who removes members.
 
-    A member that leaves names only itself, by its id. Kafka's tools state their reason.
+    A member that leaves by itself lists only its own member id. So the request is administrative if
+    it lists several members, lacks a member id, or has the reason that Kafka's admin tools send.
     """
     members = request.members
     if len(members) > 1:
@@ -210,10 +231,11 @@ def _quota_name(part: Any) -> str:
 
 
 def _call_changes(request: Any, error: int) -> Iterator[ChangedResource]:
-    """Yield the change of an OttlaCall. A call that changes nothing has an entry only if it is
-    refused.
+    """Yield the change of an OttlaCall, which is an administrative request that only Ottla has.
+
+    A call that changes nothing is audited only if it is refused.
     """
-    from ottla.protocol.calls.table import CALLS  # a node starts faster without it
+    from ottla.protocol.calls.table import CALLS  # imported late, for a faster start
 
     call = CALLS.get(request.name)
     if call is not None and (call.changes or error in DENIED_CODES):
@@ -294,8 +316,9 @@ CHANGE_SPECS: Final[Mapping[ApiKey, ChangeSpec]] = {
     ApiKey.RENEW_DELEGATION_TOKEN: ChangeSpec("DELEGATION_TOKEN"),
     ApiKey.EXPIRE_DELEGATION_TOKEN: ChangeSpec("DELEGATION_TOKEN"),
     ApiKey.DELETE_GROUPS: ChangeSpec("GROUP", ("groups_names",), "results"),
-    # A reset of offsets is a commit from outside the group. So is the commit of a consumer that
-    # assigns partitions to itself.
+    # An administrator resets offsets with a commit from outside the group, which has a negative
+    # generation. A consumer that assigns partitions to itself commits in the same way, so such
+    # requests can be frequent.
     ApiKey.OFFSET_COMMIT: ChangeSpec(
         "GROUP",
         is_in_order=True,
@@ -327,4 +350,6 @@ _OMITTED_FIELDS: Final = frozenset(
         *("generation_id_or_member_epoch", "retention_time_ms"),
     }
 )
-"""Fields that other keys of the line show, or that change nothing."""
+"""Fields that the summary of a change omits, because other keys of the audit line already contain
+them, or because they change nothing.
+"""

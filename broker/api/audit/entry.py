@@ -79,8 +79,10 @@ class AuditEntry:
     change: Any = field(default=None, compare=False)
     mechanism: str | None = None
     series: Hashable | None = field(default=None, compare=False)
-    """Identifies a series. Equal entries with an equal value may share one line (series.py). If it
-    is None, each entry has its own line.
+    """If this is not None, the entry is an event that clients repeat all the time, such as a login.
+
+    Equal entries with an equal `series` value may then share one line (series.py). If it is None,
+    each entry has its own line.
     """
 
     def line(self, timestamp_ms: int, node_id: int, count: int = 1) -> bytes:

@@ -1,4 +1,9 @@
-"""Passes entries on to the file or topic of the audit log, without blocking the event loop."""
+"""Passes entries on to the file or topic of the audit log, without blocking the event loop.
+
+A `Journal` is the in-memory queue of lines for one of these destinations, with the task that writes
+them. To limit the size of the log, repeated events share one line with a count. A *series* is a run
+of equal successful events, such as the offset commits of one consumer (series.py).
+"""
 
 from __future__ import annotations
 
@@ -20,7 +25,7 @@ from ottla.core.health.steps import Action, manual_step
 logger = logging.getLogger(__name__)
 
 ENTRIES_MAX: Final = 1_000
-"""How many different entries are counted at once."""
+"""The most distinct entries that a `RepeatCounter` tracks at the same time."""
 ENTRIES_PER_CLIENT_MAX: Final = 100
 """How many of the counted entries may belong to one principal at one address. A client that invents
 names therefore cannot displace the entries of others.
@@ -78,8 +83,9 @@ LINES_PER_WRITE_MAX: Final = 1_000
 CLOSE_TIMEOUT_SECONDS: Final = 2.0
 """How long a node that stops waits for the last lines."""
 FAILURE_REPORTED_AFTER_MS: Final = 60_000
-"""Writes that fail for this long are a problem of the node."""
+"""If writes fail for this long, the node reports a problem, which `ottla doctor` prints."""
 LOSS_REPORTED_MS: Final = 3_600_000
+"""How long the node reports a problem after entries were lost."""
 _LOSS_LOG_INTERVAL_MS: Final = 60_000
 """The shortest time between two log lines about lost entries."""
 
@@ -116,12 +122,15 @@ class Journal:
         self._failure: tuple[int, str] | None = None
         """When the writes began to fail, and the first error."""
         self._seen_loss = 0, 0
-        """The value of `lost` that `problems` has seen, and until when it reports the loss."""
+        """The value of `lost` at the last call of `problems`, and the time until which that loss is
+        reported.
+        """
         self._reported_lost = 0
         self._reported_ms: int | None = None
         self.written = 0
         self.lost = 0
-        """Lines that were not written, and refusals that were not counted."""
+        """The number of lost events: lines that were dropped, and refusals that exceeded a limit.
+        """
 
     def problems(self) -> Iterator[Problem]:
         """Warn while writes keep failing, and for an hour after entries were lost."""
@@ -139,7 +148,7 @@ class Journal:
         yield Problem.with_steps(ProblemKind.BACKGROUND_WORK_FAILS, cause, step)
 
     def note(self, entry: AuditEntry) -> None:
-        """Add an entry. This returns at once, whatever the state of the file is."""
+        """Add an entry. This never blocks, even if the destination is slow or cannot be written."""
         timestamp_ms = self._clock.timestamp_ms()
         if may_have_changed(entry.error):
             if entry.series is None or not self._series.join(entry, timestamp_ms):

@@ -1,8 +1,8 @@
 """Splits the change of one resource by the results of its partitions.
 
 A request can succeed for some partitions and fail for others. Requests and responses list topics
-with partitions in the same way, so one walk serves all APIs. The innermost entries are *leaves*:
-partitions, topics without a list of partitions, or members of a group.
+with partitions in the same way, so one recursive traversal serves all APIs. The innermost entries
+are *leaves*: partitions, topics without a list of partitions, or members of a group.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ class Leaf(NamedTuple):
     """An innermost entry of a request or a response, usually a partition."""
 
     place: LeafPartition
+    """The leaf's topic and partition index. Either is None if the message lacks it."""
     path: tuple[int, ...]
     """The position in each list on the way to the leaf."""
     error: int
@@ -36,10 +37,12 @@ class Leaf(NamedTuple):
 
 
 class ResponseCodes:
-    """The error codes of a response. Each is used once, since a request may repeat a partition.
+    """The error codes of a response, for matching with the leaves of its request. Each code is
+    returned only once, since a request may repeat a partition.
 
-    With `is_in_order`, the response has the order of the request. With `repeats_first`, it reports
-    the repetitions of a partition before the partition's first entry.
+    With `is_in_order`, the response has the order of the request. Otherwise codes are matched by
+    topic and partition. With `repeats_first`, the response has the results of a partition's
+    repeated entries before the result of its first entry.
     """
 
     def __init__(self, response: Any, *, is_in_order: bool, repeats_first: bool) -> None:
@@ -79,9 +82,11 @@ def leaves(
 def split_by_error(
     part: Any, found: Sequence[Leaf]
 ) -> Iterator[tuple[int, Any, tuple[LeafPartition, ...]]]:
-    """Yield (error code, copy of `part` with only the leaves that have this code, their places).
+    """Group the leaves in `found` by error code, and yield a tuple for each group: the error code,
+    a copy of `part` with only these leaves, and their (topic, partition) pairs.
 
-    A copy has at most `ITEMS_MAX` leaves, so that its summary is complete.
+    A group is split after `ITEMS_MAX` leaves, because the summary in an audit line truncates longer
+    lists.
     """
     by_error: defaultdict[int, list[Leaf]] = defaultdict(list)
     for leaf in paced(found):

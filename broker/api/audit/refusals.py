@@ -1,7 +1,8 @@
-"""Finds the resources that a response refuses to its client.
+"""Finds the resources for which a response reports an authorization error, for the audit log.
 
-Dispatch knows what it refuses by itself. A handler that checks rights by itself reports them only
-in its response, as error codes beside the name of the resource or below it.
+The dispatcher authorizes most requests, and audits their refusals directly. Some handlers check
+ACLs themselves, and their refusals appear only as error codes in the response. Such a code is in
+the structure that has the resource's name, or in a list nested in that structure.
 """
 
 from __future__ import annotations
@@ -33,8 +34,8 @@ def refused_resources(
 ) -> Iterator[tuple[str | bytes, int]]:
     """Yield the name or topic id of each refused resource, with the error code.
 
-    `name` names the resource to which the message belongs. The name is empty if the response
-    has none.
+    `message` is a response or a structure in it. `name` is the resource of the enclosing structure,
+    and is used if `message` has no name itself. The yielded name is empty if neither has one.
     """
     name = name_of(message) or name
     code = _code_of(message)
@@ -44,7 +45,8 @@ def refused_resources(
     kind: type = type(message)
     for field in _lists_with_codes(kind):
         entries = getattr(message, field) or ()
-        # Rights belong to topics. All partitions of a refused topic have the same error.
+        # ACLs apply to whole topics, so all partitions of a refused topic have the same error, and
+        # it is enough to inspect the first.
         for entry in paced(entries[:1] if "partition" in field else entries):
             yield from refused_resources(entry, name)
 
@@ -65,7 +67,7 @@ def first_error(message: Any) -> int:
 def name_of(message: Any) -> str | bytes | None:
     """Return the name or topic id of the resource that a message or a part of it describes.
 
-    Some lists of requests have only names.
+    `message` may be a plain string, since some requests list only names.
     """
     if isinstance(message, str):
         return message

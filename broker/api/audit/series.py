@@ -1,4 +1,9 @@
-"""Joins the events that a client repeats all the time: commits, logins and reads. Pure."""
+"""Merges audit events that a client repeats all the time: offset commits, logins and reads.
+
+A *series* is a run of equal events. Its first few events get a line each. Later events are
+*joined*: they are only counted, and one line reports them at the end of each *period*. The journal
+(journal.py) ends a period about once a minute. This module does no I/O and reads no clock.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +29,10 @@ class _OpenSeries:
 
 
 class EventSeries:
-    """The open series. A series ends with a period in which none of its events is joined."""
+    """The open series.
+
+    A series is closed at the end of a period in which none of its events was joined.
+    """
 
     __slots__ = ("_open",)
 

@@ -1,8 +1,8 @@
-"""Summarizes a part of a request in a few words, for people, without secrets.
+"""Summarizes a request, or a structure in it, for the `change` key of an audit line.
 
-All secrets of Kafka's requests are fields of bytes (salted passwords, tokens), and no field of
-bytes is shown. The value of a setting is shown only if Ottla knows the setting, since the settings
-of Kafka include passwords.
+A summary must contain no secrets. All secrets of Kafka's requests are fields of bytes (salted
+passwords, tokens), so every field of bytes is omitted. The value of a setting is included only if
+Ottla defines that setting, since some of Kafka's other settings are passwords.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ _SUBJECT_BYTES_MAX: Final = 1 << 19
 
 
 def summary(message: Any, without: Container[str] = ()) -> dict[str, Any]:
-    """Return the fields of `message` that have a value, without those that `without` names."""
+    """Return the fields of `message` that have a value, except for the fields listed in `without`."""
     pause()
     fields: dict[str, Any] = {}
     for name in type(message).__slots__:
@@ -96,7 +96,9 @@ def call_arguments(arguments: bytes, *, has_secrets: bool) -> str:
 
 
 def call_subject(arguments: bytes, field: str) -> str | None:
-    """Return the text of one argument, or None if the arguments are invalid."""
+    """Return the string in `field` of a call's JSON arguments, which identifies the resource that
+    the call acts on. Returns None if the arguments are invalid.
+    """
     try:
         value = json.loads(arguments[:_SUBJECT_BYTES_MAX]).get(field)
     except (ValueError, RecursionError, AttributeError):

@@ -30,8 +30,10 @@ PARTITIONS_MAX: Final = 1_000
 LEADER_WAIT_SECONDS: Final = 20.0
 """How long a write waits until the broker leads a partition."""
 SEND_SECONDS_MAX: Final = 45.0
-"""The time limit for a write. It is longer than a stalled follower stays in the ISR by default,
-because a retry creates duplicates.
+"""The time limit for a write.
+
+By default, a stalled follower leaves the ISR within this time, and the write then completes. A
+shorter limit would cause a retry, which duplicates the entries.
 """
 _POLL_SECONDS: Final = 0.1
 _TIMEOUT_MS: Final = 5_000
@@ -57,9 +59,10 @@ class AuditTopic:
     broker that is the preferred leader of no partition adds one for itself, unless it is drained
     or cordoned.
 
-    While another broker leads its partition, as after a restart or a demotion, a broker sends its
-    entries to that leader. Below level 27 they wait until it leads again (journal.py). An entry is
-    written twice if its partition loses its leader before all in-sync replicas have it.
+    After a restart or a demotion, another broker may lead this broker's partition. This broker then
+    sends its entries to that leader. If `metadata.version` is below 27, the entries instead wait in
+    memory (journal.py) until this broker leads again. An entry is written twice if its partition
+    loses its leader before all in-sync replicas have it.
 
     `replica_count` is used if the topic has to be created.
     """
@@ -122,10 +125,11 @@ class AuditTopic:
         return None
 
     async def _find_leader(self) -> Partition | int:
-        """Wait for a partition that this broker leads, or for the id of the broker that leads in
-        its place. Add a partition if this broker is the first replica of none.
+        """Wait until this broker leads a partition of the topic, and return that partition. If
+        another broker leads this broker's partition, return that broker's id instead.
 
-        Raises ProtocolError if the wait takes too long, or the controller refuses the partition.
+        A partition is added if this broker is the preferred leader of none. Raises ProtocolError if
+        the wait takes too long, or the controller refuses the new partition.
         """
         for _ in range(int(LEADER_WAIT_SECONDS / _POLL_SECONDS)):
             topic = self._metadata.state.topic_named(self._name)

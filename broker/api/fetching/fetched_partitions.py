@@ -1,4 +1,4 @@
-"""The partitions that a consumer fetches, and which of them a fetch has to read.
+"""A fetch session (KIP-227): the partitions that a consumer fetches, and which of them to read.
 
 Each partition of a session is in one of two states:
 
@@ -7,9 +7,14 @@ Each partition of a session is in one of two states:
     changed   Every fetch reads it: it is new, its replica has reported a change, the client has
               sent another offset, or its last read found records, a backlog or an error.
 
-A read makes a partition idle, without a pause in between (`note_read`, `mark_idle_except`). So does
-a request for the end offset of the last read, if the replica has reported nothing since (`move`). A
-response never does, so a response that is throttled, cancelled or lost cannot hide records.
+A partition becomes idle in two ways. Either a read finds nothing to send, and marks it idle before
+any other task can append (`note_read`, `mark_idle_except`). Or the client requests the offset at
+which the last read ended, and the replica has reported no change since (`move`). Sending a response
+never makes a partition idle. If a response is throttled, cancelled or lost, the next fetch
+therefore reads its records again.
+
+A *reader* (handlers/fetch_reader.py) is a client with its rights and fetch options. At a *pause*,
+long work lets other tasks run, which may change the session.
 """
 
 from __future__ import annotations
@@ -42,7 +47,7 @@ class Waiter(Protocol):
     def wake(self, partition: FetchedPartition | None) -> None:
         """Handle a change of `partition`, or of any partition if it is None.
 
-        The call comes in the middle of other work.
+        It is called synchronously by the code that made the change, such as an append.
         """
 
 
@@ -58,7 +63,9 @@ class FetchedPartition:
     """The leader epoch that the client knows, or -1 if the epoch is not checked."""
     last_fetched_epoch: int = -1
     known: Offsets | None = None
-    """The offsets that the client has received last, or receives with the next full response."""
+    """The high watermark, last stable offset and log start offset that the client received last, or
+    will receive with the next full response.
+    """
     rank: int = 0
     """A partition with a lower rank is served first."""
     session: FetchSession | None = None
@@ -86,8 +93,9 @@ class FetchedPartition:
     def wake(self) -> None:
         """Mark the partition as changed, and wake the fetches that wait.
 
-        A second report without a fetch in between ends the subscription, so that an abandoned
-        session costs nothing.
+        The replica calls this method. If the partition is already marked and no fetch waits, it
+        unsubscribes from the replica. Appends then spend no time on a session that its client has
+        abandoned.
         """
         self.idle_offset = None
         if (session := self.session) is not None:
@@ -110,7 +118,10 @@ class FetchedPartition:
 
 
 class FetchSession:
-    """The partitions that one client fetches. A fetch without a session uses a closed session."""
+    """The partitions that one client fetches.
+
+    A fetch without a session id uses a temporary instance, which has `is_closed` set.
+    """
 
     includes_idle = False
     """Whether each response also includes the idle partitions."""
@@ -125,12 +136,15 @@ class FetchSession:
         self.used_ms = 0
         self.fetcher: FetcherKey = ("", "")
         self.history: FetchHistory | None = None
-        """Receives the partitions that leave the session."""
+        """Records the time of the last fetch for each partition that leaves the session."""
         self.is_closed = True
         self.partitions: dict[PartitionKey, FetchedPartition] = {}
         self.changed: dict[FetchedPartition, None] = {}
         self.reader: Hashable = None
-        """The `Reader.key` of the last read. For any other reader, all partitions have changed."""
+        """The `Reader.key` of the last read.
+
+        If a fetch has a different key, all partitions are read again.
+        """
         self.waiters: dict[Waiter, None] = {}
         self._ranks = count()
         self._removals = 0
@@ -146,7 +160,7 @@ class FetchSession:
             partition.current_leader_epoch = requested.current_leader_epoch
             partition.last_fetched_epoch = requested.last_fetched_epoch
             partition.reader = partition.idle_offset = (
-                None  # a last fetched epoch needs the handler
+                None  # only the full handler checks `last_fetched_epoch`
             )
         self.changed[partition] = None
         return partition
@@ -197,8 +211,9 @@ class FetchSession:
     def note_read(
         self, partition: FetchedPartition, replica: Partition, idle_at: Offsets | None
     ) -> None:
-        """Record that a partition was read. `idle_at` has the replica's offsets if there is nothing
-        to send.
+        """Record that a partition was read, and subscribe it to the replica's changes.
+
+        `idle_at` is the replica's offsets if the read found nothing to send, and otherwise None.
         """
         if partition.session is not self:
             return  # another request has removed the partition during a pause
@@ -208,7 +223,8 @@ class FetchSession:
             self.changed.pop(partition, None)
             self._removals += 1
             if self._removals > STEPS_BEFORE_FIRST_PAUSE + len(self.changed):
-                # A dict never shrinks, and each iteration would visit its empty slots.
+                # Rebuild the dict after many removals. A dict never shrinks by itself, and each
+                # iteration would visit its empty slots.
                 self.changed, self._removals = dict.fromkeys([*self.changed]), 0
 
     def note_idle(self, partition: FetchedPartition, offsets: Offsets) -> None:
@@ -231,8 +247,9 @@ class FetchSession:
         return codec.encode(self.session_id, topics.items())
 
     def note_records_sent(self, partition: FetchedPartition) -> None:
-        """Serve this partition last from now on, so that all get their turn even if responses are
-        full (KIP-227).
+        """Move this partition to the end of the serving order.
+
+        Otherwise the first partitions could fill every response, and starve the others (KIP-227).
         """
         partition.rank = next(self._ranks)
 

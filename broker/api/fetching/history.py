@@ -1,7 +1,9 @@
-"""When clients last fetched the partitions that have left their fetch sessions. Pure.
+"""Remembers when clients last fetched the partitions that have left their fetch sessions.
 
-A session knows when it was used, so a fetch pays nothing for this history. Only a partition that
-leaves a session is written down.
+`FetchSessionCache.silent_ms` uses this to find how long a client has not fetched a partition. While
+a partition is in a session, the session's time of last use answers that question. An entry is
+therefore stored only when a partition leaves its session, and ordinary fetches cost nothing here.
+This module does no I/O and reads no clock.
 """
 
 from __future__ import annotations
@@ -16,7 +18,8 @@ ENTRIES_MAX: Final = 50_000
 class FetchHistory:
     """Records when clients last fetched partitions.
 
-    A reported time may be too late, but is never too early. Times are monotonic.
+    If no entry exists, the start of the complete history is returned. A returned time can therefore
+    be later than the real last fetch, but never earlier. Times are monotonic.
     """
 
     __slots__ = ("_complete_since_ms", "_fetched_ms")

@@ -1,8 +1,11 @@
-"""The session of a connection whose client knows no sessions, such as librdkafka.
+"""A broker-side fetch session for clients that do not use KIP-227, such as librdkafka.
 
 Such a client lists all of its partitions in each request, in rotating order, and expects all in the
 response. For each partition, this session caches the encoded entries of the request and the
-response. An idle partition then costs a look-up of its bytes, which runs no Python code.
+response. A partition is *idle* if it has nothing new to send. Its request entry is then the same
+bytes as before, so a dict look-up inside `map` finds its cached response entry without decoding it.
+
+The session is *implicit*: it belongs to the connection, and the client is unaware of it.
 """
 
 from __future__ import annotations
@@ -21,13 +24,14 @@ if TYPE_CHECKING:
     from broker.replication.interfaces import Offsets
 
 CHANGES_MAX: Final = 1_000
-"""The most partitions that one request changes, because `update` blocks the event loop. A larger
-session is complete after a few requests."""
+"""The most partitions that one request may add, move or remove, because `update` blocks the event
+loop. A session with more partitions is built up over several requests.
+"""
 _RESPONSE_BYTES: Final = attrgetter("response_bytes")
 
 
 class ImplicitSession(FetchSession):
-    """The session of a client that knows no sessions.
+    """The session of a connection whose client does not use fetch sessions.
 
     It serves one request at a time, all with the same version and isolation level.
     """

@@ -9,7 +9,7 @@ broker, as kafka-python and Sarama often are.
     | timestamp int64, only in format 1 | key size int32, key | value size int32, value
 
 Versions 0 and 1 get format 0, versions 2 and 3 get format 1. The formats have no control records,
-no headers, and here no compression. Each record takes CPU time. A response therefore
+no headers, and here no compression. Converting each record takes CPU time. A response therefore
 contains only about MESSAGE_SET_BYTES_MAX, or one larger record.
 """
 
@@ -35,8 +35,9 @@ if TYPE_CHECKING:
 MESSAGE_SET_VERSION_MAX: Final = 3
 MESSAGE_SET_BYTES_MAX: Final = 64 * 1024
 SLICES_MAX: Final = 16
-"""How many slices are read while they contain no record for the client. Such slices are left by
-aborted and compacted transactions.
+"""The most log slices (runs of batches) that one fetch reads in search of a record for the client.
+
+Aborted and compacted transactions can leave slices without any such record.
 """
 
 _RECORD_STEPS: Final = 4
@@ -70,7 +71,8 @@ def message_set(
 
     `first` is the slice at `fetch_offset`. If it has no record for the client, `read` returns the
     slice at a later offset. The result is None if no record is found. Raises CORRUPT_MESSAGE if the
-    first batch with records cannot be read. A later batch of that kind ends the result.
+    first batch with records cannot be read. If a later batch cannot be read, the records before it
+    are returned.
     """
     log_slice: LogSlice | None = first
     for _ in range(SLICES_MAX):
@@ -119,7 +121,10 @@ def _convert(log_slice: LogSlice, fetch_offset: int, version: int, pace: Pace) -
 def _append_message(
     out: bytearray, data: Buffer, cursor: int, header: BatchHeader, version: int
 ) -> None:
-    """Append the record at `cursor`, whose lengths are checked."""
+    """Convert the record at `cursor` to the old format, and append it to `out`.
+
+    The caller has already validated the record's lengths.
+    """
     _, cursor = read_varint(data, cursor)
     timestamp_delta, cursor = read_varint(data, cursor + 1)
     offset_delta, cursor = read_varint(data, cursor)

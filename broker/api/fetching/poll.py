@@ -1,4 +1,9 @@
-"""Delays a fetch until there are enough records, a leader changes, or its time-out expires."""
+"""Delays a fetch until there are enough records, a leader changes, or its time-out expires.
+
+This is the long poll of the Fetch handler. Reads run in a `Work`: a function in a greenlet that can
+*pause* to let other tasks of the event loop run (storage/process/slicing/work.py). A *turn* is one
+iteration of that loop.
+"""
 
 from __future__ import annotations
 
@@ -37,18 +42,24 @@ class Fetch(Protocol):
         ...
 
     def check(self, reads: list[PartitionRead]) -> bool:
-        """Check the old records. Return False if an error has replaced some of them."""
+        """Verify the older records in `reads` against their checksums.
+
+        Return False if some were damaged, and their read has an error instead.
+        """
         ...
 
     def response(self, reads: list[PartitionRead]) -> FetchResponse: ...
 
 
 class DelayedFetch:
-    """A fetch that may wait for records. Its reads can pause, so they run inside a `Work`. Outside
-    one, `begin` raises TooLong if a read has to wait. Call it again at once, inside a `Work`.
+    """A fetch that may wait for records.
 
-    The poll leaves its session when it has its response, or when the connection cancels it because
-    the client is gone.
+    Its reads can pause, so they normally run inside a `Work`. If `begin` is called outside a `Work`
+    and a read has to wait, it raises TooLong. The caller must then call `begin` again at once,
+    inside a `Work`.
+
+    The fetch is registered as a waiter of its session until it has its response, or until the
+    connection cancels it because the client is gone.
     """
 
     __slots__ = (
@@ -76,7 +87,8 @@ class DelayedFetch:
         self._backlogged: set[FetchedPartition] = set()
         self._is_checking = True  # a check runs or is scheduled, and will see all changes
         self._is_due = False
-        self._unchecked: list[PartitionRead] | None = None  # saves the second `begin` the look-ups
+        # The reads of a `begin` that raised TooLong, which the second `begin` reuses.
+        self._unchecked: list[PartitionRead] | None = None
         session.waiters[self] = None
         client.expire_fetch = self._expire
 
@@ -174,7 +186,8 @@ class DelayedFetch:
             raise
         if are_intact or not may_repeat:
             return fetch.response(reads)
-        return self._read(may_repeat=False)  # the log knows the damage now, so this read waits
+        # The log has recorded the damage, so this second read waits for the repair.
+        return self._read(may_repeat=False)
 
     def _count_bytes(self, read: PartitionRead) -> None:
         self._size += read.counted_bytes - self._sizes.get(read.requested, 0)
@@ -184,7 +197,7 @@ class DelayedFetch:
 
     def _on_done(self, _: asyncio.Future[FetchResponse]) -> None:
         self._timer.cancel()
-        if not self._is_checking:  # cancelled
+        if not self._is_checking:  # the future was cancelled
             self._is_checking = True
             self._leave_session()
 

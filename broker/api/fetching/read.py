@@ -42,13 +42,16 @@ class PartitionRead:
         """High watermark, last stable offset and log start offset, at the moment of the read."""
         self.records: LogSlice | MessageSet | None = None
         self.backlog_bytes: int | None = None
-        """The bytes that count towards `min_bytes` if the client may read more records than these,
-        or else None. Waiting adds nothing to such a read.
+        """If the log has more records for the client than this read returns, the bytes that count
+        towards `min_bytes`. Otherwise None. Waiting for new records would not enlarge such a read.
         """
         self.aborted: list[AbortedTransaction] = []
         self.error: ProtocolError | None = None
-        """The error of the read. If `partition` is set too, a download or a repair is late. The
-        fetch then still waits, so that the client does not ask again at once.
+        """The error of the read.
+
+        If `partition` is set too, the records are temporarily unavailable, because a download from
+        the archive or a repair has not finished. The fetch then still waits, so that the client
+        does not retry at once.
         """
         self.out_of_range_replica: tuple[Partition, int] | None = None
         """The replica and its leader epoch, if the fetch offset is beyond the log end."""

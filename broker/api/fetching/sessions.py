@@ -12,8 +12,13 @@ receives the time as `now_ms`, and a random generator for the ids.
 
 The number of sessions and the number of partitions in all sessions are limited. When a limit is
 reached, the session that was used longest ago is closed if it was idle for EVICTION_MS. If it was
-not, the new client is served without a session, as in Kafka. Unlike Kafka, the user with the most
-sessions first loses one to a user with fewer, and no user can take all partitions.
+not, the new client is served without a session, as in Kafka. Unlike Kafka, the cache is shared
+fairly: before a user is denied a session, a session of the user with the most sessions is closed if
+that user has more. No user can fill the partition limit alone.
+
+An *implicit* session is one that the broker keeps for a connection whose client does not use
+sessions (implicit_session.py). A *fetcher* is a client id together with a host. The type `Session`
+is the state of a client's connection, and is not a fetch session.
 """
 
 from __future__ import annotations
@@ -69,9 +74,11 @@ class FetchContext(NamedTuple):
     def note_response(
         self, partition: FetchedPartition, offsets: Offsets | None, size: int
     ) -> bool:
-        """Return whether the response includes the partition. Remember what the client then knows.
+        """Return whether the response must include the partition, and store `offsets` as the values
+        that the client has received.
 
-        Without `offsets`, as after an error, both this response and the next include it.
+        `size` is the bytes of its records. If `offsets` is None, as after an error, both this
+        response and the next include the partition.
         """
         known, partition.known = partition.known, offsets
         if size > 0:
@@ -127,9 +134,9 @@ class FetchSessionCache:
         owner: str = "",
         fetcher: FetcherKey = ("", ""),
     ) -> FetchContext:
-        """Apply a request to its session, and return the partitions that it fetches.
+        """Apply a request to its session, and return that session in a `FetchContext`.
 
-        A new session counts for `owner`, a user or an address.
+        A new session is charged to the share of `owner`, which is a user or an address.
 
         Raises FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, or
         FETCH_SESSION_TOPIC_ID_ERROR if the client changed between topic names and topic ids.
@@ -170,7 +177,8 @@ class FetchSessionCache:
     ) -> None:
         """Add, move and remove the partitions that an incremental request names."""
         has_grown = False
-        for requested in paced(partitions):  # another request may close the session in a pause
+        # `paced` lets other requests run, which may close the session.
+        for requested in paced(partitions):
             if session.put(requested) is requested and not session.is_closed:
                 self._partitions.add(session.owner, 1)
                 has_grown = True
@@ -207,7 +215,9 @@ class FetchSessionCache:
         if growth := len(session.partitions) - before:
             self._partitions.add(session.owner, growth)
             if growth > 0 and not self._partitions.allows(session.owner, 0):
-                self._close(session)  # an unfinished update keeps the former partitions too
+                # An unfinished update has not removed the old partitions, so it can exceed the
+                # limit.
+                self._close(session)
                 return None
         return session if is_complete and session.partitions else None
 
@@ -255,7 +265,10 @@ class FetchSessionCache:
         return max(now_ms - max(times_ms), 0)
 
     def wake_all(self) -> None:
-        """Let the waiting fetches notice a change of rights, which no replica reports."""
+        """Wake all waiting fetches after a change of access rights.
+
+        Replicas wake fetches only for their own changes.
+        """
         for session in [*self._all_sessions]:
             session.wake_all()
 

@@ -9,8 +9,9 @@
       no last epoch (from 12) · log start · bytes   no preferred replica (from 11) · records
     forgotten topics · rack (from 11)
 
-Without tagged fields, all partitions of a request have the same size. The generated codec serves
-every other layout.
+Without tagged fields, all partitions of a request have the same size. They can therefore be sliced
+and compared as bytes. A request with any other layout is decoded by the *generated codec*, the
+general message classes in `ottla.protocol.messages`. network/direct_fetch.py uses this module.
 """
 
 from __future__ import annotations
@@ -61,8 +62,9 @@ Position: TypeAlias = tuple[int, int, int, int]
 
 
 class Options(NamedTuple):
-    """The options that a consumer repeats in each request. Equal bytes usually decode to the same
-    object.
+    """The options that a consumer repeats in each request.
+
+    Decoding is cached, so equal bytes usually return the same object.
     """
 
     max_wait_ms: int

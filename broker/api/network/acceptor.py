@@ -1,6 +1,6 @@
 """Accepts the connections of a client listener, and does their TLS handshakes.
 
-The event loop's own server would do that too, with two faults. It closes a connection whose
+`loop.create_server` could do the same, but has two drawbacks. It closes a connection whose
 handshake fails without a log line, so nobody can see why a client cannot connect. And it spins
 while the process has no file descriptor for a waiting connection.
 """
@@ -36,24 +36,27 @@ HANDSHAKE_SECONDS_MAX: Final = 10.0
 _ACCEPT_RETRY_SECONDS: Final = 1.0
 """The pause after a failed accept. Most often, the process has no file descriptors left."""
 _CLOSING_TURNS: Final = 3
-"""How many turns of the loop an ended connection needs to release its descriptor."""
+"""How many iterations of the event loop a closed connection needs to release its descriptor."""
 
 StartTask = Callable[[Coroutine[Any, Any, Any]], "asyncio.Future[Any] | None"]
 """Runs a coroutine as a task of the server. Returns None if the server starts no more tasks."""
 
 
 class Handshake:
-    """An accepted connection that has no protocol yet."""
+    """An accepted socket that has no `Connection` yet, because its PROXY header or its TLS
+    handshake is unfinished.
+    """
 
     task: asyncio.Future[Any]
 
     def displace(self) -> None:
-        # The task has to begin first, or nothing would close its socket.
+        # Cancel in the next loop iteration. A task that is cancelled before its first step never
+        # runs the code that closes its socket.
         self.task.get_loop().call_soon(self.task.cancel)
 
 
 class DescriptorLimit(Protocol):
-    """The server's account of the descriptors of all its listeners."""
+    """The server's limit on file descriptors, which all its listeners share."""
 
     def descriptor_refusal(self, handshakes: int) -> str | None:
         """Return why no descriptor is left while `handshakes` handshakes are open, or None if one
@@ -78,9 +81,10 @@ class DescriptorLimit(Protocol):
 class Acceptor:
     """One listener. It duplicates the sockets of `bound`, and closes `bound`.
 
-    `make_protocol` receives the client's address, which one of `proxies` may have named. `context`
-    returns the TLS context of a new connection, and is None for plaintext. If `handshakes_max`
-    handshakes are unfinished, the address with the most of them loses its oldest one.
+    `make_protocol` receives the client's address, which comes from the PROXY header if the peer is
+    one of `proxies`. `context` returns the TLS context of a new connection, and is None for
+    plaintext. If `handshakes_max` handshakes are unfinished, the address with the most of them
+    loses its oldest one.
     """
 
     def __init__(
@@ -164,7 +168,9 @@ class Acceptor:
             handshake.task = task
             self._track_handshake(handshake, peer.host)
             for _ in range(0 if refusal is None else _CLOSING_TURNS):
-                await asyncio.sleep(0)  # or else a burst would use the descriptors of the logs
+                # Wait until the evicted connection has released its descriptor. Otherwise a burst
+                # of connections would use up the descriptors that are reserved for logs.
+                await asyncio.sleep(0)
 
     def _track_handshake(self, handshake: Handshake, address: str | None) -> None:
         if self._has_handshakes:
@@ -232,7 +238,8 @@ _HANDSHAKE_FAULTS: Final = {
 
 
 def handshake_fault(error: Exception) -> str:
-    """Return why the handshake failed, in words for the client's owner, or else in
-    OpenSSL's words.
+    """Return why the handshake failed.
+
+    Common failures get an explanation for the client's operator, and others get OpenSSL's message.
     """
     return _HANDSHAKE_FAULTS.get(getattr(error, "reason", None) or "", str(error))

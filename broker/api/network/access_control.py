@@ -1,4 +1,8 @@
-"""Authorize a decoded request before its handler sees it."""
+"""Checks a decoded request against the ACLs before its handler runs.
+
+The dispatcher (dispatch.py) calls this module. A request may be authorized only in part, for
+example for some of its topics. A *right* is a permission that ACLs grant.
+"""
 
 from __future__ import annotations
 
@@ -40,9 +44,11 @@ class AccessControl:
     def handle_forwarded(
         self, authorizer: Authorizer, exchange: Exchange, context: RequestContext
     ) -> Reply[Response]:
-        """Authorize and handle a request once this broker's metadata is current.
+        """Authorize and handle a request that will be forwarded to the controller.
 
-        A request that is refused as a whole needs no controller, and does not wait.
+        The broker first waits until its metadata has caught up with the controller's, so that
+        current ACLs apply. A request that is refused as a whole needs no controller, and does not
+        wait.
         """
         access, version = exchange.route.api_entry.spec.access, exchange.route.version
         permitted_part, _ = split_by_permission(
@@ -67,8 +73,8 @@ class AccessControl:
         request, refused = split_by_permission(
             authorizer, context.session, spec.access, exchange.request, version, self._topic_name
         )
-        # The handler runs first. If the client expects no response, a refusal closes the
-        # connection, but the records that the client may append are appended.
+        # Run the handler before building the refusals. For a Produce with acks=0, a refusal closes
+        # the connection, but the permitted records must still be appended.
         reply = None if request is None else spec.handle(services, context, request)
         if not refused:
             return reply

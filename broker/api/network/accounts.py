@@ -5,6 +5,9 @@ that have to wait are counted, since the response to any other is ready before t
 read. A small request that waits alone is not counted either. The bytes of a frame that is larger
 than a pooled buffer are counted before its buffer is allocated. A thousand clients that each
 announce 100 MB therefore cannot exhaust the memory.
+
+An *account* is a counter of such requests and bytes, with limits. An *owner* is a user, or the
+address of a client that has no user. A *frame* is one length-prefixed request.
 """
 
 from __future__ import annotations
@@ -67,7 +70,7 @@ class NodeAccount:
         self.waiting.append(callback)
 
     def wake(self) -> None:
-        # Each connection that waits is called once. If it still finds no capacity, it waits again.
+        # Each waiting connection is called once. If it still finds no capacity, it registers again.
         if self.waiting and self.has_capacity():
             woken = self.waiting
             self.waiting = deque()
@@ -76,11 +79,14 @@ class NodeAccount:
 
 
 GUARANTEED_SHARE_DIVISOR: Final = 128
-"""Each owner can use the node's limits divided by this number, whatever the others use. By default,
-that is 512 requests and 2 MiB.
+"""Each owner is guaranteed the node's limits divided by this number, whatever other owners use.
+
+By default, that share is 512 requests and 2 MiB.
 """
 OVERDRAFT_FACTOR: Final = 1.5
-"""The guaranteed shares of all owners together may use at most this multiple of the byte limit."""
+"""Guaranteed shares may exceed the node's byte limit, but only while the node's total is below this
+multiple of the limit.
+"""
 
 
 class OwnerAccount:

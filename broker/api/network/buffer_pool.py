@@ -7,17 +7,19 @@ from typing import Final
 from storage.process.memory import UNLIMITED
 
 POOLED_BUFFER_BYTES: Final = 128 * 1024
-"""The size of a pooled receive buffer. It takes five requests with Java's default batch in one
-read. A larger frame gets a buffer of exactly its size."""
+"""The size of a pooled receive buffer. Five produce requests with the Java client's default batch
+size fit into it. A larger frame gets a buffer of exactly its size.
+"""
 SMALL_BUFFER_BYTES: Final = 4 * 1024
 """The size of a receive buffer while all pooled ones are in use. Small requests never wait."""
 
 
 class BufferPool:
-    """Receive buffers. Most reads contain only whole requests, and use the `spare` buffer.
+    """A pool of receive buffers, with one `spare` buffer that is ready for the next socket read.
 
-    A reader takes that buffer by setting `spare` to None, and may put it back in the same way.
-    Only if the next read comes before that, the pool needs another buffer.
+    Most reads contain only whole requests, so their buffer is free again right after the read. A
+    connection takes the buffer by setting `spare` to None, and returns it by assigning it to
+    `spare`. The pool needs a further buffer only if another read happens while `spare` is taken.
     """
 
     __slots__ = ("_free", "_free_max", "_lent_count", "_used_max", "spare")
@@ -27,7 +29,7 @@ class BufferPool:
         self._free: list[memoryview] = []
         self._free_max = free_max
         self._lent_count = 0
-        """The number of buffers that readers have, including `spare`."""
+        """The number of buffers outside the free list: those of connections, and `spare`."""
         self._used_max = UNLIMITED
 
     @property

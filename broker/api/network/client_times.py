@@ -1,4 +1,4 @@
-"""How long the event loop works for each client."""
+"""Measures how much of the event loop's time each client uses, to identify the busiest clients."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ ClientKey: TypeAlias = tuple[str, str]
 
 
 class ClientTimes:
-    """Counts the event loop's nanoseconds by principal and client id. A full table forgets its less
-    busy half.
+    """Sums the event loop's nanoseconds by principal and client id.
 
-    A request only adds to `Session.used_ns`. That time is collected for a report, and before the
-    session closes or changes its client id.
+    When the table is full, the half with the least time is dropped. For speed, a request adds its
+    time only to `Session.used_ns`. `collect` moves that time into the table: for a report, and
+    before the session closes or changes its client id.
     """
 
     __slots__ = ("_used_ns", "open_sessions")

@@ -1,9 +1,10 @@
 """One client connection: an asyncio.BufferedProtocol that reads requests and serves them.
 
 Theory of operation. After each read, the connection dispatches all complete frames in order, and
-sends the responses that are ready in one write. A request whose response is not ready gets a slot.
-From then on, all later responses also wait in slots, so that responses are sent in request order.
-The connection stops serving requests while
+sends the responses that are ready in one write. One such pass is a *round*. A request whose
+response is not ready gets a *slot*, which is a place in the connection's response queue. From then
+on, all later responses also wait in slots, so that responses are sent in request order. The
+connection stops serving requests while
 
 - the next request must not begin before the earlier ones have their responses (order.py), or
 - the connection or the node has too many waiting requests or bytes (limits.py), or
@@ -28,6 +29,11 @@ closed, with one log line.
     ResponseQueue      the slots
     SendBuffer         the encoded responses
     Mute               the pause for a quota
+
+A *frame* is one length-prefixed request, and an `Exchange` is a request with its response. A *turn*
+is one iteration of the event loop. An *account* counts the memory of waiting requests against a
+limit (accounts.py). A *guest* is a client that has not authenticated yet. The *host* is the server
+that owns the connection.
 """
 
 from __future__ import annotations
@@ -63,8 +69,11 @@ from storage.process.slicing import TURN_MS, current_work
 logger = logging.getLogger(__name__)
 
 _EXPIRED_SESSION_GRACE_MS: Final = 300_000
-"""How long a request may wait after the session has expired. A member that waits for its group
-cannot authenticate during that time, which is 5 minutes at most by default."""
+"""How long a request may keep waiting after its SASL session has expired.
+
+A consumer that waits for a rebalance cannot authenticate again meanwhile, and by default that wait
+is at most 5 minutes.
+"""
 
 
 class AdmittingHost(Host, Protocol):
@@ -84,8 +93,10 @@ class AdmittingHost(Host, Protocol):
 class Connection(asyncio.BufferedProtocol):
     """The protocol object of one accepted connection.
 
-    `principal_rules` names clients by their certificates. With `sasl`, they authenticate by SASL.
-    Without both, the client is anonymous. `peer` replaces the address of the socket's other end.
+    With `principal_rules`, the client's principal is derived from its TLS certificate. With `sasl`,
+    the client authenticates by SASL. With neither, it is anonymous. `peer` overrides the socket's
+    peer address, for a client behind a proxy. `is_pooled` means that a proxy spreads one client's
+    requests over several connections.
     """
 
     def __init__(
@@ -132,7 +143,7 @@ class Connection(asyncio.BufferedProtocol):
             on_failure=self._end_after_error,
         )
         self._transport: asyncio.Transport | None = None
-        self._received_bytes = 0  # since the connection last let the others run
+        self._received_bytes = 0  # since the last yield to other connections
         self._is_reading = True
         self._is_serving = False  # a write inside a round may call `_serve` again
         self._is_flush_scheduled = False
@@ -140,8 +151,10 @@ class Connection(asyncio.BufferedProtocol):
         self._is_admitted = False
         self._on_closed: Callable[[], None] | None = None
         self.quiet_since_ms: int | None = None
-        """Since when the connection has been quiet. The server's sweep sets this time, and every
-        read resets it.
+        """Since when the connection has received nothing.
+
+        The server's periodic check for idle connections sets this time, and every read resets it to
+        None.
         """
 
     # --- asyncio's callbacks ---
@@ -190,12 +203,15 @@ class Connection(asyncio.BufferedProtocol):
         is_drained = self._frames.received(nbytes)
         self._serve()
         if is_drained and not self._session.uses_tls:
-            self._received_bytes = 0  # after a short read, the loop turns to the others by itself
+            # After a short read, the loop moves on to other connections by itself.
+            self._received_bytes = 0
         else:
             self._count_received(nbytes)
 
     def _count_received(self, nbytes: int) -> None:
-        """Pause after TURN_BYTES. The loop would read a fast peer up to 32 times in a row."""
+        """Stop reading for one turn after TURN_BYTES. Otherwise the loop would read from a fast
+        peer up to 32 times in a row, and delay other connections.
+        """
         if self._account.large_frame_bytes and not self._session.uses_tls:
             nbytes //= PLAIN_READ_BYTES_MAX // TURN_BYTES
         self._received_bytes += nbytes
@@ -289,8 +305,9 @@ class Connection(asyncio.BufferedProtocol):
     def maybe_expire(self, now_ms: int) -> None:
         """Close the connection if the client's credential has expired.
 
-        A client with SASL may still authenticate again, so its connection closes at its next other
-        request, as in Kafka. Requests that already wait get `_EXPIRED_SESSION_GRACE_MS` more.
+        A connection with an expired certificate is closed here. A SASL client may still
+        authenticate again, so as in Kafka its connection closes only when it sends a request that
+        is not part of a login. Requests that already wait get `_EXPIRED_SESSION_GRACE_MS` more.
         """
         expires_ms = self._session.expires_ms
         if expires_ms is None or now_ms < expires_ms or self._is_ending:
@@ -386,7 +403,7 @@ class Connection(asyncio.BufferedProtocol):
         """Serve one frame. Return whether the connection may serve the next one."""
         session, login = self._session, self._login
         if self._responses.slots and not self._responses.may_begin(self._frames.view, start):
-            self._frames.put_back(start)  # `_run_scheduled_flush` continues
+            self._frames.put_back(start)  # `_run_scheduled_flush` retries this frame
             return False
         if session.expires_ms is None and (login is None or login.is_complete()):
             exchange = self._dispatch(session, self._frames.view, start, end, direct=True)
@@ -426,7 +443,7 @@ class Connection(asyncio.BufferedProtocol):
     def _has_capacity(self) -> bool:
         """Return whether one more request may be served.
 
-        If not, `_resume` is called when it may.
+        If not, `_resume` is called once the obstacle is gone.
         """
         if self._is_ending or self._mute.is_on or self._session.busy is not None:
             return False
@@ -457,8 +474,10 @@ class Connection(asyncio.BufferedProtocol):
     def _on_response(self, exchange: Exchange) -> None:
         """Send the response of a waiting request, at once or at the end of this turn.
 
-        This is called from other work. Sending must then neither serve requests that were held
-        back, nor overtake the responses of a round, nor pause.
+        This is called synchronously by whatever completed the request, such as the advance of a
+        high watermark. Sending at once is safe only if it has no side effects on that caller. It
+        must not start serving buffered requests, overtake the responses of a running round, or
+        pause the caller's `Work` (a function that can yield to the event loop).
         """
         is_alone = len(self._responses.slots) == 1 and self._is_reading and not self._is_serving
         if is_alone and (exchange.reply.__class__ is bytes or current_work() is None):

@@ -1,4 +1,10 @@
-"""The memory that one connection reserves in the accounts of its node (accounts.py)."""
+"""The memory that one connection reserves in the accounts of its node (accounts.py).
+
+An *account* counts the bytes of requests in flight against a limit, for the node and for each user
+or address. A *large frame* is a request that does not fit a pooled receive buffer, so its memory is
+reserved before its own buffer is allocated. A *guest* is a client that has not authenticated yet,
+and guests have separate accounts.
+"""
 
 from __future__ import annotations
 
@@ -18,15 +24,16 @@ from storage.process.memory import MIB, UNLIMITED, budget
 _PRODUCE: Final = API_KEY.pack(ApiKey.PRODUCE)
 _DECODED_SIZE_FACTOR: Final = 32
 _DECODED_BYTES_MAX: Final = 32 * MIB
-"""The most memory that is reserved for decoded objects. The objects of a request without records,
-and of its response, are larger than its frame.
+"""The most memory that is reserved for the decoded objects of one request, in addition to its
+frame. Except for Produce, the Python objects of a request and its response are larger than the
+frame.
 """
 
 
 class ConnectionAccount:
     """Owns the reservation for a connection's large frame, and its wait for the node's capacity.
 
-    After such a wait, `resume` is called in a later turn of the loop.
+    After such a wait, `resume` is called in a later iteration of the event loop.
     """
 
     __slots__ = (

@@ -1,7 +1,9 @@
 """Closes the connections of users who are cut off (controller/decisions/account_commands.py).
 
-It also ends logins that are under way with a credential that was just replaced. A client could
-otherwise pause in the middle of SCRAM, and finish with the old password later.
+An administrator *cuts off* a user to end the user's access at once, including its open connections.
+
+This module also ends logins that are under way with a credential that was just replaced. A client
+could otherwise pause in the middle of SCRAM, and finish with the old password later.
 """
 
 from __future__ import annotations
@@ -37,11 +39,11 @@ def enforce_cut_offs(server: Server, metadata: MetadataCache, effects: CutOffEff
 
 
 def reason_to_end(session: Session, delta: MetadataDelta) -> str | None:
-    """Return why this change ends a connection, or None if it does not.
+    """Return why this metadata change closes a connection, or None if it does not.
 
-    A user may know the secrets of other owners' tokens, which its cut-off removes. A session does
-    not name its token, so all sessions that use a token of these owners end. Clients with valid
-    tokens connect again.
+    A cut-off also removes the delegation tokens of other owners whose secrets the user may know. A
+    session does not record which token it used. All token sessions of those owners are therefore
+    closed, and the clients whose tokens are still valid connect again.
     """
     if session.principal in delta.cut_off:
         return f"an administrator has cut off {session.principal!r}"

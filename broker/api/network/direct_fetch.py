@@ -1,8 +1,12 @@
-"""Serves the Fetch of a consumer that has read all but the newest batches.
+"""The fast path of Fetch, for consumers that are caught up and need only the newest batches.
 
 It decodes only the partitions that changed (fetching/wire.py), and sends their batches from memory
 (replication/feed.py). If a partition needs more, such as a read of its log or an error, the
 handler's `Fetch` continues with the same session and the rest of the wait.
+
+*Direct* means that a request bypasses the Fetch handler (handlers/fetch.py) and the *generated
+codec*, which is the general message classes. A `Reader` is a client with its rights and fetch
+options. A *turn* is one iteration of the event loop.
 """
 
 from __future__ import annotations
@@ -49,9 +53,10 @@ _Updates: TypeAlias = dict[FetchedPartition, _Update]
 
 
 class DirectRequests:
-    """The state that all Produce and Fetch requests share if they bypass the generated codec.
+    """The state that all `DirectProduce` and `DirectFetch` requests share.
 
-    `is_permitted` authorizes a request. `finish` receives a fetch handler's responses.
+    `is_permitted` authorizes a request. If a fetch falls back to the handler, `finish`
+    post-processes the handler's response.
     """
 
     def __init__(
@@ -66,7 +71,9 @@ class DirectRequests:
         self._woken: OrderedDict[DirectFetch, None] = OrderedDict()
 
     def schedule(self, woken: DirectFetch) -> None:
-        """Continue a fetch after this turn of the loop, which may change more of its partitions."""
+        """Resume a fetch after this turn of the loop, so that one response covers all partitions
+        that change during the turn.
+        """
         if not self._woken:
             asyncio.get_running_loop().call_soon(self._resume_woken)
         self._woken[woken] = None
@@ -86,7 +93,10 @@ class DirectFetch(Exchange):
     """A Fetch that bypasses the generated codec. It waits for records until its deadline."""
 
     _fetch_session = FetchSession(by_topic_id=False)
-    """The fetch session. It is an empty session until the request is applied to its own session."""
+    """The fetch session.
+
+    This empty default is a placeholder until `serve` has found the request's session.
+    """
     _sizes: dict[FetchedPartition, int] | None = None
     """The bytes that each partition had when it was last read. It is used only if `min_bytes` is
     above 1.

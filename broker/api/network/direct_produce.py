@@ -8,8 +8,10 @@
                                         no record errors or message (from 8)
     no tagged fields                    the same bytes, around a throttle time
 
-The bytes between two batches are thus copied into the response. The generated codec decodes every
-other request, and encodes a response with errors. Both use handlers/produce_batches.py.
+The response repeats the request's topics and partition indexes in the same encoding. It is
+therefore built by copying the request's bytes between two batches, and inserting each batch's
+result. The *generated codec* (the general message classes) decodes requests with any other layout,
+and encodes responses with errors. Both paths append through handlers/produce_batches.py.
 """
 
 from __future__ import annotations
@@ -48,8 +50,9 @@ class DirectProduce(Exchange):
     """A Produce that is decoded and encoded without the generated codec."""
 
     _produce: Produce | None = None
-    """The produce that the exchange waits for. It is None while the exchange waits for a future
-    instead.
+    """The append whose acknowledgement this request waits for.
+
+    It is None if the request waits for a future instead.
     """
 
     def serve(self, shared: DirectRequests, body: memoryview) -> bool:
@@ -75,7 +78,8 @@ class DirectProduce(Exchange):
     def _decode(self, shared: DirectRequests, body: memoryview) -> Produce | None:
         """Decode and authorize the request.
 
-        Returns None if a part of the request is refused, or if the request has to pass gate.py.
+        Returns None if a part of the request is refused, or if the request must wait until this
+        broker has confirmed that it still leads (gate.py).
         """
         services, session, version = shared.services, self.route.session, self.route.version
         fields = FLEXIBLE if version >= _FLEXIBLE_VERSION else CLASSIC
@@ -97,7 +101,11 @@ class DirectProduce(Exchange):
     def _is_permitted(
         self, shared: DirectRequests, transactional_id: str | None, batches: Sequence[Batch]
     ) -> bool:
-        """Let the dispatcher authorize a request that names the same resources."""
+        """Return whether the client may write these batches.
+
+        The authorizer needs a message, so this builds a ProduceRequest with the same topics and
+        transactional id, but no records.
+        """
         request = ProduceRequest(transactional_id)
         for topic in {batch.topic for batch in batches}:
             if isinstance(topic, str):

@@ -3,13 +3,20 @@
 Response frame: size int32 · correlation_id int32 · tagged fields (version 1 only) · body.
 
 A `Router` decodes the header (router.py), and `AccessControl` authorizes the request
-(access_control.py). The usual Produce and Fetch need no messages (direct_produce, direct_fetch). An
-exception that a handler raises becomes an error response or a closed connection, and affects no
-other connection. An unexpected exception leaves one log line.
+(access_control.py). Typical Produce and Fetch requests take a *direct* path, which creates no
+message objects (direct_produce.py, direct_fetch.py). An exception that a handler raises becomes an
+error response or a closed connection, and affects no other connection. An unexpected exception
+leaves one log line.
 
 A small request is served by plain calls. A large one is served in slices (`_SlicedRequest`), and so
 is every request of an API whose work can be large (`HandlerSpec.sliced`), or that waits until this
 broker is confirmed (gate.py).
+
+Serving *in slices* means that the code runs in a `Work`, a greenlet that regularly *pauses* so that
+other tasks of the event loop can run. Meanwhile the session is *busy*, and its connection serves no
+further request. A broker is *confirmed* while it has the promise of the controller or of other
+brokers that nobody has replaced it. An `Exchange` is one request with its *reply*, which is the
+response or an awaitable of it.
 """
 
 from __future__ import annotations
@@ -78,7 +85,9 @@ too long, and get INVALID_CONFIG up to this size.
 _SMALL_ELEMENTS_MAX: Final = 256
 """A response with more elements is encoded in slices."""
 _COPIED_BYTES_MAX: Final = 1 << 20
-"""A larger encoded response is sent from its handler_busy buffer."""
+"""A larger encoded response is sent from its own buffer, instead of being copied into the
+connection's buffer.
+"""
 
 
 class Dispatcher:
@@ -125,11 +134,12 @@ class Dispatcher:
         *,
         direct: bool = False,
     ) -> Exchange:
-        """Serve the request in ``frame[start:end]``, which is borrowed until this returns, and
-        while the session is busy.
+        """Serve the request in ``frame[start:end]``. The caller must keep these bytes unchanged
+        until this method has returned and `session.busy` is None.
 
-        With `direct`, the reply may be something other than a message. The caller then waits for
-        `on_done`, and encodes the reply without reading it, as a connection does.
+        `direct` allows the fast paths, whose reply may be encoded bytes instead of a message. The
+        caller must then wait for `Exchange.on_done`, and pass the exchange to `encode` without
+        inspecting its reply.
 
         Raises DecodeError or CloseConnection, with the reason, if the connection must be closed.
         """
@@ -233,7 +243,7 @@ class Dispatcher:
         return _SlicedRequest(self, exchange, context, 0)._encode(_ReplyHolder(response))
 
     def _charge(self, exchange: Exchange, body_bytes: int, used_s: float) -> None:
-        """Charge a request, and note how long its client has to pause."""
+        """Charge a request to its client's quotas, and store the throttle time in the exchange."""
         route, quotas = exchange.route, self._quotas
         if quotas is None or not route.has_quota:
             return
@@ -241,15 +251,16 @@ class Dispatcher:
         if by_size is not None and by_size in quotas.kinds:
             exchange.throttle_ms = quotas.charge(by_size, client, route.header_bytes + body_bytes)
         if QuotaKind.REQUEST in quotas.kinds:
-            # The time that the handler has occupied the event loop, the only one of this process.
+            # The request quota is a percentage of one thread's time. Here that is the time for
+            # which the handler occupied the process's only event loop.
             throttle_ms = quotas.charge(QuotaKind.REQUEST, client, used_s * 100)
             exchange.throttle_ms = max(exchange.throttle_ms, throttle_ms)
 
     def failure(self, exchange: Exchange, error: BaseException) -> Message:
         """Return the response to a request whose handler failed as a whole.
 
-        Raises CloseConnection if the response has no place for such an error. A DecodeError is
-        raised again, since the request holds bytes that the handler cannot read.
+        Raises CloseConnection if the API's response has no field for such an error. A DecodeError
+        is raised again, since the request holds bytes that the handler cannot read.
         """
         spec = exchange.route.api_entry.spec
         if isinstance(error, CloseConnection | DecodeError):
@@ -401,8 +412,9 @@ class _SlicedRequest:
     ) -> Response:
         """Finish the paused work, and return the response.
 
-        `handler_busy` is the future with which the handler has made the session busy. After an
-        error in decoding, the session stays busy until the error closes its connection.
+        `busy` is resolved when the connection may serve its next request. If the handler has also
+        set `session.busy`, that future is `handler_busy`, and `busy` is resolved only after it.
+        After an error in decoding, the session stays busy until the error closes its connection.
         """
         counted_seconds = work.used_seconds  # the connection has counted the first slice
         holder = self._charge_and_hold(work, await work)
@@ -421,9 +433,11 @@ class _SlicedRequest:
     def _respond(self, holder: _ReplyHolder) -> Reply[Response]:
         spec = self._exchange.route.api_entry.spec
         if self._codec.elements <= _SMALL_ELEMENTS_MAX and not (spec.sliced or spec.sliced_if):
-            return cast(Reply[Response], holder.pop())  # many bytes of records, for example
+            # Few elements need no slices, even if the request has many bytes of records.
+            return cast(Reply[Response], holder.pop())
         if isinstance(holder.reply, asyncio.Future):
-            # A lost connection cancels this future, and with it that of the handler.
+            # If the connection is lost, it cancels `response`, which in turn cancels the handler's
+            # future.
             response: asyncio.Future[Response] = holder.reply.get_loop().create_future()
 
             def pass_cancellation_on(_: object) -> None:

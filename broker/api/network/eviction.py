@@ -1,4 +1,7 @@
-"""Chooses the connection that a broker closes for a new one when it is at its limit. Pure."""
+"""Chooses the connection that a broker closes to admit a new one when it is at its limit.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,9 @@ from broker.ports.fair_share import ItemsByOwner
 T = TypeVar("T")
 
 GUARANTEED_GUESTS: Final = 32
-"""This many clients can always authenticate, or a quarter of all connections if that is less."""
+"""Up to this many unauthenticated connections may evict authenticated ones, so that new clients can
+log in. The number is lowered to a quarter of all connections if that is less.
+"""
 _OWNED_PER_GUEST: Final = 3
 
 
@@ -19,9 +24,10 @@ class EvictionPolicy(Generic[T]):
     A *guest* has not finished its handshake or its login, and counts for its address. Every other
     connection counts for its user, or for its address if it has no user.
 
-    The user of a new connection is not known yet. New connections therefore displace the owner with
-    the most connections only while there are few guests, and then each other. A client without a
-    password can thus evict at most GUARANTEED_GUESTS connections of users.
+    That user or address is the connection's *owner*. A new connection has not authenticated, so it
+    might be an attacker's. While there are few guests, it evicts a connection of the owner that has
+    the most. Otherwise it evicts a guest of the address that has the most guests. A client without
+    a password can thus evict at most GUARANTEED_GUESTS connections of users.
     """
 
     def __init__(self) -> None:

@@ -2,6 +2,9 @@
 
 An `Exchange` is one request. Similar requests of one connection share a `Route`, and all requests
 of one API share an `ApiEntry`.
+
+A request's *reply* is whatever its handler returned: the response, or an awaitable of it. The
+*generated codec* is the general message classes, which the fast paths of Produce and Fetch bypass.
 """
 
 from __future__ import annotations
@@ -37,7 +40,8 @@ MessageType: TypeAlias = Any
 """The generated class of a request or a response. Its fields differ from API to API."""
 ExchangeReply: TypeAlias = Any
 """A message, an EncodedResponse or its bytes, None for no response, an awaitable, or an exception.
-The hot path compares `__class__`, by which a type checker could not narrow a union.
+The alias is `Any` because the hot path tests `__class__` for speed, and type checkers do not narrow
+a union on that test.
 """
 
 
@@ -66,10 +70,12 @@ class ApiEntry:
 
 
 class Route:
-    """What a connection has resolved for its requests with one API, version and client id.
+    """The cached result of decoding a request header: which handler serves the request, and how.
 
-    Their headers differ only in the correlation id. The session keeps its routes until the client
-    authenticates or changes its client id. `resolved.invalidate` ends the routes of all sessions.
+    It applies to all requests of a connection with the same API, version and client id, whose
+    headers differ only in the correlation id. The session keeps its routes until the client
+    authenticates or changes its client id. `resolved.invalidate` makes the routes of all sessions
+    stale.
     """
 
     __slots__ = (
@@ -103,7 +109,10 @@ class Route:
         self.response_header = (
             _FLEXIBLE_RESPONSE_HEADER if is_flexible else _CLASSIC_RESPONSE_HEADER
         )
-        """Packs the size and the correlation id. It is classic for an unsupported version."""
+        """Packs the response's size and correlation id.
+
+        For an unsupported version, it is the header without tagged fields.
+        """
         self.direct: Callable[[Route, int], Any] | None = None
         """The class that serves the usual request without the generated codec: `DirectProduce` or
         `DirectFetch`. Their modules import this one, so the annotation cannot name them.
@@ -112,7 +121,8 @@ class Route:
         """Whether the size or the time of a request counts against a quota."""
         self.is_logged = False
         self.reader: Reader | None = None
-        """The reader of the latest Fetch."""
+        """The client's rights and options as computed for its latest Fetch, for reuse by the next.
+        """
 
     def matches(self, frame: memoryview, start: int, end: int) -> bool:
         """Return whether this route is current, and the request in `frame[start:end]` has its
@@ -134,8 +144,10 @@ class Exchange:
     is_done = False
     """Whether `reply` is final. After a wait it can also be an exception."""
     on_done: Callable[[Exchange], object] | None = None
-    """Called when the exchange completes. Like the callback of a DirectFuture, it may run in the
-    middle of other work.
+    """Called when the exchange completes.
+
+    The call is synchronous, so it may run in the middle of unrelated code, such as the advance of a
+    high watermark.
     """
     is_counted = False
     """Whether the metrics have counted the request's error."""
@@ -203,7 +215,8 @@ class Exchange:
     def cancel(self) -> None:
         """Stop waiting, since nobody reads the response. `on_done` is still called.
 
-        A task runs to its end, since half of its work is of no use.
+        A plain future is cancelled. A handler's task is not, because it must not stop with its work
+        half done.
         """
         if self._future is not None and not isinstance(self._future, asyncio.Task):
             self._future.cancel()

@@ -28,7 +28,9 @@ SIZE_BYTES: Final = 4
 API_KEY: Final = Struct(">h")
 """The first field of a frame's content."""
 TURN_BYTES: Final = 256 * 1024
-"""After receiving this many bytes, a connection lets the others run."""
+"""After receiving this many bytes, a connection stops reading for one iteration (turn) of the event
+loop, so that other connections are served.
+"""
 PLAIN_READ_BYTES_MAX: Final = 4 * TURN_BYTES
 """The most bytes of one read without TLS. The bytes of a large frame then count only a quarter
 towards TURN_BYTES, since they are only copied.
@@ -111,7 +113,8 @@ class FrameBuffer:
         self._start = start - SIZE_BYTES
 
     def release_if_served(self) -> bool:
-        """Make the buffer the pool's spare buffer if all of it is served.
+        """If every received byte was served, return the buffer to the pool as its `spare`, and
+        return True. This is a fast alternative to `compact`.
 
         If this returns False, the caller must use `compact`.
         """

@@ -1,13 +1,21 @@
-"""Keeps a broker that may have been replaced from serving what a successor could contradict.
+"""Keeps a broker that has lost contact with the controller from returning stale responses.
+
+Other brokers may have taken over its partitions without its knowledge. A *confirmation* is the
+promise of the active controller, or of the other brokers, that this has not happened. A *verdict*
+is the result of asking the other brokers. It *covers* a partition if this broker may still serve
+that partition.
 
 A request that needs a confirmation (needs.py) waits here while the broker asks for one. If only
-other brokers respond, their verdict may leave some of the request unconfirmed:
+other brokers respond, their verdict may leave a part of the request unconfirmed. The outcome
+depends on that part:
 
     a partition            the handler finds NOT_LEADER_OR_FOLLOWER in its place
     a coordinator          the request fails with NOT_COORDINATOR
     the topics of Metadata the handler withholds their leaders (discovery/referral.py)
     anything else          the connection is closed, after which every client asks another broker.
                            The first requests of a client get a retriable error before that
+
+The wait runs in a `Work`, a greenlet in which ordinary functions can wait for the event loop.
 """
 
 from __future__ import annotations
@@ -69,7 +77,8 @@ def must_wait(services: BrokerServices, context: RequestContext, request: AnyReq
 def admit(services: BrokerServices, context: RequestContext, request: AnyRequest) -> BrokerServices:
     """Wait for a confirmation inside a `Work`. Return the services for the request's handler.
 
-    Raises ProtocolError with a retriable code, or CloseConnection.
+    If the verdict covers only some partitions, the result is a copy of `services` whose replica
+    manager rejects the others. Raises ProtocolError with a retriable code, or CloseConnection.
     """
     confirmation = services.confirmation
     if confirmation is None or not must_wait(services, context, request):
@@ -80,7 +89,8 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
         verdict = confirmation.current_verdict
     else:
         verdict = wait(confirmation.wait(is_read=is_read))
-    # A producer with acks=0 may close its connection at once. Any other request would be late.
+    # Drop the request if its client has disconnected meanwhile, because it would take effect late.
+    # Writes to a leader are exempt: a producer with acks=0 may disconnect right after sending.
     if need is not ConfirmationNeed.LEADER_WRITE and context.session.has_left():
         raise CloseConnection("the client left while this broker was in doubt of its role")
     if verdict is None:
@@ -110,7 +120,8 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
                 raise ProtocolError(ErrorCode.NOT_COORDINATOR, UNCONFIRMED)
             is_confirmed = bool(partitions) or not verdict.is_cut_off
             if not is_confirmed and context.api_key is ApiKey.INIT_PRODUCER_ID:
-                # An idempotent producer needs only an id from the block that this broker has.
+                # An idempotent producer needs no coordinator, only an id from the range of producer
+                # ids that this broker has already reserved.
                 is_confirmed = confirmation.survey.serves_partition and services.producer_ids.has_id
         case ConfirmationNeed.COORDINATOR_ROUTES:
             is_confirmed = verdict.is_metadata_current or all(
@@ -211,9 +222,11 @@ def _earliest_only_partitions(request: ListOffsetsRequest) -> set[_TopicPartitio
 
 
 class _ConfirmedReplicas:
-    """A view of the ReplicaManager that finds only the partitions which a verdict covers.
+    """A view of the ReplicaManager that raises NOT_LEADER_OR_FOLLOWER for partitions that the
+    verdict does not cover.
 
-    The partitions in `starts` need only the confirmation that committed records need.
+    `starts` has the partitions for which ListOffsets asks only for the earliest offset. They get
+    the weaker check that applies to reading committed records.
     """
 
     def __init__(

@@ -1,4 +1,8 @@
-"""The interface of the server, as the parts of a connection use it."""
+"""The interface of the server, as the parts of a connection use it.
+
+The *host* of a connection is the `Server` in listener.py. Its *accounts* count the memory of
+requests in flight against limits (accounts.py).
+"""
 
 from __future__ import annotations
 
@@ -46,7 +50,7 @@ class Host(Protocol):
 
     @property
     def admits(self) -> Callable[[str], bool]:
-        """Whether the owner of a certificate may connect."""
+        """A function that returns whether a principal from a client certificate may connect."""
         ...
 
     def start_task(self, reply: Coroutine[Any, Any, Any]) -> asyncio.Future[Any] | None:

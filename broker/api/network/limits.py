@@ -1,4 +1,8 @@
-"""The limits of client connections and their requests."""
+"""The limits of client connections and their requests.
+
+A *frame* is one length-prefixed request. It is *large* if it does not fit a pooled receive buffer.
+A request is *waiting* or *in flight* from its dispatch until its response is ready to be sent.
+"""
 
 from __future__ import annotations
 
@@ -70,10 +74,10 @@ class NetworkLimits:
     connection_requests_max: int = 256
     """The most waiting requests of one connection."""
     connection_bytes_max: int = 3 * 1024 * 1024
-    """The most bytes of the waiting requests of one connection, as received. With one more batch of
-    1 MiB, they fit the tail of a partition. A producer that is further ahead of the followers makes
-    the leader read its batches back from the log. Kafka serves one request of a connection at a
-    time.
+    """The most bytes of the waiting requests of one connection, as received. These bytes and one
+    more batch of 1 MiB fit into the recent batches that a leader keeps in memory for its followers.
+    If a producer could run further ahead, the leader would have to read its batches back from the
+    log to replicate them. Kafka serves one request of a connection at a time.
     """
     node_requests_max: int = 65_536
     """The most waiting requests of all connections. A connection without a waiting request may
@@ -84,8 +88,9 @@ class NetworkLimits:
     read from the peer.
     """
     pooled_buffers_max: int = 32
-    """The most free receive buffers that are kept. More are in use if many connections have half a
-    frame.
+    """The most free receive buffers that the pool keeps.
+
+    More buffers can be in use, if many connections have received only part of a frame.
     """
     backlog: int = 512
     """The most connections that the kernel has accepted and the node has not (listen(2))."""

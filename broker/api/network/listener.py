@@ -4,6 +4,10 @@
 serves clients, owns the tasks of handlers and closes idle connections. `close()` drains: the server
 accepts no more connections and requests, and sends the responses to requests in flight. It waits
 for them up to `drain_ms_max`.
+
+The server also enforces the connection limits. At a limit, it may *displace* (evict) an existing
+connection to admit a new one (eviction.py). A *guest* is a client that has not authenticated yet.
+An *account* counts the memory of requests in flight against a limit (accounts.py).
 """
 
 from __future__ import annotations
@@ -71,7 +75,7 @@ class Listener:
     """The port to bind. With 0, the system chooses a port; see `Server.ports`."""
     ssl_context: Callable[[], ssl.SSLContext] | None = None
     principal_rules: PrincipalRules = DEFAULT_RULES
-    """How clients are named that show a certificate, on a listener without SASL."""
+    """The rules that derive a principal from a client certificate, on a listener without SASL."""
     sasl: SaslListener | None = None
     """How clients authenticate by SASL, or None if the listener does not use SASL."""
     proxies: tuple[Network, ...] = ()
@@ -106,7 +110,7 @@ class _DescriptorShortage(NamedTuple):
 
 
 class Server:
-    """All listeners of a node, and the host of their connections."""
+    """All listeners of a node, with the resources that their connections share."""
 
     def __init__(
         self,
@@ -140,7 +144,9 @@ class Server:
         self._displaced: set[Connection] = set()
         """Evicted connections, until they are closed."""
         self.admits: Callable[[str], bool] = lambda principal: True
-        """Returns whether the owner of a certificate may connect, which it may not after a cut-off.
+        """Returns whether a principal from a client certificate may connect.
+
+        It may not after an administrator has cut off that user (cut_offs.py).
         """
         self._accepted = 0
         self.refused = 0
@@ -265,7 +271,10 @@ class Server:
         self.unsent.bytes_max = budget.limit_to_free(budget.bytes_for(BufferKind.RESPONSES))
 
     async def shed(self, wanted_bytes: int) -> int:
-        """Close the connections that occupy most memory. Return how much they had."""
+        """Close the connections that occupy most memory, until about `wanted_bytes` are freed.
+
+        Return the freed bytes.
+        """
         sizes: dict[Connection, int] = {}
         freed_bytes = 0
 
@@ -369,8 +378,8 @@ class Server:
                 return f"{self.limits.connections_max} connections are open (max.connections)"
         elif count >= max(fitting, _CONNECTIONS_MIN):
             self._memory_short_ms = self.clock.now_ms()
-            # Ignore the new connection's address, because an operator may work on the machine that
-            # has the most connections.
+            # Pass no address, so that a client on the machine with the most connections can still
+            # evict one. An operator may need to connect from that machine.
             if not self._displace(self._connection_eviction.evict_for("")):
                 return "the broker has no memory for more connections"
         return None

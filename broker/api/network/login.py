@@ -18,7 +18,10 @@ from ottla.core.clock import client_timestamp_ms
 from ottla.protocol.api import ApiKey
 
 _TOKEN_REQUEST: Final = Struct(">hhihi")
-"""The header of SaslAuthenticate 0 without a client id, and the length of its token."""
+"""The header of SaslAuthenticate 0 without a client id, and the length of its token.
+
+Old clients send a bare SASL token, which is wrapped in this header for the dispatcher.
+"""
 _CLOSE_DELAY_MS: Final = 100
 """The time between the response to a failed authentication and the end of the connection. Some
 clients discard a response that arrives together with the end."""
@@ -27,9 +30,11 @@ clients discard a response that arrives together with the end."""
 def log_in_by_certificate(
     host: Host, session: Session, transport: asyncio.Transport, rules: PrincipalRules
 ) -> None:
-    """Name the client after its certificate, which the TLS handshake has verified.
+    """Set the session's principal from the client's certificate, which the TLS handshake has
+    verified.
 
-    A client without a certificate stays anonymous. If the client is refused, its session ends.
+    A client without a certificate stays anonymous. If the client is refused, its connection is
+    closed.
     """
     tls = transport.get_extra_info("ssl_object")
     certificate = tls.getpeercert(binary_form=True)

@@ -1,4 +1,10 @@
-"""Which confirmation each Kafka API needs (SAFETY.md, rule 56). gate.py applies this table."""
+"""Which confirmation each Kafka API needs (SAFETY.md, rule 56). gate.py applies this table.
+
+A broker that has lost contact with the controller may have been replaced as a leader or a
+coordinator without its knowledge. A *confirmation* is the promise of the active controller, or of
+the other brokers, that this has not happened. A request's *need* is the fact that must be confirmed
+before the broker responds. A *call* is an administrative request that only Ottla has.
+"""
 
 from __future__ import annotations
 
@@ -30,12 +36,14 @@ class ConfirmationNeed(Enum):
     NOTHING = auto()
     """The request concerns only this process."""
     COMMITTED = auto()
-    """Nothing needs confirming, because replication proves the response. An unconfirmed partition
-    sends its clients to another broker.
+    """The request does not wait: it reads or acknowledges only committed records, which a new
+    leader also has. If a partition is known to be unconfirmed, its clients are sent to another
+    broker.
     """
     COMMAND = auto()
-    """Nothing needs confirming, because the controller decides. A broker that is cut off would
-    serve the request in vain.
+    """The request does not wait, because the controller makes the decision.
+
+    It is refused only if this broker is known to be isolated, and so could not forward it.
     """
     LEADER_READ = auto()
     LEADER_WRITE = auto()
@@ -50,7 +58,8 @@ class ConfirmationNeed(Enum):
     MARKERS = auto()
     """This broker must be confirmed as the leader of the partitions of the transaction markers."""
     ALL_COORDINATORS = auto()
-    """This broker must be confirmed as the leader of exactly its partitions of the internal topics.
+    """This broker must be confirmed to lead the partitions of the internal topics that its metadata
+    assigns to it, and no others. Otherwise a list of its groups or transactions could be wrong.
     """
     COORDINATOR_ROUTES = auto()
     """The broker in the response must be confirmed as the coordinator of the request's groups or
@@ -59,16 +68,20 @@ class ConfirmationNeed(Enum):
     METADATA = auto()
     """The metadata must be confirmed as current."""
     ROUTES = auto()
-    """Nothing needs confirming, because clients check the leaders in a Metadata response. An
-    unconfirmed leader is withheld.
+    """The request does not wait, because a client that is sent to a wrong leader gets an error
+    there and retries. Leaders that are known to be unconfirmed are omitted from the Metadata
+    response.
     """
     ABSENCE = auto()
-    """Like ROUTES, but the absence of a topic must be confirmed."""
+    """Like ROUTES, but the response may report that a topic does not exist, which must be
+    confirmed.
+    """
 
 
 SERVED_UNCONFIRMED: Final = frozenset(
     {ConfirmationNeed.COMMITTED, ConfirmationNeed.COMMAND, ConfirmationNeed.ROUTES}
 )
+"""The needs whose requests never wait for a confirmation."""
 WRITE_NEEDS: Final = frozenset(
     {
         ConfirmationNeed.LEADER_WRITE,
@@ -125,7 +138,8 @@ def need_of(
         case ApiKey.METADATA if _may_report_missing_topic(version, request, state):
             return ConfirmationNeed.ABSENCE
         case ApiKey.DESCRIBE_CONFIGS if _concerns_only_brokers(request):
-            return ConfirmationNeed.NOTHING  # the doctor asks an isolated broker for its problems
+            # `ottla doctor` must be able to ask an isolated broker for its problems.
+            return ConfirmationNeed.NOTHING
         case ApiKey.OTTLA_CALL:
             return _need_of_call(request.name)
         case ApiKey.INCREMENTAL_ALTER_CONFIGS if is_call_without_controller(api_key, request):
@@ -152,7 +166,7 @@ def _concerns_only_brokers(request: DescribeConfigsRequest) -> bool:
 
 
 def _need_of_call(name: str) -> ConfirmationNeed:
-    from ottla.protocol.calls.table import CALLS  # a node starts faster without it
+    from ottla.protocol.calls.table import CALLS  # imported late, for a faster start
 
     call = CALLS.get(name)
     if call is None or call.reads_from is Source.BROKER:  # a probe is not in the table

@@ -23,7 +23,9 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class OpenedListeners:
-    """The listeners, and what has to be renewed for them while they are open."""
+    """The listeners, with the TLS certificates and the OAuth signing keys that must be reloaded
+    while the listeners are open.
+    """
 
     listeners: list[Listener]
     certificates: list[Reloadable[ssl.SSLContext]]
@@ -95,8 +97,8 @@ def warn_of_unresolved(settings: AddressSettings, resolve: Resolve = socket.geta
     """Log each name that does not resolve. A thread does it, since a look-up may take long.
 
     A name that does not resolve on this machine may still resolve for clients elsewhere. The node
-    therefore logs a warning and starts. In most cases the name is a mistake, and its clients see
-    only that their second connection fails.
+    therefore logs a warning and starts. In most cases the name is a mistake, which is hard to find:
+    clients reach the bootstrap address, and fail only when they connect to the advertised one.
     """
 
     def log_unresolved() -> None:

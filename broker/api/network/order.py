@@ -22,7 +22,8 @@ OVERLAPS: Final = frozenset(
         (ApiKey.PRODUCE, ApiKey.PRODUCE),
         # The coordinator decides a group's commits in order. Only their replication overlaps.
         (ApiKey.OFFSET_COMMIT, ApiKey.OFFSET_COMMIT),
-        # A member that closes during a rebalance ends its own wait, after the join was applied.
+        # A member that closes during a rebalance sends LeaveGroup while its JoinGroup or SyncGroup
+        # still waits. The earlier request was already applied, and the LeaveGroup ends its wait.
         (ApiKey.JOIN_GROUP, ApiKey.LEAVE_GROUP),
         (ApiKey.SYNC_GROUP, ApiKey.LEAVE_GROUP),
         # A share session applies its requests in order, and each ends the wait of an earlier fetch.
@@ -47,7 +48,7 @@ def ends_wait(earlier: int, later: int) -> bool:
     """Return whether the earlier request stops waiting for records, so that the later one can
     begin.
 
-    A Fetch does not end another one's wait. Two consumers on one connection would wake each other
-    without a pause.
+    A later Fetch does not end the wait of an earlier Fetch. Otherwise two consumers that share a
+    connection would end each other's long polls in a busy loop.
     """
     return earlier == ApiKey.FETCH and later != ApiKey.FETCH

@@ -1,11 +1,12 @@
-"""The PROXY protocol, versions 1 and 2: a load balancer names the client that it relays.
+"""The PROXY protocol, versions 1 and 2: a load balancer passes on the client's address.
 
     version 1   "PROXY TCP4 source destination source-port destination-port\\r\\n"
     version 2   signature (12), version and command (1), family and transport (1), length (2),
                 then `length` bytes: source, destination, their ports, and extensions
 
-The header precedes everything else, TLS included. Its sender's address decides whether there is
-one: the specification forbids guessing. Extensions are skipped.
+The header precedes everything else, TLS included. A header is required from trusted proxy
+addresses, and rejected from all other addresses. The specification forbids detecting it from the
+bytes. Extensions are skipped.
 
 Source: https://www.haproxy.org/download/1.8/doc/proxy-protocol.txt
 """
@@ -46,7 +47,7 @@ _LOCAL, _PROXY = 0x20, 0x21
 _ADDRESS_BYTES: Final = {0x11: 4, 0x21: 16}
 """The size of an address for TCP over IPv4 and over IPv6, by the header's byte for the family."""
 _FAMILIES_WITHOUT_CLIENT: Final = (0x00, 0x12, 0x22, 0x31, 0x32)
-"""The families that name no client: unspecified, UDP and UNIX sockets."""
+"""The address families that carry no client address: unspecified, UDP and UNIX sockets."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,9 +111,10 @@ def is_header(first: bytes) -> bool:
 
 
 async def refuse_header(client: socket.socket) -> None:
-    """Wait for the first bytes, and leave them unread. Raises DecodeError if they begin a header.
+    """Wait for the first bytes of a peer that is not a trusted proxy, and leave them unread. Raises
+    DecodeError if they begin a PROXY header.
 
-    OpenSSL would only report that they are not TLS.
+    Without this check, OpenSSL would report only that the bytes are not TLS.
     """
     loop = asyncio.get_running_loop()
     readable = asyncio.Event()
@@ -148,9 +150,7 @@ def missing_bytes(received: bytes) -> int:
 
 
 def parse_client_address(header: bytes) -> Address | None:
-    """Return the client that a complete header names, or None if it names none, as in a health
-    check.
-    """
+    """Return the client address in a complete header, or None if it has none, as in a health check."""
     try:
         return (
             _parse_text_header(header)

@@ -1,7 +1,7 @@
 """Build the response to a refused request, and add refusals to the response of a handler.
 
-If a part of a request is refused, the handler sees only the rest. The errors of the refused part
-are added at the end of the handler's response.
+If the ACLs deny a part of a request, such as some of its topics, the handler receives only the
+rest. The errors of the refused part are added at the end of the handler's response.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ def error_response(
 ) -> Message:
     """Return the response that reports one error for all of `request`.
 
-    Raises CloseConnection if the response has no place for such an error.
+    Raises CloseConnection if the API's response has no field for such an error.
     """
     if spec.fail is not None:
         return spec.fail(request, version, code, message)
@@ -39,8 +39,8 @@ def error_response(
 
 
 def with_refusals(reply: Reply[Response], refusals: Sequence[Message]) -> Reply[Response]:
-    """Return `reply`, or its result, with the entries of `refusals`, which are responses of the
-    same API.
+    """Append the list entries of `refusals`, which are error responses of the same API, to the
+    handler's response. If `reply` is an awaitable, the result is an awaitable too.
     """
     if isinstance(reply, Coroutine):
         return _await_and_merge(reply, refusals)

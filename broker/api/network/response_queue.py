@@ -1,4 +1,9 @@
-"""The requests of one connection that wait for their own response, or for earlier responses."""
+"""The requests of one connection that wait for their own response, or for earlier responses.
+
+Kafka's protocol sends responses in the order of their requests. Each waiting request is an
+`Exchange`, and is counted in an *account*, which limits the requests and bytes in flight for one
+user or address (accounts.py).
+"""
 
 from __future__ import annotations
 
@@ -74,7 +79,8 @@ class ResponseQueue:
         """Return whether the limits allow one more request. At least one request must already be
         waiting.
         """
-        if self.slots[0].account is None:  # the first request does not stay alone
+        # A second request is about to wait, so the first must be counted too.
+        if self.slots[0].account is None:
             self._add_to_account(self.slots[0])
         limits, account = self._host.limits, self._account
         if (
@@ -90,7 +96,8 @@ class ResponseQueue:
     def may_begin(self, view: memoryview, start: int) -> bool:
         """Return whether the request at `start` may overlap the waiting requests.
 
-        If it may not, this can end the wait of the last of them.
+        If it may not, and the last waiting request is a Fetch, that Fetch may be told to respond at
+        once (order.py).
         """
         waiting = self.slots[-1]
         earlier = waiting.route.api_entry.spec.api_key
@@ -116,8 +123,9 @@ class ResponseQueue:
         self.slots.append(exchange)
 
     def send_ready(self) -> None:
-        """Send the responses up to the first one that is not ready. Do not call this inside a
-        round.
+        """Send the responses up to the first one that is not ready.
+
+        Do not call this while the connection is dispatching requests (`Connection._serve`).
         """
         send_buffer, slots = self._send_buffer, self.slots
         transport = send_buffer.transport

@@ -6,7 +6,8 @@ Request header (KIP-482 for version 2):
     client_id       nullable string with an int16 length, in version 2 too
     tagged fields   only in version 2: count, then (tag, size, bytes), all unsigned varints
 
-A connection decodes a header once, and keeps what follows from it as a `Route`. Unknown tagged
+A header is decoded once per connection. The result, which includes the handler and the quota and
+logging decisions, is cached as a `Route` for later requests with the same header. Unknown tagged
 fields are skipped.
 """
 
@@ -72,7 +73,7 @@ class RequestCount(NamedTuple):
 
 
 class Router:
-    """Owns the table of handlers, with a `ApiEntry` for each API that was requested.
+    """Owns the table of handlers, with an `ApiEntry` for each API that was requested.
 
     A handler is loaded at its first request. While `request_logger` is enabled for DEBUG, new
     routes log each request.
@@ -105,7 +106,10 @@ class Router:
         api_keys: Iterable[int],
         serve: Interceptor,
     ) -> None:
-        """Call `serve` in place of the handlers of exactly these APIs, for the faults of tests."""
+        """Call `serve` in place of the handlers of these APIs, and undo any earlier interception.
+
+        Tests use this to inject faults.
+        """
         self._entries |= self._intercepted
         self._intercepted = {
             key: self._entries.get(key) or self._load_entry(key)
@@ -153,7 +157,10 @@ class Router:
         return route
 
     def compare(self, route: Route) -> None:
-        """Check that a kept route equals a new one. Only the checked mode calls this."""
+        """Check that a cached route equals a freshly computed one.
+
+        This is called only while `checked.is_on`, a mode that verifies caches.
+        """
         checked.compare(
             route.session, id(route.api_entry), id(self._entries[route.api_entry.spec.api_key])
         )
@@ -164,9 +171,11 @@ class Router:
         checked.compare(route.session, route.has_quota, self._has_quota(route))
 
     def _direct_exchange_type(self, route: Route) -> type[DirectProduce | DirectFetch] | None:
-        """Return the exchange that needs no messages, or None if the handler must see requests.
+        """Return the fast-path class for this route, or None if its requests must go through the
+        handler.
 
-        A wrapper of the handler, such as the fault of a test, must see them too.
+        The fast path bypasses the handler, so it is not used if something wraps the handler, such
+        as a fault that a test has injected.
         """
         confirmation = self._services.confirmation
         if route.is_logged or (confirmation is not None and confirmation.is_refusing):

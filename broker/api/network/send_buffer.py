@@ -1,4 +1,8 @@
-"""The encoded responses of one connection, until its peer has received them."""
+"""The encoded responses of one connection, until its peer has received them.
+
+A *round* is one pass in which the connection dispatches the requests that it has received
+(connection.py). The *writer* sends bytes and file ranges to the socket (transfer.py).
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,8 @@ class SendBuffer:
     """Collects the responses of a round, so that they are sent in one write.
 
     It owns these bytes and the writer, and reports the unsent bytes to the node (unsent.py), which
-    may close `connection` for them. `resume` is called when bytes that had to wait were sent.
+    may close `connection` if unsent responses use too much memory. `resume` is called when bytes
+    that had to wait were sent.
     """
 
     __slots__ = (
@@ -73,7 +78,9 @@ class SendBuffer:
         )
 
     def close(self) -> None:
-        """Discard the unsent bytes, and free the transport without a garbage collection."""
+        """Discard the unsent bytes, and drop the references to the transport, so that it is freed
+        without a garbage collection.
+        """
         self.transport = None
         if self.writer is not None:
             self.writer.close()
@@ -83,7 +90,8 @@ class SendBuffer:
     def append(self, exchange: Exchange, in_round: bool) -> None:
         """Encode the next response.
 
-        `in_round` is True if the connection is serving, and so counts this time for the client.
+        With `in_round`, the connection is already measuring the client's use of the event loop.
+        Otherwise this method adds the encoding time to `Session.used_ns`.
         """
         if exchange.reply.__class__ is bytes:
             self._encode(exchange, self._out)

@@ -1,7 +1,8 @@
 """Finds faults in the certificate chain that a listener sends to its clients.
 
-A node does not know which authorities its clients trust. It therefore finds missing intermediates
-only by a comparison with the chain that is in use.
+A node does not know which authorities its clients trust. It therefore detects a missing
+intermediate certificate only when the file is reloaded, by comparing the new chain with the
+previous chain.
 """
 
 from __future__ import annotations
@@ -18,8 +19,10 @@ logger = logging.getLogger(__name__)
 
 
 class ServedChain:
-    """The chain in the file `certificate`. OpenSSL completes a single certificate from the file
-    `authority`."""
+    """The chain in the file `certificate`.
+
+    If that file has only one certificate, OpenSSL completes the chain from the file `authority`.
+    """
 
     def __init__(self, certificate: str, authority: str | None) -> None:
         self._certificate = certificate
@@ -38,7 +41,9 @@ class ServedChain:
         top = [served[0], *issuers][-1]
         intermediates = [signer for signer in issuers if signer.issuer != signer.subject]
         lacks_root = top.issuer != top.subject
-        # An authority above a kept intermediate may be a cross-signed root, which can be dropped.
+        # Losing all intermediates can be a fault. If the new file still has an intermediate, a
+        # missing authority above it causes only a warning: it may be a cross-signed root, which
+        # clients do not need.
         if lacks_root and not issuers and self._intermediates:
             message = (
                 f"{where} lacks the intermediate authorities that the previous file had; append "

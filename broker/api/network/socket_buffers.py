@@ -1,7 +1,8 @@
 """The kernel's buffers of client connections. They count against a container's limit in cgroup v2.
 
-TCP carries at most one buffer in each round trip, so a distant client needs large ones. The memory
-limit may not allow them for all connections. They then belong to those that transfer much data.
+TCP carries at most one buffer in each round trip, so a distant client needs large ones. The node's
+memory limit may not allow large buffers for all connections. In that case, the connections that
+transfer much data get large buffers, and the buffers of idle connections are shrunk.
 """
 
 from __future__ import annotations
@@ -29,10 +30,12 @@ LARGE_BUFFERS_KEPT_MS: Final = 2_000
 
 
 class SocketBuffers:
-    """Decides which connections have large buffers: those of the settings, or growing ones.
+    """Assigns large or small socket buffers to connections. A *large* buffer has the size from the
+    settings, or is auto-tuned by the kernel.
 
-    A new connection begins with large buffers if an idle one can yield them. Only Linux 5.14 and
-    later can let a buffer grow again once its size was set.
+    A new connection begins with large buffers if the budget allows it, or if an idle connection's
+    buffers can be shrunk instead. Only Linux 5.14 and later can resume auto-tuning after a size was
+    set.
     """
 
     def __init__(self, limits: NetworkLimits, budget: MemoryBudget, clock: Clock) -> None:

@@ -1,4 +1,7 @@
-"""`ssl.enabled.protocols` and `ssl.cipher.suites`, which are named as in Java or as in OpenSSL."""
+"""Applies `ssl.enabled.protocols` and `ssl.cipher.suites` to a TLS context.
+
+Suites may have their Java names or their OpenSSL names.
+"""
 
 from __future__ import annotations
 

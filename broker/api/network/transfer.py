@@ -1,11 +1,12 @@
 """Writes the responses of one connection to its socket, with sendfile where possible.
 
-The writer sends slices of log files with sendfile, and other bytes through the transport. The
-transport's write buffer has a high-water mark of 0, so `pause_writing` means that the buffer is not
-empty, and `resume_writing` that it is empty. Sendfile bypasses this buffer: it copies from the page
-cache to the socket. The writer uses it only while the buffer is empty, so that the bytes stay in
-order. uvloop has no sendfile of its own and allows no watcher on a transport's descriptor. The
-writer therefore duplicates the descriptor, and watches the duplicate until the socket is writable.
+A response consists of *parts*: bytes, and *slices*, which are byte ranges of log files. The writer
+sends slices with sendfile, and other bytes through the transport. The transport's write buffer has
+a high-water mark of 0, so `pause_writing` means that the buffer is not empty, and `resume_writing`
+that it is empty. Sendfile bypasses this buffer: it copies from the page cache to the socket. The
+writer uses it only while the buffer is empty, so that the bytes stay in order. uvloop has no
+sendfile of its own and allows no watcher on a transport's descriptor. The writer therefore
+duplicates the descriptor, and watches the duplicate until the socket is writable.
 
 With TLS, and on systems without a reliable sendfile, slices are read in chunks and written like
 other bytes.
@@ -14,10 +15,11 @@ Sendfile would block the event loop while it reads from the disk. So the writer 
 all of a chunk is in the page cache. If it is not, a small pool of threads reads the chunk ahead,
 and the writer continues when that is done.
 
-A slice of a log arrives here just appended or just checked (storage/segments/checking.py). If the
-peer is so slow that this no longer holds, the writer checks the rest again and sends the checked
-copies. At damage it closes the connection, so that the client discards the response and fetches
-again.
+When a slice of a log arrives here, it was either just appended or just *checked* against its
+checksums (storage/segments/checking.py). If the peer is slow, that check can become outdated before
+the slice is sent. The writer then reads and checks the rest again, and sends the checked bytes from
+memory. If it finds damage, it closes the connection, so that the client discards the response and
+fetches again.
 """
 
 from __future__ import annotations
@@ -120,14 +122,16 @@ class ResponseWriter:
         self._queued_bytes = 0
         self._file_bytes = 0  # the part of the queued bytes that is in slices
         self._is_blocked = False  # the transport holds bytes that the socket has not accepted
-        self._is_waiting = False  # a slice waits for its socket, its read-ahead or its next turn
+        # A slice waits for a writable socket, a read-ahead or the next iteration of the loop.
+        self._is_waiting = False
         self._is_watching = False
         self._closed = False
         self._duplicate_socket: socket.socket | None = None
         is_plain = transport.get_extra_info("sslcontext") is None
         self._uses_sendfile = is_plain and HAS_SENDFILE
         self._chunk_bytes = CHUNK_BYTES if self._uses_sendfile else TLS_CHUNK_BYTES
-        # A TLS transport pauses when it reaches its mark, other transports when they exceed it.
+        # A TLS transport pauses when its buffer reaches the high-water mark, and other transports
+        # pause when it exceeds the mark.
         transport.set_write_buffer_limits(high=0 if is_plain else 1, low=0)
 
     @property
@@ -283,8 +287,9 @@ class ResponseWriter:
         return sent
 
     def _check_again(self, sending: _SliceProgress) -> int:
-        """Check one piece, and queue its unsent bytes. Returns how many bytes that counts as in
-        this turn.
+        """Verify the next piece of a slice, and queue its unsent bytes.
+
+        Returns the number of bytes to charge against the limit for one `_drain` call.
         """
         sending.check = sending.check or SliceCheck(cast(LogSlice, sending.source))
         check = copy.copy(sending.check)
@@ -300,7 +305,8 @@ class ResponseWriter:
         """Read and check a piece in a thread, with at most CONCURRENT_READS_MAX such reads at a
         time.
 
-        During a long turn, the threads would otherwise read a batch for every connection.
+        Without the limit, the threads could load a batch into memory for every connection while the
+        event loop is too busy to send any.
         """
         async with _read_semaphores.setdefault(self._loop, asyncio.Semaphore(CONCURRENT_READS_MAX)):
             return await self._loop.run_in_executor(self._executor, check.read_and_check_piece)
@@ -322,7 +328,8 @@ class ResponseWriter:
     ) -> None:
         """Queue the unsent bytes of checked batches.
 
-        While memory is short, a large batch is checked once for each of up to eight parts.
+        While memory is short, only a part of a large batch is queued, at least an eighth. The batch
+        is then read and checked again for each further part.
         """
         size_max = max(budget.response_bytes_max, len(batches) // 8 + 1)
         piece_start = check.checked_bytes - len(batches)

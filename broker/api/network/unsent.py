@@ -1,4 +1,9 @@
-"""Bounds the memory of all responses that wait until their clients receive them. Pure."""
+"""Limits the memory of all responses that clients have not received yet.
+
+Each connection reports its unsent bytes here. As the total grows, new responses copy fewer bytes at
+a time (`MemoryBudget.response_bytes_max`). Above the limit, slow connections are closed. This
+module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -7,9 +12,14 @@ from typing import Final, Protocol
 from storage.process.memory import UNLIMITED, MemoryBudget
 
 COPY_BYTES_MIN: Final = 16 * 1024
-"""How much a response copies at a time while unsent responses use half of their limit."""
+"""The lowest value of `response_bytes_max`.
+
+It applies once unsent responses use half of their limit.
+"""
 UNCOUNTED_BYTES: Final = 2 * COPY_BYTES_MIN
-"""The unsent bytes of each connection that are not counted, so that many slow clients can stay."""
+"""This many unsent bytes of each connection are not counted, so that many slow clients with small
+responses are not disconnected.
+"""
 
 
 class Sender(Protocol):
@@ -35,12 +45,18 @@ class UnsentResponses:
         self.bytes_max = UNLIMITED
 
     def note(self, sender: Sender, held_bytes: int, *, has_sent: bool = False) -> None:
-        """Record that `sender` has `held_bytes` in memory. A single response may have any size."""
+        """Record that `sender` has `held_bytes` of unsent responses in memory, and enforce the
+        limit.
+
+        `has_sent` means that the client has just received some bytes. The last connection with
+        counted bytes is never closed, so a single response may have any size.
+        """
         bytes_by_sender = self._bytes_by_sender
         count = max(held_bytes - UNCOUNTED_BYTES, 0)
         self.bytes += count - bytes_by_sender.get(sender, 0)
         if has_sent or not count:
-            bytes_by_sender.pop(sender, None)  # it loses its place in the order
+            # It has made progress or has nothing left, so it is not the slowest.
+            bytes_by_sender.pop(sender, None)
         if count:
             bytes_by_sender[sender] = count
         while self.bytes > self.bytes_max and len(bytes_by_sender) > 1:
