@@ -1,1 +1,3 @@
-"""The broker's side of the control plane: its image of the cluster, its link to the controller."""
+"""The broker's side of the control plane: its copy of the cluster metadata, and its connection to
+the active controller.
+"""

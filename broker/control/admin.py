@@ -1,4 +1,8 @@
-"""Sends the commands that create, grow, delete and undelete topics to the controller."""
+"""Sends the commands that create, grow, delete and undelete topics to the controller.
+
+A *command* is a request to change the cluster metadata, which the active controller stores in the
+Raft log. A deleted topic can be brought back (*undeleted*) until it is *purged*.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +62,8 @@ class TopicAdmin:
     ) -> list[TopicResult]:
         results: list[TopicResult] = []
         command = pb.Command(create_topics=pb.CreateTopics(validate_only=validate_only))
-        # Fill the command in place, because a constructor would copy all topics in one step.
+        # Append the topics one by one. A protobuf constructor would copy all of them in one call,
+        # and block the event loop meanwhile.
         messages = command.create_topics.topics
         for topic in paced(topics):
             try:
@@ -84,7 +89,8 @@ class TopicAdmin:
     def _check_configs(self, topic: pb.NewTopic) -> None:
         """Raise INVALID_CONFIG for an invalid setting, before the command leaves this broker.
 
-        The metadata log also stores refused commands, and a refused value may be a password.
+        The metadata log also stores the commands that the controller refuses. An invalid value may
+        be a password given by mistake, which must not be stored there.
         """
         for name, value in topic.configs.items():
             if (fault := topic_config_fault(name, value)) is not None:
@@ -110,10 +116,10 @@ class TopicAdmin:
     async def delete_topics(
         self, names: Sequence[str | Uuid], timeout_ms: int
     ) -> list[TopicResult]:
-        """Delete topics by name or id, and purge those that are named NAME/ID.
+        """Delete topics by name or id, and purge deleted topics that are given as NAME/ID.
 
-        A name that this broker's metadata contains is deleted by its id. A retry therefore never
-        deletes a topic that was created later under the same name.
+        If this broker's metadata contains a name, the command carries that topic's id instead. A
+        retry therefore never deletes a topic that was created later under the same name.
         """
         results: list[TopicResult] = []
         for part in split_for_commands(names):
@@ -161,7 +167,8 @@ class TopicAdmin:
     async def _delete(self, topics: list[pb.TopicName], timeout_ms: int) -> list[pb.TopicResult]:
         """Send one command that deletes the topics, and return a result for each.
 
-        After a lost response, a topic that has disappeared since the call began counts as deleted.
+        If a response is lost, the command is sent again and may find that a topic is already gone.
+        A topic that has disappeared since this call began is therefore reported as deleted.
         """
         state = self._cache.state
         ids = (topic.topic_id for topic in topics if topic.topic_id in state.topics)
@@ -172,7 +179,8 @@ class TopicAdmin:
         results = list(outcome.result.topics)
         if not outcome.repeated:
             return results
-        # This broker may not have known a topic. Its deletion is then the only trace.
+        # A topic may have been missing from this broker's metadata when the call began. Find such
+        # topics among the deletions that the metadata has recorded since then.
         deleted = self._cache.state.deleted_topics.values()
         for topic in takewhile(lambda topic: topic.topic_id != latest, reversed(deleted)):
             deleted_names[topic.topic_id] = topic.name

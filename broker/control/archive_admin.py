@@ -1,4 +1,10 @@
-"""Changes the metadata about the archive (controller/decisions/archive_commands.py)."""
+"""Asks the controller to change the metadata about the archive.
+
+The *archive* is the folder or bucket with the cluster's backups and tiered records. An *archive
+manifest* lists its records at one moment, and manifests are numbered by *generation*. The *head* is
+the latest committed manifest. A topic's *restore* is the metadata entry which says that the topic
+is filled from a manifest. controller/decisions/archive_commands.py executes the commands.
+"""
 
 from __future__ import annotations
 
@@ -25,8 +31,8 @@ class ArchiveAdmin:
     Every call may be repeated. When a call returns, this broker has applied the change, unless it
     is cut off from the controller.
 
-    Every call raises UNSUPPORTED_VERSION below level 27, and REQUEST_TIMED_OUT if the outcome is
-    unknown.
+    Every call raises UNSUPPORTED_VERSION if `metadata.version` is below 27, and REQUEST_TIMED_OUT
+    if the outcome is unknown.
     """
 
     def __init__(self, commands: CommandSender, cache: MetadataCache) -> None:
@@ -34,10 +40,11 @@ class ArchiveAdmin:
         self._cache = cache
 
     async def commit(self, generation: int, manifest_key: str) -> None:
-        """Commit an archive manifest as the head, in place of the preceding generation.
+        """Make this manifest the head, provided that the current head is the preceding generation.
 
-        Raises INVALID_UPDATE_VERSION if the head is another manifest. If the response to the first
-        attempt was lost, that head may be a successor of this manifest.
+        Raises INVALID_UPDATE_VERSION if the head is another manifest. The error does not prove that
+        the commit failed: if the response to the first attempt was lost, that attempt may have
+        succeeded, and a later manifest may have replaced this one since.
         """
         message = pb.CommitManifest(
             head=pb.ArchiveHead(generation=generation, manifest_key=manifest_key),
@@ -61,7 +68,8 @@ class ArchiveAdmin:
     async def restore_topics(
         self, topics: Sequence[RestoredTopic], next_producer_id: int, *, validate_only: bool = False
     ) -> None:
-        """Create the topics with their restores. The error codes are those of CreateTopics.
+        """Create topics that are filled from the archive. The error codes are those of
+        CreateTopics.
 
         If one topic is refused, all are refused. Many topics need several commands, which are all
         validated first. After a failure between two commands, a repeated call continues the work.
@@ -78,7 +86,7 @@ class ArchiveAdmin:
             await self._execute(pb.Command(finish_restores=message), TIMEOUT_MS)
 
     async def release(self, topic_ids: Sequence[Uuid]) -> None:
-        """Remove the topics' restores, so that retention applies.
+        """Remove the topics' restore entries, so that retention applies to the topics.
 
         Raises INVALID_REQUEST if a restore is not finished.
         """

@@ -1,4 +1,9 @@
-"""Registers a broker with the active controller, keeps its session, and sends its commands."""
+"""Registers a broker with the active controller, keeps its session, and sends its commands.
+
+The *session* is the stream on which the broker sends heartbeats and receives metadata (session.py).
+A *command* is a request to change the metadata. An *incarnation* is one run of the broker, from its
+registration until it stops.
+"""
 
 from __future__ import annotations
 
@@ -77,8 +82,9 @@ _STOP_STATES: Final = {
 DUPLICATE_ID_RETRY_MS_MAX: Final = 15_000
 """How long a broker retries its registration while a live process has the same id.
 
-This is longer than the usual leases, after which a dead predecessor is fenced. A second process
-must not wait forever, because it would get the id when the first process restarts.
+After a crash, the dead process keeps the id until its lease (the session timeout) expires, and this
+time is longer than the usual leases. The retries must end, though. Otherwise a second process that
+was given the same id by mistake would take it over when the first one restarts.
 """
 REGISTRATION_RETRY_MS: Final = 250
 
@@ -86,17 +92,17 @@ REGISTRATION_RETRY_MS: Final = 250
 class ControllerClient:
     """The broker's link to the active controller: registration, session, commands.
 
-        find the active controller → register (once) → session → it ends → find …
+        find the active controller → register (once) → run a session → session ends → find …
 
     An incarnation registers once. When its session ends, it keeps its broker epoch for the next
-    one.
+    session.
 
         the controller reports that                  the broker
-        a live process has this id                   retries for a limited time, then ends
-        it does not know this broker's data          retries until an operator has mended that
+        a live process has this id                   retries for a limited time, then exits
+        it does not know this broker's data          retries until an operator fixes the cause
         another process has registered meanwhile     raises Superseded: the node starts again
         it belongs to another cluster                looks for its own controller (locator.py)
-        this release cannot run at its level         ends
+        this release cannot run metadata.version     exits
 
     `ready` is set when this broker can serve clients. Until then, the broker stays fenced.
     `log_positions` returns where logs end, if the controller asks. `replica_states` returns the
@@ -178,7 +184,10 @@ class ControllerClient:
         self.is_full: Callable[[], bool] = lambda: False
         """Whether no log directory can store records. New partitions then avoid this broker."""
         self.unreachable_brokers: Callable[[], frozenset[int]] = frozenset
-        """Returns the brokers that this broker cannot follow. Its partitions do not return to them.
+        """Returns the brokers from which this broker cannot replicate.
+
+        The controller does not move the leadership of this broker's partitions back to those
+        brokers.
         """
         self.confirmation: ConfirmationListener | None = None
         self._disk_report_requested = asyncio.Event()
@@ -190,8 +199,9 @@ class ControllerClient:
         return self._session is not None and self._session.caught_up
 
     def problems(self) -> Iterator[Problem]:
-        """Report why this broker has no controller, which partitions wait, and which
-        clocks differ."""
+        """Report why this broker has no controller, which partitions wait for a missing log
+        directory, and which nodes' clocks differ from the cluster's time.
+        """
         if self._refusal is not None and not self.caught_up:
             yield self._refusal
         yield from self._locator.problems()
@@ -419,7 +429,7 @@ class ControllerClient:
     def needs_new_producer_id_range(self) -> bool:
         """Whether the next block of producer ids needs a new random range (producer_ranges.py).
 
-        If so, earlier blocks must not be used.
+        If it does, the caller must not hand out ids from the blocks that it received earlier.
         """
         can_draw = finalized_level(self._cache.state) >= Level.PRODUCER_ID_RANGES
         return can_draw and not self._has_producer_id_range
@@ -430,7 +440,7 @@ class ControllerClient:
             drawn = producer_ranges.random_range_start(
                 self._cache.state.next_producer_id, self._rng
             )
-            # A restore without topics only raises the counter.
+            # A RestoreTopics command without topics only raises the producer id counter.
             skip = pb.Command(restore_topics=pb.RestoreTopics(next_producer_id=drawn))
             await self.commands.execute(skip, PRODUCER_IDS_TIMEOUT_MS, wait_for_brokers=False)
             self._has_producer_id_range = True
@@ -445,15 +455,20 @@ class ControllerClient:
         return response.result.first_producer_id, response.result.producer_id_count
 
     async def note_missed_markers(self, markers: Sequence[MissedMarker]) -> None:
-        """Store markers for partitions of deleted topics. May raise REQUEST_TIMED_OUT."""
+        """Store in the metadata the transaction markers that could not be written to deleted
+        topics.
+
+        The markers are needed if such a topic is undeleted. May raise REQUEST_TIMED_OUT.
+        """
         for part in split_for_commands(markers):
             noted = pb.NoteMissedMarkers(markers=map(missed_marker_message, part))
             command = pb.Command(note_missed_markers=noted)
             await self.commands.execute(command, MISSED_MARKERS_TIMEOUT_MS, wait_for_brokers=True)
 
     async def controlled_shutdown(self, timeout_ms: int) -> bool:
-        """Move this broker's leaderships to other brokers. Returns True once every live broker
-        knows.
+        """Move this broker's leaderships to other brokers, and return whether that succeeded.
+
+        Returns True once every live broker has applied the new leaders.
 
         Never raises, because the broker stops even without a controller (SAFETY.md, rule 14). In
         that case the call returns False after at most `timeout_ms`.

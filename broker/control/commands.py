@@ -1,4 +1,8 @@
-"""Sends commands to the active controller, with retries and time limits."""
+"""Sends commands to the active controller, with retries and time limits.
+
+A *command* is a request to change the cluster metadata. The controller quorum stores it in the Raft
+log and then *decides* it: it validates the command and applies or refuses it.
+"""
 
 from __future__ import annotations
 
@@ -37,10 +41,12 @@ PART_ITEMS_MAX: Final = 1_000
 Larger requests are split, because the quorum does nothing else while it decides a command.
 """
 _MARGIN_MS = 500
-"""The extra time that one attempt waits, because the controller's own timeout error has more
-detail.
+"""How much longer the broker waits for one attempt than the timeout that it gives the controller.
+
+The controller's timeout error then arrives first, and that error has more detail.
 """
 WAIT_MS_MAX: Final = 120_000
+"""The upper limit for the timeout in a client's request."""
 DEFAULT_DECISION_TIMEOUT_MS: Final = 10_000
 """How long a command with a timeout of 0 waits. This outlasts a failover of the controller."""
 _GRACE_MS: Final = 1_000
@@ -51,6 +57,7 @@ partition.
 Result = TypeVar("Result")
 
 _has_client_left: ContextVar[Callable[[], bool]] = ContextVar("has_client_left", default=bool)
+"""A function that returns whether the client of the current request has disconnected."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +84,8 @@ class CommandSender:
     absolute numbers. `CommandOutcome.repeated` says that an earlier attempt may have succeeded. The
     caller then treats the errors "already exists" and "does not exist" as success.
 
-    `ControllerClient` calls `set_controller` when it finds or loses one."""
+    `ControllerClient` calls `set_controller` when it finds or loses the active controller.
+    """
 
     def __init__(
         self, cluster_id: str, settings: ControlSettings, clock: Clock, rng: random.Random
@@ -110,11 +118,14 @@ class CommandSender:
     ) -> CommandOutcome:
         """Send a command and return the controller's response.
 
-        `topic_ids` and `seen` accompany a registration. After a lost response, the error `done_if`
-        means that an earlier attempt succeeded.
+        Only a registration passes `topic_ids` (topics on this broker's disks) and `seen` (the
+        position of the metadata that the previous process stored). `done_if` is the error code that
+        a repetition gets if an earlier attempt succeeded. After a lost response, that code is not
+        raised.
 
-        A timeout of 0 skips the wait for the brokers, but not for the controller's decision
-        (KIP-4). In the background, the command could fail unseen, or follow the client's next
+        With a timeout of 0 (KIP-4), the call does not wait until the brokers have applied the
+        change, but still waits for the controller's decision. If the command ran in the background
+        instead, it could fail without anybody noticing, or take effect after the client's next
         request.
 
         Raises ProtocolError if the controller refuses the whole command, if the command exceeds a
@@ -173,8 +184,10 @@ async def run_while_client_waits(
 ) -> Result:
     """Serve a request, and send none of its commands once its client has left (SAFETY.md, rule 57).
 
-    The client has probably repeated the request elsewhere, and may have undone it since. Tasks that
-    outlive the request are not affected. If calls are nested, each of their clients counts.
+    A client that has disconnected has probably repeated the request at another broker, and may have
+    undone the change since. A late command would apply the change again. Tasks that outlive the
+    request are not affected. If calls of this function are nested, commands stop as soon as any of
+    their clients has left.
     """
     is_waiting, has_outer_left = True, _has_client_left.get()
     token = _has_client_left.set(lambda: is_waiting and (has_left() or has_outer_left()))
@@ -186,7 +199,10 @@ async def run_while_client_waits(
 
 
 def split_for_commands(items: Sequence[Item]) -> Iterator[Sequence[Item]]:
-    """Split the items of a request into parts for several commands. Items succeed one by one."""
+    """Split the items of a request into parts for several commands.
+
+    Use it only for items that succeed or fail independently of each other.
+    """
     for start in range(0, len(items), PART_ITEMS_MAX):
         yield items[start : start + PART_ITEMS_MAX]
 
@@ -234,7 +250,7 @@ def bounded_timeout(timeout_ms: int) -> int:
 
 
 def decision_timeout_ms(timeout_ms: int) -> int:
-    """Return how long a request with this bounded time-out waits for the controller."""
+    """Return how long a request waits for the controller, given a result of `bounded_timeout`."""
     return timeout_ms or DEFAULT_DECISION_TIMEOUT_MS
 
 
@@ -242,7 +258,8 @@ def decision_timeout_ms(timeout_ms: int) -> int:
 async def time_limit(timeout_ms: int, message: str, grace_ms: int = 0) -> AsyncIterator[None]:
     """Limit a wait for the controller. Raises REQUEST_TIMED_OUT with `message`.
 
-    With a time-out of 0, the code is NOT_CONTROLLER, since librdkafka would report success.
+    If the request's timeout is 0, the code is NOT_CONTROLLER instead. For such a request,
+    librdkafka would report REQUEST_TIMED_OUT to the application as success.
     """
     code = ErrorCode.REQUEST_TIMED_OUT if timeout_ms else ErrorCode.NOT_CONTROLLER
     try:

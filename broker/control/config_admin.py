@@ -1,10 +1,13 @@
-"""Changes settings of topics, brokers, groups and subscriptions on behalf of this broker's clients.
+"""Changes settings, feature levels and quotas on behalf of this broker's clients.
+
+Settings belong to a topic, a broker, a group or a client metrics subscription.
 
 A call returns once every live broker has applied the change, or when the timeout expires. This
 broker has then applied the change too, unless it is cut off from the controller. A repeated change
 has no further effect. Values are stored in their canonical form
-(ottla/core/configs/config_spec.py). A value that is never allowed does not leave this broker, since
-it may be a password.
+(ottla/core/configs/config_spec.py). The broker rejects a value that can never be valid before it
+sends the command. The metadata log stores refused commands too, and the value may be a password
+given by mistake.
 """
 
 from __future__ import annotations
@@ -116,7 +119,10 @@ class ConfigAdmin:
                 )
 
     def _list_default(self, resource_type: str, key: str) -> str:
-        """Return the list from the node's settings file, or else the default list."""
+        """Return the list that APPEND or SUBTRACT starts from if the setting has no value yet.
+
+        That is the list in the node's settings file, or else the built-in default.
+        """
         for config in TOPIC_CONFIGS.values():
             if (resource_type, key) in ((TOPIC, config.name), (BROKER, config.broker_setting)):
                 return self._topic_defaults.get(config.name, config.default)
@@ -165,9 +171,11 @@ class FeatureAdmin:
                 await self._cache.wait_offset(response.offset, LOCAL_METADATA_WAIT_MS)
 
     def _check_dependent_features(self, updates: Sequence[tuple[str, int, bool]]) -> None:
-        """Reject a level of a following feature that does not fit metadata.version.
+        """Reject a requested level of a dependent feature if it contradicts `metadata.version`.
 
-        A higher level satisfies an upgrade: for release 4.2, Kafka's tool asks for share.version 1.
+        The level of a dependent feature, such as share.version, is derived from `metadata.version`
+        and cannot be set. A request to upgrade to a level below the derived one is accepted,
+        because Kafka's tool asks for share.version 1 when it upgrades to release 4.2.
         """
         requested_levels = {name: level for name, level, _ in updates}
         downgraded = {name for name, _, downgrade in updates if downgrade}
@@ -207,7 +215,8 @@ class QuotaAdmin:
         May raise REQUEST_TIMED_OUT.
         """
         command = pb.Command(alter_quotas=pb.AlterQuotas(validate_only=validate_only))
-        # Fill the command in place, because a constructor would copy all entities in one step.
+        # Add the entities one by one. A protobuf constructor would copy all of them in one call,
+        # and block the event loop meanwhile.
         for entity, changes in wanted:
             command.alter_quotas.entities.add(
                 entity=quota_entity_message(entity),

@@ -31,13 +31,18 @@ PAUSE_MS_MAX: Final = 5_000
 
 
 class DirectoryReports:
-    """Reports which log directory has each replica. It is the log manager's `Placement`.
+    """Reports which log directory stores each replica, and implements the log manager's
+    `Placement`.
 
-    It reports the differences between the open logs and the applied metadata, so a lost report is
-    repeated. The controller trusts a stored directory when another one goes missing. A log that
-    moves between directories is therefore first reported as being in none, and only then swapped.
+    The class compares the open logs with this broker's metadata and reports the differences, so a
+    lost report is repeated.
 
-    `send` returns once the metadata has the report. It raises ProtocolError.
+    When a directory goes missing, the controller assumes that the replicas recorded in other
+    directories are intact. The recorded directory must therefore never be wrong. A log that moves
+    between directories is first reported as being in no directory (NIL_UUID). Only then may its
+    copy in the new directory replace it (`may_swap`).
+
+    `send` returns once this broker's metadata contains the report. It raises ProtocolError.
     """
 
     def __init__(
@@ -66,6 +71,10 @@ class DirectoryReports:
     # ---- Placement
 
     def new_copy(self, topic_id: Uuid, partition: int) -> NewCopy | None:
+        """Return where to create a replica's log, and whether this broker never had that log
+        before. Returns None if the partition is unknown or has never changed, or if the metadata
+        does not record directories yet.
+        """
         info, broker_id = self._cache.state.partition(topic_id, partition), self._broker_id
         if info is None or not info.partition_epoch or not self._is_enabled:
             return None
@@ -82,6 +91,7 @@ class DirectoryReports:
         return NewCopy(None if stored is None else stored.directory_id, is_first)
 
     def may_swap(self, topic_id: Uuid, partition: int) -> bool:
+        """Whether a log that moves between directories may be replaced by its copy."""
         stored = self._stored_directory(topic_id, partition)
         is_announced = stored is not None and stored.directory_id == NIL_UUID
         return not self._is_enabled or (

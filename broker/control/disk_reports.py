@@ -1,4 +1,8 @@
-"""Measures the logs and disks of this broker when the controller's mover asks for them."""
+"""Measures the logs and disks of this broker when the controller's mover asks for them.
+
+The *mover* is the part of the active controller that plans moves of replicas. It uses the sizes of
+logs and the free space of disks to choose their destinations.
+"""
 
 from __future__ import annotations
 
@@ -30,8 +34,9 @@ async def measure_disks(
 ) -> pb.DiskReport:
     """Return a report of the logs' sizes and the disks' free space.
 
-    Logs are measured before disks. Bytes that arrive in between then count twice, and are not
-    missed.
+    Logs are measured before disks. Bytes that are appended between the two measurements are then
+    included in the disk's used space, although the log's size lacks them. The free space is never
+    overstated.
     """
     report = pb.DiskReport()
     names_directories = finalized_level(cache.state) >= Level.DIRECTORIES
@@ -86,7 +91,7 @@ async def _measure_directory(
                 logs.disk_space, directory
             )
         except OSError:
-            space.health = pb.DIRECTORY_HEALTH_HANGING  # the log manager decides what has failed
+            space.health = pb.DIRECTORY_HEALTH_HANGING  # only the log manager declares a failure
         if directory.free_space.full:
             space.health = pb.DIRECTORY_HEALTH_FULL
     file_systems.append(name)

@@ -6,11 +6,14 @@ from ottla.core.errors import ConfigError, ProtocolError
 
 
 class Superseded(ConfigError):
-    """The controller does not have the registration of this incarnation any more.
+    """The controller has dropped the registration of this incarnation (this run of the broker).
 
-    The broker ends the incarnation, but not its process.
+    The node stops the broker and starts a new incarnation within the same process.
     """
 
 
 class ClientLeft(ProtocolError):
-    """The broker drops a command whose client has left. That is no fault of the cluster."""
+    """A command was not sent, because the client that requested it has disconnected.
+
+    This error does not indicate a fault of the cluster.
+    """

@@ -20,7 +20,8 @@ logger = logging.getLogger(__name__)
 BATCH_MAX: Final = 250
 """The most ISR changes in one request.
 
-The quorum's thread decides a request in one step, and sends no heartbeat meanwhile.
+The controller's Raft thread processes a whole request without a pause, and sends no Raft heartbeat
+meanwhile. A larger request would delay the heartbeats for too long.
 """
 WAITING_MAX: Final = 200_000
 """The most ISR changes that may wait. A leader has at most one per partition under way."""
@@ -33,9 +34,9 @@ class IsrChangeBatcher:
     """Sends the ISR changes of many partitions to the controller in few requests.
 
     Changes that arrive while a request is under way are sent together in the next one. A change
-    gets its result only after this broker has applied the metadata from which the controller
-    decided. Otherwise a leader could adopt the new ISR before it learns that min.insync.replicas
-    was raised. It would then advance the high watermark with too few replicas.
+    gets its result only after this broker has applied all metadata that the controller had when it
+    accepted the change. Otherwise a leader could adopt the new ISR before it learns that
+    min.insync.replicas was raised. It would then advance the high watermark with too few replicas.
 
     `send` sends a batch to the controller, and raises ProtocolError if that fails.
     """

@@ -1,4 +1,8 @@
-"""Finds the active controller among the controllers that a broker knows."""
+"""Finds the active controller among the controllers that a broker knows.
+
+A *foreign* controller is one that belongs to another cluster. An *outdated* controller claims to be
+active, but has a lower controller epoch than this broker has already seen.
+"""
 
 from __future__ import annotations
 
@@ -48,16 +52,21 @@ class KnownController:
 SEARCH_WARNING_SECONDS: Final = 10.0
 """A search for the active controller that takes longer than this is reported as a problem."""
 FOREIGN_REPORT_SECONDS: Final = 300.0
-"""How long a foreign controller is reported. A broker with a session does not ask again."""
+"""How long a foreign controller is reported as a problem after its last response.
+
+The report must expire, because a broker that has found its controller stops asking the other
+addresses.
+"""
 RESTART_QUERY_TIMEOUT_MS: Final = 500
-"""How long a silent controller delays the restart of a broker."""
+"""How long a restarting broker waits for each other controller in `_find_highest_epoch`."""
 CHANNEL_AGE_SECONDS_MIN: Final = 1.0
 """The age in seconds below which a gRPC channel is not replaced."""
 PING_MS_MAX: Final = 10_000
 """How long gRPC waits for a controller's response to a ping.
 
-A controller responds to pings on its event loop, which may be slow. The session decides sooner
-whether the controller is silent, and gRPC must not close the connection before that.
+A controller responds to pings on its event loop, which may be slow. The session (session.py) has a
+shorter timeout of its own for a silent controller. This time is long so that gRPC does not close
+the connection before that timeout.
 """
 REPORTED_VOTERS_MAX: Final = 15
 """The most voters that are accepted from one controller's response. No quorum is larger."""
@@ -75,15 +84,16 @@ class ControllerLocator:
     """Finds the active controller: asks all controllers at once and uses the first that is active.
 
     Each controller is asked repeatedly and independently, so that a slow or silent one delays
-    nothing. The settings name some controllers, and each controller names the voters that were
-    added by command. A controller that was replaced may not know it yet and still claim to be
-    active. A controller whose epoch is below the highest known one is therefore ignored.
+    nothing. The first addresses come from the settings. Each response adds the addresses of the
+    voters that an operator has added to the quorum since. A controller that was replaced may not
+    know it yet and still claim to be active. A controller whose epoch is below the highest known
+    one is therefore ignored.
 
     A controller of another cluster is ignored too, since addresses are reused (SAFETY.md, rule 23).
-    The settings count as wrong only if the broker has never reached its own cluster, and finds
+    The locator raises ConfigError only if the broker has never reached its own cluster, and finds
     another cluster at every address.
 
-    Each request names `broker_id`, so that the voters learn which of them this broker reaches.
+    Each request carries `broker_id`, so that the voters learn which of them this broker can reach.
     `close` closes the channels.
     """
 
@@ -109,8 +119,8 @@ class ControllerLocator:
         address.
         """
         self._outdated_controller: tuple[str, int, int] | None = None
-        """The address and epoch of an outdated controller in this search, and the lowest valid
-        epoch.
+        """The outdated controller that the current search has found, as (address, its epoch, the
+        lowest epoch that this broker accepts).
         """
         self._searching_since: float | None = None
 
@@ -173,9 +183,15 @@ class ControllerLocator:
     async def _find_highest_epoch(self, found: KnownController) -> KnownController:
         """Ask the other controllers once, and return the active one with the highest epoch.
 
-        A broker that was stopped during `ottla recover` has never seen the new epoch. If the lost
-        voters have returned, both quorums are active. If the command ran for several controllers,
-        each leads a quorum with the same epoch, and all brokers must choose the same one."""
+        `ottla recover` replaces a lost quorum by a new one with a higher epoch. If the lost voters
+        return, both quorums have an active controller. A broker that was stopped during the
+        recovery has never seen the new epoch, and would accept the old quorum if that responded
+        first.
+
+        If an operator ran the recovery on several controllers, each of them leads its own quorum
+        with the same epoch. The lowest node id then wins, so that all brokers choose the same
+        quorum.
+        """
 
         async def query(address: str) -> KnownController:
             try:
@@ -272,7 +288,8 @@ class ControllerLocator:
             ):
                 raise ConfigError(str(self._foreign_problem(address, response.cluster_id)))
             await asyncio.sleep(CHANNEL_AGE_SECONDS_MIN)
-            self._maybe_replace_channel(address)  # the name may lead to the right node again
+            # The host name may resolve to a controller of this cluster again.
+            self._maybe_replace_channel(address)
             return None
         self._has_reached_own_cluster = True
         self._foreign_controllers.pop(address, None)

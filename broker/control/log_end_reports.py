@@ -1,12 +1,14 @@
-"""Reports log ends to the controller, for partitions that no replica may lead (SAFETY.md, rule 2).
+"""Reports where logs end, so that the controller can elect a leader (SAFETY.md, rule 2).
 
 If every replica that could lead may have lost data, the controller waits for the log ends of all of
 them. It then elects the replica with the highest (last epoch, log end offset). A broker sees in its
 metadata that the controller waits for its report.
 
-Below level 27 the controller does not remember directories, and would elect the longest of several
-empty logs (rule 21). A broker that starts with a new directory therefore reports an empty log only
-after another last-known member has reported.
+Below `metadata.version` 27, the controller does not record the brokers' log directories. If disks
+are not mounted, all brokers may report empty logs, and the controller would elect one of them and
+lose the records (rule 21). A broker that starts with a new directory therefore reports an empty log
+only after another broker in the partition's `last_known_elr` (the last known eligible leader
+replicas) has reported.
 """
 
 from __future__ import annotations
@@ -28,7 +30,10 @@ from ottla.core.levels import Level
 from storage.process.slicing import Steps, steps_for_each
 
 ELECTIONS_NAMED_MAX = 5
-"""The most commands in one remedy. The next ones are named when these have run."""
+"""The most election commands that one problem report suggests to the operator.
+
+The report suggests the next ones after these have been run.
+"""
 
 PartitionId = tuple[Uuid, int]
 LogPositions = Callable[[Sequence[PartitionId]], Sequence[LogPosition]]
@@ -61,7 +66,9 @@ class LogEndReports:
         """The partitions with a replica on this broker that wait, or waited, for log ends."""
         self._has_new_directory = has_new_directory
         self._maybe_missing: set[PartitionId] = set()
-        """The last-known replicas whose log may be in a missing directory. Used below level 27."""
+        """The partitions that have this broker in `last_known_elr`, and whose log may be in a
+        missing directory. Used only below `metadata.version` 27.
+        """
         self._wake = asyncio.Event()
         cache.subscribe(self._on_delta)
 
@@ -105,7 +112,8 @@ class LogEndReports:
         if names:
             mount = "mount its disk or correct log.dirs"
             elections = []
-            # An election cannot use a directory that is offline for want of its mount.
+            # Suggest no unclean election while a disk is not mounted. Its directory is offline, so
+            # the election could not use it.
             if not any(_lacks_mount(state, broker_id) for broker_id in broker_ids):
                 elections = _unclean_elections(state, keys)
                 elections[0] = elections[0].only_if("if the disk is lost for good")
@@ -188,9 +196,10 @@ def _lacks_mount(state: ClusterState, broker_id: int) -> bool:
 
 
 def _unclean_elections(state: ClusterState, keys: set[PartitionId]) -> list[Step]:
-    """Return the commands that accept the loss of these partitions, and of no other one.
+    """Return the operator's commands for an unclean election of exactly the partitions in `keys`.
 
-    Another partition without a leader may only wait for a broker that is stopped.
+    The commands must not cover other leaderless partitions. Those may just be waiting for a stopped
+    broker, and an unclean election would lose their records needlessly.
     """
     scopes: list[tuple[str | int, ...]] = []
     covers_all = True

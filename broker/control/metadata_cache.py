@@ -1,4 +1,9 @@
-"""Keeps the broker's copy of the cluster metadata, and lets callers wait until it is current."""
+"""Keeps the broker's copy of the cluster metadata, and lets callers wait until it is current.
+
+The copy is called the *image*. The controller sends either records that change the image, or a
+snapshot that replaces it. Listeners receive a *delta*, which says what has changed. Long work is
+written as a generator (`Steps`), so that the event loop can serve requests at each `yield`.
+"""
 
 from __future__ import annotations
 
@@ -59,8 +64,9 @@ from storage.process.slicing import Steps, run_all_steps, steps_for_each
 class MetadataDelta:
     """Describes one change of the metadata.
 
-    After a `snapshot` everything may have changed, so the sets name everything. `deleted` then
-    names the topics that the image had before and that the snapshot does not have.
+    After a `snapshot` everything may have changed, so `topics`, `partitions`, `brokers` and
+    `configs` list everything. `deleted` then lists the topics that the image had before and that
+    the snapshot does not have.
     """
 
     topics: set[Uuid] = field(default_factory=set)
@@ -80,8 +86,8 @@ class MetadataDelta:
     configs: set[tuple[str, str]] = field(default_factory=set)
     """The type and name of each resource whose settings or defaults changed.
 
-    It includes the topics whose restore is finished or released, or whose state in a mirror
-    changed.
+    A topic is also listed if the state of its restore from the archive has changed, or its state as
+    a mirrored topic.
     """
     mirrors: bool = False
     """Whether a mirror link or the state of a mirrored topic changed."""
@@ -96,7 +102,10 @@ class MetadataDelta:
     token_owners: set[str] = field(default_factory=set)
     """The owners of removed delegation tokens. A snapshot also fills this set."""
     accounts: set[str] = field(default_factory=set)
-    """The principals whose groups or cut-off changed. A snapshot also fills this set."""
+    """The principals whose groups or cut-off changed.
+
+    A *cut-off* revokes a principal's access. A snapshot also fills this set.
+    """
     cut_off: set[str] = field(default_factory=set)
     """The principals in `accounts` that were cut off, even if the cut-off is already lifted."""
     old_passwords: set[str] = field(default_factory=set)
@@ -118,12 +127,14 @@ class MetadataCache:
     """The broker's image of the cluster's metadata, and the listeners that it calls after a change.
 
     The image is an instance of the controller's own state class, changed by the same records. It
-    never goes back: metadata with a lower controller epoch or a lower offset is refused (SAFETY.md,
-    rule 13).
+    never returns to an older state: metadata with a lower controller epoch or a lower offset is
+    refused (SAFETY.md, rule 13).
 
-    All calls are on the event loop. The image changes at once. In the same turn, the listeners are
-    called in the order in which they subscribed, and each generator runs its first step. The next
-    change waits until all of them are done. So do `wait_offset` and the report to the controller.
+    All calls are on the event loop. The image changes atomically. In the same iteration of the
+    loop, the listeners are called in the order in which they subscribed, and each generator runs
+    its first step. The next change is applied only after all listeners have finished. Until then,
+    `wait_offset` does not return for this change, and heartbeats report the previous offset to the
+    controller.
     """
 
     def __init__(self) -> None:
@@ -292,7 +303,8 @@ def _snapshot_delta(before: ClusterState, after: ClusterState) -> Steps[Metadata
     yield from steps_for_each(before.topics.values(), note_old_topic, OBJECTS_PER_STEP)
     yield from steps_for_each(after.acls, note_new_acl, RECORDS_PER_STEP)
     yield from steps_for_each(before.acls, note_old_acl, RECORDS_PER_STEP)
-    # Remove DENY entries last, so that no step exposes an old entry that they overruled.
+    # Remove DENY entries last. Listeners apply the list in steps, and an ALLOW entry that a DENY
+    # entry overruled must not take effect between two steps.
     delta.acls += denials
     return delta
 
@@ -366,8 +378,9 @@ def _add_record_to_delta(delta: MetadataDelta, record: Record, before: ClusterSt
 # Brings this broker's metadata up to date with the active controller (SAFETY.md, rule 26).
 #
 # The broker sends a command that changes nothing. Its response has the offset of the latest change,
-# and the broker waits until its own image contains that offset. Controllers of every release decide
-# this command. One command is in flight at a time, and it serves all callers that waited for it.
+# and the broker waits until its own image contains that offset. Controllers of every release
+# support this command. One command is in flight at a time, and it serves all callers that waited
+# for it.
 
 
 class MetadataCatchUp:
@@ -379,7 +392,10 @@ class MetadataCatchUp:
         self._lock = asyncio.Lock()
         self._sent = 0
         self._completed_number = 0
-        """The number of the latest command whose offset the image has reached."""
+        """The sequence number of the latest command whose offset the image has reached.
+
+        `_sent` counts the commands.
+        """
 
     async def wait(self, timeout_ms: int) -> None:
         """Return once the image has all changes from before this call.

@@ -1,10 +1,12 @@
-"""Keeps replicas off the file system below a mount point at which no disk is mounted.
+"""Takes a log directory offline if its disk is not mounted.
 
-The controller notices a missing mount when the broker registers (missing_directories.py). The
-broker then takes that log directory offline, before it marks its directories or opens a log.
+Without the disk, the directory's path leads to the file system that contains the mount point, and
+replicas would fill that file system. The controller notices the missing mount when the broker
+registers (missing_directories.py). The broker then takes the directory offline, before it writes to
+its directories or opens a log.
 
-A directory that already has logs stays online. An earlier release has copied them there, and they
-may be the only replicas in sync.
+A directory that already contains logs stays online. An earlier release has copied the logs there,
+and they may be the only replicas in sync.
 """
 
 from __future__ import annotations
@@ -35,11 +37,11 @@ class MissingMounts:
         self._missing: list[DirectoryMount] = []
 
     def find_empty_directories(self, vfs: Vfs, directories: Sequence[LogDirectory]) -> None:
-        """Note the directories that have no logs. Blocks."""
+        """Remember which directories contain no logs. This call blocks on disk I/O."""
         for directory in directories:
             with contextlib.suppress(OSError):
                 if not directory.offline and not Folders(vfs).list_partitions(directory):
-                    # The registration has the path in this form.
+                    # Encode the path as the registration does, so that `check` finds it.
                     self._empty_directories[directory.path.encode(errors="replace").decode()] = (
                         directory
                     )

@@ -1,4 +1,9 @@
-"""Limits this broker's replication rates while partitions are being moved."""
+"""Limits this broker's replication rates while partitions are being moved.
+
+A *move* is a reassignment of a partition's replicas, and may have a rate limit of its own.
+*Healing* is the automatic replacement of a dead broker's replicas, whose moves have a default limit
+(`healing_rate`). All rates are in bytes per second, and LONG_MAX means no limit.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +17,17 @@ from ottla.core.identifiers import Uuid
 from storage.process.slicing import Steps, steps_for_each
 
 _Rates: TypeAlias = dict[tuple[Uuid, int], int | None]
-"""The rate of each move by its partition. None stands for the rate of healing."""
+"""The rate limit of each move, by (topic id, partition index).
+
+None means that `healing_rate` applies.
+"""
 
 
 def has_own_throttle(partition: PartitionMetadata) -> bool:
-    """Whether a move is copying the partition, and is throttled whatever the topic's settings."""
+    """Whether a throttled move is copying the partition.
+
+    Such a throttle applies even if the topic's settings do not list the partition as throttled.
+    """
     is_limited = partition.move_rate is not None or partition.move_reason.is_from_healing
     return is_limited and bool(partition.copying_replicas)
 
@@ -24,9 +35,9 @@ def has_own_throttle(partition: PartitionMetadata) -> bool:
 class MoveRates:
     """Derives this broker's replication rate limits from the moves in the partitions' metadata.
 
-    No limit is therefore left behind when a move ends. A broker has one throttle for each
-    direction, and its moves share the lowest of their rates. `on_change` is called when a limit may
-    have changed.
+    A limit therefore disappears with its move, and nobody has to remove it. A broker has one
+    throttle for each direction, and its moves share the lowest of their rates. `on_change` is
+    called when a limit may have changed.
     """
 
     def __init__(self, node_id: int, cache: MetadataCache, on_change: Callable[[], None]) -> None:
@@ -37,10 +48,14 @@ class MoveRates:
         cache.subscribe(self._on_delta)
 
     def rate_out(self, own_rate: int, healing_rate: int) -> int:
-        """Return the rate limit for sending. `own_rate` is the broker's setting."""
+        """Return the rate limit for sending. `own_rate` is the limit in this broker's settings."""
         return _lowest_rate({*self._sending.values()}, own_rate, healing_rate)
 
     def rate_in(self, own_rate: int, healing_rate: int) -> int:
+        """Return the rate limit for receiving.
+
+        `own_rate` is the limit in this broker's settings.
+        """
         return _lowest_rate({*self._receiving.values()}, own_rate, healing_rate)
 
     def _on_delta(self, delta: MetadataDelta) -> Steps[None]:

@@ -54,10 +54,12 @@ class PartitionAdmin:
         return results
 
     async def _wait_for_verifiers(self, names: Iterable[tuple[str, int]]) -> None:
-        """Wait until none of the partitions waits for the verifier of its move.
+        """Wait until none of the partitions has a reassignment that still awaits verification.
 
-        In Kafka, a cancellation or a removal of replicas has ended when its response arrives. This
-        wait keeps that true for small logs, whose proof is quick.
+        Before the controller removes a replica, a remaining replica (the *verifier*) checks that it
+        has all committed records. Kafka has no such step, so its clients expect a cancellation or a
+        removal of replicas to be complete when the response arrives. This wait gives the same
+        result for small logs, which are verified quickly.
         """
         for topic, index in paced(names):
             while self._awaits_verifier(topic, index):

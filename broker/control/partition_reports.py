@@ -18,9 +18,12 @@ from controller.generated import metadata_pb2 as pb
 class PartitionReports:
     """Owns the queues of ISR changes, log ends and replica states, and sends their commands.
 
-    Each command names this incarnation of the broker, and does not wait for other brokers.
-    `broker_epoch` raises REQUEST_TIMED_OUT until the broker is registered. The owner runs `isr`,
-    `log_ends` and `replicas`.
+    Each command carries this broker's id and epoch, and does not wait until other brokers apply it.
+    `broker_epoch` raises REQUEST_TIMED_OUT until the broker is registered. `ControllerClient` runs
+    the tasks of `isr`, `log_ends` and `replicas`.
+
+    `untold_folders` returns the set-aside folders that the controller does not know yet
+    (set_aside_reports.py).
     """
 
     def __init__(
@@ -84,7 +87,9 @@ class PartitionReports:
         return response.response
 
     async def release_replicas(self, removals: Sequence[pb.ReplicaRemoval]) -> None:
-        """Report that this broker has verified moves, so that their old replicas may be removed.
+        """Allow the controller to remove the old replicas of reassigned partitions.
+
+        The caller has verified that this broker's replicas contain all committed records.
 
         Raises ProtocolError if the report fails.
         """

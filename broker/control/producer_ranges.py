@@ -1,20 +1,26 @@
-"""Keeps the producer ids of two histories apart (SAFETY rule 53). Pure.
+"""Chooses random ranges of producer ids, so that copies of a cluster issue different ids.
+
+A *history* is the life of one copy of a cluster. A second history begins when a standby takes over,
+or when a cluster is restored, recovered or started on old disks (SAFETY.md, rule 53). This module
+does no I/O.
 
 A running producer keeps its id when its address leads to a standby, to a restored or recovered
 cluster, or to disks that were rolled back. If that cluster issued the same id to another producer,
-a log would acknowledge the batches of one as duplicates of the other's.
+a partition would mistake one producer's batches for duplicates of the other's. It would acknowledge
+them without storing them.
 
 The controller counts ids upwards, so one history never repeats an id. A *draw* raises the counter
 by a random step of up to 5 * 10**10. Each broker draws before it takes its first block of ids,
 because a broker cannot know whether it has started on a copy of its disks. So all ids come from a
-range that this history has drawn, and a switch needs no step of its own. A restore also draws,
-since it raises the counter to that of another history.
+range that this history has drawn, and the promotion of a standby needs no extra draw. A restore
+also draws, because it copies the counter of another history.
 
     - Kafka and the levels below 28 count from 0.
     - The random ranges lie between `RANDOM_RANGE_ID_MIN` and `_RANDOM_RANGE_ID_MAX`.
     - The ids of mirrored producers begin at `MIRRORED_ID_MIN`.
 
-A step is a fraction of what is left, so that the draws of decades stay below the mirrored ids.
+The "levels" are values of `metadata.version`. The largest step is a fixed fraction of the ids that
+remain, so the counter stays below the mirrored ids even after decades of draws.
 """
 
 from __future__ import annotations
@@ -40,7 +46,8 @@ def random_range_start(next_producer_id: int, rng: Random) -> int:
 def estimate_issued_id_bound(next_producer_id: int) -> int:
     """Return an id above all that a cluster has probably issued since a restore point.
 
-    `next_producer_id` is the counter at that restore point.
+    A restore point is a backup from which a cluster can be restored. `next_producer_id` is the
+    counter in that backup. The original cluster may have drawn further ranges afterwards.
     """
     start = max(next_producer_id, RANDOM_RANGE_ID_MIN)
     return start + _STEPS_AFTER_A_RESTORE_POINT * _step_max(start)

@@ -44,12 +44,15 @@ class ReplicaReports:
     """Reports to the controller which replicas of this broker do not work (SAFETY.md, rule 9).
 
     A broker reports that a disk is full, that a log directory failed or that a log is damaged. It
-    also reports when the fault is over. It does not report events, but differences between the
-    state of its replicas and the applied metadata. A report that gets lost is therefore repeated,
-    and reports stop when both sides agree.
+    also reports when the fault is over. The broker compares the state of its replicas with its copy
+    of the metadata, and reports the differences. A report that gets lost is therefore repeated, and
+    reports stop when both sides agree.
 
     The code that changes a replica's state sets `changed`. `send` sends a report, and raises
     ProtocolError if that fails.
+
+    `untold_folders` returns the set-aside folders that the controller does not know yet
+    (set_aside_reports.py). They are sent with the first batch.
     """
 
     def __init__(

@@ -1,4 +1,7 @@
-"""The data that a broker sends to the active controller and receives from it."""
+"""The data that a broker sends to the active controller and receives from it.
+
+An *incarnation* is one run of a broker, from its registration until it stops.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +50,9 @@ class BrokerIdentity:
 
 
 class IsrProposal(Protocol):
-    """A change of an ISR, compare-and-set on both epochs (KIP-497, KIP-841)."""
+    """A proposed ISR. The controller applies it only if the partition still has this leader epoch
+    and this partition epoch (KIP-497, KIP-841).
+    """
 
     @property
     def topic_id(self) -> Uuid: ...
@@ -92,7 +97,10 @@ class ReplicaState(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Undelete:
-    """A deleted topic, and the name for which the client's rights are checked."""
+    """A deleted topic to bring back.
+
+    The client's ACLs are checked for `deleted_name`, the topic's former name.
+    """
 
     topic_id: Uuid
     deleted_name: str
@@ -103,7 +111,7 @@ class NewTopic:
     """A topic to create; -1 means the default.
 
     `assignments` maps partition indexes to broker ids, the preferred leader first. If it is given,
-    both numbers are -1.
+    `partition_count` and `replication_factor` are -1.
     """
 
     name: str
@@ -117,7 +125,11 @@ class NewTopic:
 
 @dataclass(frozen=True, slots=True)
 class RestoredTopic:
-    """A topic to create from the topic `source_topic_id` of an archive manifest."""
+    """A topic to restore from a backup.
+
+    Its records come from the topic `source_topic_id` in the archive manifest (the backup's table of
+    contents) at `manifest_key`.
+    """
 
     name: str
     topic_id: Uuid

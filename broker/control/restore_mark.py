@@ -1,9 +1,11 @@
-"""The record that a restore appends to each partition of __consumer_offsets that has records.
+"""The key of the *restore mark*, a record that says that a partition was restored from a backup.
 
-The group coordinator that loads it removes the members of the old cluster, renews the offsets, and
-then writes its tombstone. Kafka's tools skip it, as they skip every key of an unknown version.
+A restore appends the mark to each partition of __consumer_offsets that has records. The group
+coordinator that loads the mark removes the group members of the old cluster and renews the
+committed offsets. It then writes a tombstone for the mark, so that this happens once. Kafka's tools
+skip the record, as they skip every key of an unknown version.
 
-The coordinator of transactions uses the same key for a mark of its own.
+The transaction coordinator uses the same key for a mark in its own topic.
 """
 
 from typing import Final

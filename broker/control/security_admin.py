@@ -32,8 +32,11 @@ from ottla.core.security.scram import ScramCredential
 from storage.process.slicing import paced
 
 COMPARISONS_MAX: Final = 200_000
-"""How many entries the filters of one command are compared with. Larger requests are split, because
-the quorum does nothing else while it decides a command."""
+"""The most comparisons of a filter with an ACL entry that one command may cause.
+
+Larger requests are split, because the controller quorum does nothing else while it executes a
+command.
+"""
 Credentials: TypeAlias = Sequence[tuple[str, int, ScramCredential | None]]
 """Changes of SCRAM credentials, each as the user, the mechanism's number and the new credential. A
 credential of None removes the old one.
@@ -154,7 +157,10 @@ class UserAdmin:
         return results
 
     async def alter_account(self, change: pb.AlterAccount, timeout_ms: int) -> list[int]:
-        """Change an account, and return the registered brokers that have not confirmed the change.
+        """Change a principal's account, and return the brokers that may not have applied the
+        change.
+
+        The result lists the registered brokers that have not acknowledged the change.
 
         Raises ProtocolError if the controller refuses the change
         (controller/decisions/account_commands.py) or does not respond in time (REQUEST_TIMED_OUT).

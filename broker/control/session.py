@@ -1,4 +1,8 @@
-"""Runs the stream on which a broker sends heartbeats to the controller and receives metadata."""
+"""Runs the stream on which a broker sends heartbeats to the controller and receives metadata.
+
+The *cache* is the broker's copy of the metadata. A *successor* is a controller that has become
+active with a higher epoch than the controller of this session.
+"""
 
 from __future__ import annotations
 
@@ -34,8 +38,11 @@ RECORDS_MAX: Final = 10_000_000
 OVERDUE_MS: Final = 250
 """The response to a heartbeat is overdue if it is this late."""
 LONG_MESSAGE_MS_MAX: Final = 600_000
-"""The wait for a message that the controller has announced as long. If no bytes arrive meanwhile,
-gRPC closes the connection far sooner (locator.PING_MS_MAX)."""
+"""How long the broker waits for a message that the controller has announced as large.
+
+A dead connection is still detected early: if no bytes arrive, gRPC closes it far sooner
+(locator.PING_MS_MAX).
+"""
 
 
 class MetadataReceiver:
@@ -50,7 +57,8 @@ class MetadataReceiver:
         """Process one message and return whether the cache has a new offset.
 
         Raises STALE_CONTROLLER_EPOCH if the message is older than the cache. Raises
-        INVALID_REGISTRATION if the cluster has a level that this release does not support.
+        INVALID_REGISTRATION if the cluster has a `metadata.version` that this release does not
+        support.
         """
         if message.snapshot_start:
             self._records.clear()
@@ -81,7 +89,12 @@ class MetadataReceiver:
 
 
 class ConfirmationListener(Protocol):
-    """The methods of broker.confirmation.confirmation.Confirmation that a session calls."""
+    """The methods of broker.confirmation.confirmation.Confirmation that a session calls.
+
+    That class tracks the controller's promise that no other process has replaced this broker.
+    `on_heartbeat` returns the sequence number for a heartbeat that is about to be sent.
+    `on_applied` receives each response after its metadata is applied.
+    """
 
     def on_heartbeat(self) -> int: ...
     def on_applied(self, response: pb.SessionResponse) -> None: ...
@@ -96,9 +109,11 @@ class ControlSession:
     response is overdue, the broker therefore looks for a successor. It keeps the session until it
     finds one, because the controller may only be slow.
 
-    `run` returns when the stream ends. `has_successor` returns True once a
-    controller with a higher controller epoch is active. `delay` learns how late responses are, and
-    outlives the session. `on_response` sees each response before its metadata is applied."""
+    `run` returns when the stream ends. `has_successor` returns True once a controller with a higher
+    controller epoch is active. `delay` records how late responses usually are, across sessions, and
+    extends the timeout accordingly. `on_response` is called with each response before its metadata
+    is applied.
+    """
 
     def __init__(
         self,
@@ -200,7 +215,8 @@ class ControlSession:
     def _padding(self) -> bytes:
         """Return the padding for a heartbeat.
 
-        There is none on a long-distance link, where each further packet risks a long silence.
+        The padding is empty if this node has a distant peer. On a long-distance network link, every
+        extra packet may be lost, and its retransmission stalls the stream for a long time.
         """
         has_successors = finalized_level(self._cache.state) >= Level.SUCCESSORS
         return HEARTBEAT_PADDING if has_successors and not distance.has_distant_peer() else b""

@@ -1,4 +1,8 @@
-"""Compares the folders that this broker has set aside with those in its registration."""
+"""Reports to the controller which log folders this broker has set aside.
+
+To *set aside* a folder is to rename it out of use while keeping its records. The controller stores
+the list of these folders in the broker's registration.
+"""
 
 from __future__ import annotations
 
@@ -17,17 +21,19 @@ if TYPE_CHECKING:
     from storage.directories.folders import DivergedFolders
 
 FOLDERS_MAX: Final = 100
-"""The most folders listed for each log directory. The last entry counts the unlisted folders."""
+"""The most folders listed for each log directory. If there are more, the last entry carries the
+number of the rest.
+"""
 CHECK_INTERVAL_MS: Final = 2_000
 
 
 class SetAsideReports:
     """Builds the report of the set-aside folders that the controller does not know yet.
 
-    The controller must know a folder before the replica that replaces it is in sync, since that
-    replica may then leave (SAFETY.md, rule 60). The result of `pending_report` is therefore sent
-    with the report that the replica works again. A starting broker is not ready while a folder is
-    unreported.
+    A new replica replaces each folder that was set aside. Once that replica is in sync, it may be
+    moved off this broker, so the controller must learn of the folder first (SAFETY.md, rule 60).
+    The result of `pending_report` is therefore sent with the report that the replica works again. A
+    starting broker is not ready while a folder is unreported.
     """
 
     def __init__(self, broker_id: int, cache: MetadataCache, folders: DivergedFolders) -> None:
@@ -36,7 +42,10 @@ class SetAsideReports:
         self._folders = folders
 
     async def run(self) -> None:
-        """Notice removed folders, until cancelled. A disk that hangs stops only this task."""
+        """Drop the folders that have been removed from disk, until cancelled.
+
+        A disk that hangs blocks only this task.
+        """
         while True:
             await asyncio.sleep(CHECK_INTERVAL_MS / 1000)
             if any(self._folders.by_directory().values()):

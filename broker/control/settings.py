@@ -10,7 +10,7 @@ from storage.process.setting_fields import setting, topic_defaults_of_node, valu
 
 @dataclass(frozen=True, slots=True)
 class ControlSettings:
-    """How a broker keeps its lease, stops, and has the controller create topics for clients."""
+    """The settings for a broker's heartbeats, its controlled shutdown and automatic topic creation."""
 
     controllers: tuple[str, ...] = value_of("controller.quorum.bootstrap.servers")
     """host:port of the controllers' internal listeners."""
@@ -34,8 +34,10 @@ class ControlSettings:
     )
     silence_ms: int = 3_000
     """If no complete message arrives from the controller for this long, the broker ends the session
-    and looks for the active controller again. The controller responds to each heartbeat. Where
-    responses are usually late, the time grows as a lease does."""
+    and looks for the active controller again. The controller responds to each heartbeat. If
+    responses are usually late, the broker extends this time, in the same way as the controller
+    extends the session timeout of a slow broker.
+    """
     locate_ms: int = 5_000
     """The longest time to ask one controller whether it is active, including the connect."""
     retry_ms_min: int = 50

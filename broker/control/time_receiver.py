@@ -1,4 +1,10 @@
-"""Sets the broker's clock to the cluster's time, and reports clocks that differ from it."""
+"""Sets the broker's clock to the cluster's time, and reports clocks that differ from it.
+
+The *cluster's time* is the wall time that the active controller sends with its heartbeat responses.
+Retention and expiry use it, so that one wrong machine clock does not delete data early. A *jump* is
+a sudden change of a controller's clock. The cluster ignores a jump until a waiting time has passed
+or an operator runs `ottla clock confirm`.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +35,8 @@ class TimeReceiver:
                 ClusterTime(time.timestamp_ms, time.has_majority, time.jump_ms, time.wait_ms)
             )
         elif self.clock.time() is None:
-            # Releases up to 0.3.0 send no time. The broker then ignores only later jumps.
+            # Controllers up to release 0.3.0 send no time. Start from this machine's clock, so that
+            # at least its later jumps are ignored.
             self.clock.set_time(ClusterTime(self.clock.machine.timestamp_ms()))
 
     def problems(self) -> Iterator[Problem]:

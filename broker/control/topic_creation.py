@@ -27,7 +27,11 @@ CONCURRENT_CREATIONS_MAX: Final = 1_000
 WARNING_INTERVAL_SECONDS: Final = 60
 
 ReservedNames = Callable[[Collection[str]], Awaitable[Collection[str]]]
-"""Returns those of the names that wait for a restore (broker/archive/restore/reservations.py)."""
+"""Takes topic names, and returns those that must not be created automatically.
+
+For example, a name is reserved while a backup of the topic may be restored
+(broker/archive/restore/reservations.py).
+"""
 
 
 class TopicCreation:
@@ -38,14 +42,19 @@ class TopicCreation:
     def __init__(self) -> None:
         self.reserved: ReservedNames | None = None
         self.mirrored: ReservedNames | None = None
-        """Returns the names that a mirror link will create."""
+        """Returns those of the given names that a mirror will create as copies of another cluster's
+        topics.
+        """
         self.size = (-1, -1)
         """The partition count and replication factor that `create` uses.
 
         -1 selects the controller's default.
         """
         self.declared: dict[str, NewTopic] = {}
-        """Topics that the node is about to create. `create` uses these instead of `size`."""
+        """The definitions, by name, of topics that the node itself is about to create.
+
+        If a client requests one of them first, `create` uses its definition instead of `size`.
+        """
         self._running: dict[str, asyncio.Future[None]] = {}
 
     async def create(

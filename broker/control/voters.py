@@ -1,4 +1,8 @@
-"""Sends the calls that describe and change the controller quorum to the active controller."""
+"""Sends the calls that describe and change the controller quorum to the active controller.
+
+A *voter* is a voting member of the controllers' Raft group. The module also forwards the other
+calls that the active controller serves directly: about the clock, healing and replica moves.
+"""
 
 from __future__ import annotations
 
@@ -99,7 +103,7 @@ class VoterAdmin:
         _raise_if_error(response.error_code, response.message)
 
     async def unregister(self, node_id: int, timeout_ms: int) -> None:
-        """Forget a removed voter. Needs level 26 of metadata.version.
+        """Unregister a controller that was removed from the voters. Needs `metadata.version` 26.
 
         Raises CONTROLLER_ID_NOT_REGISTERED, INVALID_REQUEST or REQUEST_TIMED_OUT.
         """
@@ -118,7 +122,10 @@ class VoterAdmin:
         _raise_if_error(response.error_code, response.message)
 
     async def confirm_clock(self, jump_ms: int, timeout_ms: int) -> None:
-        """Accept a jump of time. Raises INVALID_REQUEST or REQUEST_TIMED_OUT."""
+        """Confirm that a jump of the controller's clock by `jump_ms` is correct.
+
+        The cluster's time then follows the jump. Raises INVALID_REQUEST or REQUEST_TIMED_OUT.
+        """
 
         async def send(controller: KnownController, left_ms: int) -> pb.ChangeVotersResponse:
             request = pb.ConfirmClockRequest(cluster_id=self._cluster_id, jump_ms=jump_ms)
@@ -130,7 +137,9 @@ class VoterAdmin:
         _raise_if_error(response.error_code, response.message)
 
     async def describe_healing(self, timeout_ms: int) -> str:
-        """Return the status of healing as JSON. Needs level 28. May raise REQUEST_TIMED_OUT."""
+        """Return, as JSON, the status of healing: the automatic replacement of dead brokers'
+        replicas. Needs `metadata.version` 28. May raise REQUEST_TIMED_OUT.
+        """
 
         async def send(controller: KnownController, left_ms: int) -> pb.DescribeHealingResponse:
             request = pb.DescribeHealingRequest(cluster_id=self._cluster_id)
@@ -145,9 +154,10 @@ class VoterAdmin:
     async def call_mover(
         self, action: str, arguments_json: str, *, validate_only: bool, timeout_ms: int
     ) -> str:
-        """Run a call of the family `moves` on the controller, and return its result as JSON.
+        """Run an action of the mover, which plans replica moves, and return its result as JSON.
 
-        Needs level 29. Raises ProtocolError if the call fails.
+        `action` is one of Ottla's administrative calls in the group `moves`. Needs
+        `metadata.version` 29. Raises ProtocolError if the call fails.
         """
         request = pb.CallMoverRequest(
             cluster_id=self._cluster_id,
