@@ -1,9 +1,11 @@
-"""The one way to invalidate what connections and fetch sessions have resolved in advance.
+"""A process-wide generation counter that invalidates the caches of connections and fetch sessions.
 
-Rights, quotas, log levels and the faults of tests change rarely. A connection therefore keeps what
-follows from them (`Route`, `Reader`), together with the `generation` in which it was computed.
-Whatever changes one of them calls `invalidate`. The checked mode (ottla/core/checked.py) finds a
-missing call.
+Access rights, quotas, log levels and faults injected by tests change rarely. Connections therefore
+cache the decisions that depend on them, in `Route` and `Reader` objects. Each such object stores
+the `generation` in which it was computed.
+
+Code that changes one of these inputs must call `invalidate`. In the *checked mode*
+(ottla/core/checked.py), cached values are recomputed and compared, which detects a missing call.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Passes entries on to the file or topic of the audit log, without blocking the event loop.
 
 A `Journal` is the in-memory queue of lines for one of these destinations, with the task that writes
-them. To limit the size of the log, repeated events share one line with a count. A *series* is a run
+them. To limit the size of the log, repeated events share one line with a count. A *series* is a set
 of equal successful events, such as the offset commits of one consumer (series.py).
 """
 

@@ -69,7 +69,7 @@ _SUBJECT_BYTES_MAX: Final = 1 << 19
 
 
 def summary(message: Any, without: Container[str] = ()) -> dict[str, Any]:
-    """Return the fields of `message` that have a value, except for the fields listed in `without`."""
+    """Return the fields of `message` that have a value, except for those in `without`."""
     pause()
     fields: dict[str, Any] = {}
     for name in type(message).__slots__:

@@ -13,8 +13,8 @@ receives the time as `now_ms`, and a random generator for the ids.
 The number of sessions and the number of partitions in all sessions are limited. When a limit is
 reached, the session that was used longest ago is closed if it was idle for EVICTION_MS. If it was
 not, the new client is served without a session, as in Kafka. Unlike Kafka, the cache is shared
-fairly: before a user is denied a session, a session of the user with the most sessions is closed if
-that user has more. No user can fill the partition limit alone.
+fairly: before a user is denied a session, a session of the user with the most sessions is closed
+if that user has clearly more. No user can take all partitions.
 
 An *implicit* session is one that the broker keeps for a connection whose client does not use
 sessions (implicit_session.py). A *fetcher* is a client id together with a host. The type `Session`

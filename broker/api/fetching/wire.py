@@ -117,7 +117,7 @@ class Codec:
             return None
 
     def _decode_topics(
-        self, body: bytes, at: int, size: int, usual: re.Pattern[bytes]
+        self, body: bytes, at: int, size: int, expected_layout: re.Pattern[bytes]
     ) -> tuple[list[Topic], int]:
         """Decode an array of topics whose partitions have `size` bytes each.
 
@@ -130,16 +130,16 @@ class Codec:
             count, start = self._fields.read_count(body, at)
             topics.append((topic, body[start : start + count * size]))
             at = start + count * size + len(self._fields.no_tags)
-            if topic_count > TOPICS_MAX or not usual.fullmatch(body, start, at):
+            if topic_count > TOPICS_MAX or not expected_layout.fullmatch(body, start, at):
                 raise ValueError("too many topics, or a field that consumers do not send")
         return topics, at
 
-    def _decode_options(self, limits: bytes, end: bytes) -> Options:
-        if len(end) > _TRAILER_BYTES_MAX:
+    def _decode_options(self, limits: bytes, trailer: bytes) -> Options:
+        if len(trailer) > _TRAILER_BYTES_MAX:
             raise ValueError("too many forgotten partitions")
-        topics, at = self._decode_topics(end, 0, _INDEX.size, self._indexes)
-        rack_id, at = self._fields.read_text(end, at) if self._has_rack else ("", at)
-        if at > len(end) or end[at:] != self._fields.no_tags:
+        topics, at = self._decode_topics(trailer, 0, _INDEX.size, self._indexes)
+        rack_id, at = self._fields.read_text(trailer, at) if self._has_rack else ("", at)
+        if at > len(trailer) or trailer[at:] != self._fields.no_tags:
             raise ValueError("tagged fields, or another length")
         forgotten = [(key, index) for key, data in topics for (index,) in _INDEX.iter_unpack(data)]
         max_wait_ms, min_bytes, max_bytes, isolation_level = _LIMITS.unpack(limits)

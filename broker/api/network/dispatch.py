@@ -297,9 +297,9 @@ class Dispatcher:
         durations.total_ns += took_ns
         if exchange.reply.__class__ is not bytes:
             return self._encode_or_fail(exchange, out)
-        head = exchange.route.response_header
+        header = exchange.route.response_header
         body = exchange.throttled_body() if exchange.throttle_ms else exchange.reply
-        out += head.pack(head.size - _SIZE.size + len(body), exchange.correlation_id) + body
+        out += header.pack(header.size - _SIZE.size + len(body), exchange.correlation_id) + body
         return None
 
     def _encode_or_fail(self, exchange: Exchange, out: bytearray) -> list[Part] | None:
@@ -342,9 +342,9 @@ class Dispatcher:
             response.encode_into(out, version)
             _SIZE.pack_into(out, start, len(out) - start - SIZE_BYTES)
             return None
-        head = len(out) - start - SIZE_BYTES
+        header_bytes = len(out) - start - SIZE_BYTES
         rest, size = _append_parts(out, response.encode_parts(version))
-        _SIZE.pack_into(out, start, head + size)
+        _SIZE.pack_into(out, start, header_bytes + size)
         return [out, *rest] if rest else None
 
 

@@ -50,8 +50,8 @@ class EvictionPolicy(Generic[T]):
 
         Returns None if the new connection must be refused.
         """
-        assured = min(GUARANTEED_GUESTS, len(self._owned) // _OWNED_PER_GUEST)
-        has_few_guests = len(self._guests) < assured
+        guaranteed_guests = min(GUARANTEED_GUESTS, len(self._owned) // _OWNED_PER_GUEST)
+        has_few_guests = len(self._guests) < guaranteed_guests
         victim = self._owned.displaced_by(address) if has_few_guests else None
         if victim is None:
             victim = next(iter(self._guests.items_of_largest_owner()), None)

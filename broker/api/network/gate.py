@@ -106,13 +106,15 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
             | ConfirmationNeed.LEADER_READ
             | ConfirmationNeed.LEADER_WRITE
         ):
-            starts = (
+            earliest_only = (
                 _earliest_only_partitions(request)
                 if context.api_key is ApiKey.LIST_OFFSETS
                 else set()
             )
             confirmed = copy.copy(services)
-            confirmed.replicas = cast(Any, _ConfirmedReplicas(services, verdict, need, starts))
+            confirmed.replicas = cast(
+                Any, _ConfirmedReplicas(services, verdict, need, earliest_only)
+            )
             return confirmed
         case ConfirmationNeed.COORDINATOR_READ | ConfirmationNeed.COORDINATOR_WRITE:
             partitions = list(_coordinating_partitions(services, context, request))
@@ -212,13 +214,13 @@ def _marker_partitions(
 
 def _earliest_only_partitions(request: ListOffsetsRequest) -> set[_TopicPartition]:
     """Return the partitions for which a ListOffsets request asks only for the earliest offset."""
-    first: set[_TopicPartition] = set()
+    earliest: set[_TopicPartition] = set()
     others: set[_TopicPartition] = set()
     for topic in paced(request.topics):
         for wanted in paced(topic.partitions):
-            keys = first if wanted.timestamp == _EARLIEST else others
+            keys = earliest if wanted.timestamp == _EARLIEST else others
             keys.add((topic.name, wanted.partition_index))
-    return first - others
+    return earliest - others
 
 
 class _ConfirmedReplicas:

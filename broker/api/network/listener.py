@@ -370,13 +370,13 @@ class Server:
         if self._by_address[address] >= limit:
             return f"{limit} connections from this address are open ({setting})"
         count = len(self._connections) - len(self._displaced)
-        fitting = (
+        memory_connections_max = (
             0 if budget.is_short else budget.count_for(BufferKind.CONNECTIONS, CONNECTION_BYTES)
         )
         if count >= self.limits.connections_max:
             if not self._displace(self._connection_eviction.evict_for(address)):
                 return f"{self.limits.connections_max} connections are open (max.connections)"
-        elif count >= max(fitting, _CONNECTIONS_MIN):
+        elif count >= max(memory_connections_max, _CONNECTIONS_MIN):
             self._memory_short_ms = self.clock.now_ms()
             # Pass no address, so that a client on the machine with the most connections can still
             # evict one. An operator may need to connect from that machine.
@@ -440,8 +440,8 @@ class Server:
 
     async def _bind(self, listener: Listener) -> None:
         loop = asyncio.get_running_loop()
-        has_names = listener.ssl_context is not None and listener.sasl is None
-        rules = listener.principal_rules if has_names else None
+        uses_certificate_principals = listener.ssl_context is not None and listener.sasl is None
+        rules = listener.principal_rules if uses_certificate_principals else None
 
         def accept(peer: Address) -> Connection:
             self._accepted += 1

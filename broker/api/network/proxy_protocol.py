@@ -150,7 +150,7 @@ def missing_bytes(received: bytes) -> int:
 
 
 def parse_client_address(header: bytes) -> Address | None:
-    """Return the client address in a complete header, or None if it has none, as in a health check."""
+    """Return the client address in a complete header, or None, as for a health check."""
     try:
         return (
             _parse_text_header(header)

@@ -37,7 +37,7 @@ _REMEDIES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class ClientTlsSettings:
-    """TLS of the listeners that have the protocol SSL or SASL_SSL. Files are PEM, JKS or PKCS #12."""
+    """The TLS settings of SSL and SASL_SSL listeners. Files are PEM, JKS or PKCS #12."""
 
     certificate: str | None = setting(
         "ssl.certificate.location",

@@ -124,7 +124,7 @@ def size_warnings(limits: NetworkLimits) -> list[str]:
     Linux silently lowers a size to its own maximum, which is often 208 KiB.
     """
     warnings = []
-    for direction, option, size, maximum in (
+    for direction, option, size, sysctl_name in (
         ("send", socket.SO_SNDBUF, limits.send_buffer_bytes, "net.core.wmem_max"),
         ("receive", socket.SO_RCVBUF, limits.receive_buffer_bytes, "net.core.rmem_max"),
     ):
@@ -137,7 +137,7 @@ def size_warnings(limits: NetworkLimits) -> list[str]:
         if granted < size:
             warnings.append(
                 f"socket.{direction}.buffer.bytes is {size}, but the system grants only {granted}; "
-                f"remove the setting, so that buffers grow as needed, or raise {maximum}"
+                f"remove the setting, so that buffers grow as needed, or raise {sysctl_name}"
             )
     return warnings
 

@@ -200,26 +200,26 @@ class ResponseWriter:
 
     def _drain(self) -> None:
         queue = self._queue
-        left = chunk_bytes = self._chunk_bytes
+        bytes_left = chunk_bytes = self._chunk_bytes
         while queue and not self._is_blocked and not self._is_waiting:
-            head = queue[0]
-            if left <= 0:
+            part = queue[0]
+            if bytes_left <= 0:
                 self._is_waiting = True
                 self._loop.call_soon(self._continue)
-            elif isinstance(head, _SliceProgress):
-                left -= max(
-                    self._send_slice_chunk(head), INLINE_BYTES
+            elif isinstance(part, _SliceProgress):
+                bytes_left -= max(
+                    self._send_slice_chunk(part), INLINE_BYTES
                 )  # short slices cost system calls too
-            elif len(head) > chunk_bytes:
-                queue[0] = memoryview(head)[chunk_bytes:]
-                queue.appendleft(memoryview(head)[:chunk_bytes])
+            elif len(part) > chunk_bytes:
+                queue[0] = memoryview(part)[chunk_bytes:]
+                queue.appendleft(memoryview(part)[:chunk_bytes])
             elif self._uses_sendfile and len(queue) > 1 and isinstance(queue[1], _SliceProgress):
-                self._send_before_slice(head)
+                self._send_before_slice(part)
             else:
                 queue.popleft()
-                self._queued_bytes -= len(head)
-                left -= max(len(head), INLINE_BYTES)
-                self._transport.write(head)
+                self._queued_bytes -= len(part)
+                bytes_left -= max(len(part), INLINE_BYTES)
+                self._transport.write(part)
 
     def _continue(self) -> None:
         self._is_waiting = False

@@ -45,11 +45,10 @@ class UnsentResponses:
         self.bytes_max = UNLIMITED
 
     def note(self, sender: Sender, held_bytes: int, *, has_sent: bool = False) -> None:
-        """Record that `sender` has `held_bytes` of unsent responses in memory, and enforce the
-        limit.
+        """Record that `sender` has `held_bytes` of unsent responses, and enforce the limit.
 
-        `has_sent` means that the client has just received some bytes. The last connection with
-        counted bytes is never closed, so a single response may have any size.
+        `has_sent` means that the client has just received some bytes. If only one connection has
+        counted bytes, it is not closed, so a single response may have any size.
         """
         bytes_by_sender = self._bytes_by_sender
         count = max(held_bytes - UNCOUNTED_BYTES, 0)

@@ -1,4 +1,10 @@
-"""The quotas of this broker's clients, and the measured rate of each client."""
+"""Enforces client quotas on this broker: measures each client's rate, and computes its throttle
+time.
+
+A *pause* is that throttle time. To *charge* a request is to add its bytes or its time to the
+client's rate. A *mutation* is the creation or deletion of a partition (KIP-599). table.py finds the
+quota that applies, and rate.py does the arithmetic.
+"""
 
 from __future__ import annotations
 
@@ -14,9 +20,12 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 RATES_MAX: Final = 10_000
 THROTTLE_MS_MAX: Final = 30_000
-"""The longest pause that one response asks for. The next response asks for the rest."""
+"""The longest pause that one response asks for.
+
+If the client still exceeds its quota afterwards, the next response asks for another pause.
+"""
 CLIENT_ID_CHARACTERS_MAX: Final = 255
-"""Only these first characters of a client id count. The names in quotas are at most this long."""
+"""Client ids are truncated to this length for quota look-ups. No quota has a longer name."""
 
 _Key: TypeAlias = tuple[QuotaKind, tuple[str | None, str | None]]
 
@@ -24,10 +33,11 @@ _Key: TypeAlias = tuple[QuotaKind, tuple[str | None, str | None]]
 class ClientQuotas:
     """Charges requests, and computes the pause of their clients.
 
-    Each broker counts for itself, as Kafka does: a client may use its full quota on every broker.
-    If a client exceeds its quota, the response states how long it must pause, and the broker does
-    not read its connection for that long (KIP-219). The broker measures only clients that have a
-    quota. If there are more than `RATES_MAX`, it forgets the rate that was used longest ago.
+    Each broker measures rates independently, as in Kafka: a client may use its full quota on every
+    broker. If a client exceeds its quota, the response states how long it must pause, and the
+    broker does not read its connection for that long (KIP-219). The broker measures only clients
+    that have a quota. If there are more than `RATES_MAX`, it forgets the rate that was used longest
+    ago.
 
     All calls are on the event loop.
     """
@@ -53,12 +63,14 @@ class ClientQuotas:
         self._mutation_burst_seconds = mutation_burst_seconds
         self._table = QuotaTable({})
         self._buckets: OrderedDict[_Key, tuple[float, TokenBucket]] = OrderedDict()
-        self._rates: OrderedDict[_Key, WindowedRate] = OrderedDict()  # used longest ago first
+        self._rates: OrderedDict[_Key, WindowedRate] = OrderedDict()  # least recently used first
         cache.subscribe(self._on_delta)
 
     def limits(self, kind: QuotaKind, client: Client) -> bool:
-        """Return whether the client has a quota of this kind. The result is valid until
-        `resolved.invalidate`.
+        """Return whether the client has a quota of this kind.
+
+        Callers may cache the result until `resolved.invalidate` is called, which happens when
+        quotas change.
         """
         return kind in self.kinds and self._table.find(kind, client) is not None
 
@@ -82,8 +94,8 @@ class ClientQuotas:
     def maybe_charge(self, kind: QuotaKind, client: Client, amount: float) -> int:
         """If `amount` is within the quota, count it and return 0. Else return the pause, in ms.
 
-        An amount that exceeds the whole quota is accepted if the client was idle before. Otherwise
-        it would wait for ever.
+        An amount that exceeds the whole quota is accepted if the client was idle before. Without
+        this exception, such an amount would never fit, however long the client waited.
         """
         quota = self._table.find(kind, client)
         if quota is None:
@@ -137,7 +149,8 @@ class ClientQuotas:
         return bucket
 
     def _throttle_ms_max(self, kind: QuotaKind) -> int:
-        # A longer pause would not give back the time that was used: one window, as in Kafka.
+        # As in Kafka, the pause for the request quota is at most one window. A longer pause would
+        # not recover the processing time that the client has already used.
         return self._window_ms if kind is QuotaKind.REQUEST else THROTTLE_MS_MAX
 
     def _rate(self, kind: QuotaKind, quota: Quota) -> WindowedRate:
@@ -179,7 +192,8 @@ class MutationQuota:
     API versions older than KIP-599 do not know this error. The broker serves such requests in full
     and then pauses their connection while the quota recovers.
 
-    Each broker counts for itself, as with all quotas here. In Kafka the controller counts for all.
+    Each broker enforces this quota independently, like all other quotas. In Kafka, the controller
+    enforces it for the whole cluster.
     """
 
     def __init__(self, quotas: ClientQuotas | None, client: Client, *, is_strict: bool) -> None:
@@ -215,7 +229,8 @@ class MutationQuota:
     def throttle_ms(self) -> int:
         """Return how long the client must pause, in ms, and count the pause in the metrics.
 
-        After a strict request that succeeded there is no pause, as in Kafka: the next one fails.
+        As in Kafka, a strict request that succeeded causes no pause, even if it used up the quota.
+        The client's next request fails with THROTTLING_QUOTA_EXCEEDED instead.
         """
         if self._quotas is None or (self._is_strict and not self._has_refused):
             return 0

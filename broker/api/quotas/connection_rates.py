@@ -23,10 +23,10 @@ Address: TypeAlias = ipaddress.IPv4Address | ipaddress.IPv6Address
 class ConnectionRates:
     """Charges new connections to their addresses.
 
-    Each broker counts for itself, as Kafka does. It does not serve a connection above the quota. It
-    keeps the connection open until the rate is low enough, for one window at most, and then closes
-    it. This slows down a client that connects again and again. Such connections do not count
-    towards the rate.
+    Each broker measures rates independently, as in Kafka. A connection that exceeds the quota is
+    never served. The broker keeps it open until the rate is low enough, for one window at most, and
+    then closes it. This slows down a client that connects again and again. Such connections do not
+    count towards the rate.
 
     All calls are on the event loop.
     """

@@ -1,4 +1,8 @@
-"""The two ways to measure a quota: a rate over windows of time, and a token bucket. Pure."""
+"""The two ways to measure usage against a quota: a rate over time windows, and a token bucket.
+
+A *pause* is the throttle time of a client that exceeds its quota. This module reads no clock: the
+time is an argument.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ class WindowedRate:
     """The recorded amounts of the last windows, one number per window, at most `windows`.
 
     A rate is an average over at least `windows` - 1 windows, even if the client became active
-    later. A client that was idle may therefore use at once what its quota allows in that time.
+    later. A client that was idle may therefore use the quota of all these windows in one burst.
     """
 
     __slots__ = ("_samples", "_window_ms", "_windows")

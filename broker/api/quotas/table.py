@@ -1,6 +1,7 @@
 """Which quota applies to a client, and which connections share it. Pure.
 
-The first quota in this list that exists applies, as in Kafka's ClientQuotaManager:
+The first quota in this list that exists applies, as in Kafka's ClientQuotaManager. "Any" stands for
+Kafka's default entity:
 
     quota for                     shared by all connections of
     1  user, client id            this user with this client id

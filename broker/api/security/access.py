@@ -1,4 +1,8 @@
-"""Declares the rights that an API needs, as operations on the resources of Kafka's ACLs."""
+"""Declares the rights that an API needs, as operations on the resources of Kafka's ACLs.
+
+A *right* is a permission that ACLs grant. Each request handler lists its rights as `Access` values,
+which permissions.py enforces.
+"""
 
 from __future__ import annotations
 
@@ -26,13 +30,18 @@ class Access:
     that topic exists or not. Only `Permission` honours it.
     """
     checked_by_handler: bool = False
-    """Whether the handler checks the access, because the request alone does not name the resources.
-    Such a request lists all resources, continues a session, or has their type among its data.
+    """Whether the handler checks this access itself, because the dispatcher cannot find the
+    resources in the request.
+
+    This applies if the request asks for all resources, continues a fetch session, or has the
+    resource type as a field.
     """
     omits_unauthorized: bool = False
     """Whether the response omits what the client may not see, instead of reporting an error."""
     note: str = ""
-    """What a client needs the access for, if not for every request, and what differs without it."""
+    """Documentation for users: when the access is needed, if not for every request, and how the
+    response differs without it.
+    """
 
 
 DESCRIBE_CLUSTER_OPERATIONS: Final = Access(

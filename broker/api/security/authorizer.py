@@ -1,13 +1,15 @@
 """The authorizer: one object that decides what a client may do, for all APIs.
 
-Dispatch asks it about everything that a request names (permissions.py). Handlers ask it about what
-a request does not name: a list of all topics shows only those that the client may describe. A
-broker without access control has `AllowAll`, and then no request is checked.
+The dispatcher calls it for every resource that a request contains (permissions.py). Handlers call
+it for resources that are not in the request: for example, a list of all topics includes only the
+topics that the client may describe. A broker without access control has `AllowAll`, and then no
+request is checked.
 
 `AclAuthorizer` decides by the access control entries of the cluster. The rules are in
-ottla/core/security/authorization.py. A client's groups are those that its token names, and those
-that the cluster assigns to its principal. The authorizer remembers its decisions until an entry or
-an assignment changes. Connections with the same principal, address and token's groups share them.
+ottla/core/security/authorization.py. *Groups* here are groups of users (`Group:name` in ACLs), not
+consumer groups. A client belongs to the groups in its login token, and to the groups that the
+cluster assigns to its principal. Decisions are cached until an ACL or such an assignment changes.
+Connections with the same principal, address and token groups share one cache, a `Rights` object.
 """
 
 from __future__ import annotations
@@ -30,8 +32,13 @@ from storage.process.memory import budget
 from storage.process.slicing import Steps
 
 DECISIONS_MAX: Final = 100_000
-"""How many decisions a broker remembers, in at most 50 MB. With one more it forgets all."""
+"""The most decisions that a broker caches, in at most 50 MB. Beyond that, the whole cache is
+cleared.
+"""
 ACLS_PER_FREEZE: Final = 2_000
+"""The step size for `GcFreezer`, which exempts long-lived objects such as ACLs from garbage
+collection.
+"""
 NAME_CHARACTERS_MAX: Final = 255
 """Decisions about resources with longer names are not remembered."""
 
@@ -112,8 +119,11 @@ class AclAuthorizer:
             for account in cache.state.accounts.values()
             if account.groups
         }
-        """The groups by principal. This copy changes in the same step as the entries, so that the
-        new members of a group do not get rights that the group has lost before they joined."""
+        """The assigned groups of each principal.
+
+        This is a copy of the metadata, and is updated in step with the ACLs. Otherwise a new member
+        of a group could briefly get a right that the group had lost before the member joined.
+        """
         self._acl_count = len(cache.state.acls)
         self._long_lived = GcFreezer(ACLS_PER_FREEZE)
         self._rights: WeakValueDictionary[tuple[str, str, frozenset[str]], Rights] = (
@@ -123,8 +133,9 @@ class AclAuthorizer:
         them.
         """
         self._decisions = 0
-        """An upper bound for the number of remembered decisions. Decisions of closed connections
-        count until all are forgotten.
+        """An upper bound for the number of cached decisions.
+
+        It is not lowered when a connection closes, only when the whole cache is cleared.
         """
         cache.subscribe(self._on_delta)
 
@@ -231,5 +242,5 @@ def authorized_operations(
 
 
 def no_authorizer_error(message: str = "No Authorizer is configured.") -> ProtocolError:
-    """Return the error of every request that reads or changes ACLs."""
+    """Return the error for a request about ACLs on a broker without an authorizer."""
     return ProtocolError(ErrorCode.SECURITY_DISABLED, message)

@@ -1,5 +1,8 @@
-"""Records what the latest cut-offs ended on this broker, so that a cut-off without effect can be
-reported.
+"""Records how many connections and web console sessions each recent cut-off closed on this broker.
+
+An administrator *cuts off* a user to end the user's access at once (network/cut_offs.py). A cut-off
+that closes nothing may have a misspelled name. The record therefore also lists similar names of
+connected users, so that this can be reported.
 """
 
 from __future__ import annotations
@@ -20,8 +23,10 @@ class CutOffEffects:
 
     def __init__(self) -> None:
         self.end_sessions: Callable[[], Iterable[str]] = tuple
-        """Ends the console sessions that are cut off. Returns the principal of each session that
-        was open before, of any user.
+        """A callback that closes the console sessions of cut-off users.
+
+        It returns the principal of every session that was open before the call, including those of
+        other users.
         """
         self.by_principal: dict[str, CutOffEffect] = {}
 
@@ -31,13 +36,15 @@ class CutOffEffects:
         """End the console sessions of these principals, and record the effects of their cut-offs.
 
         `connected` has the principal of each connection before the cut-off. `key` is
-        `ClusterState.cut_off_key`.
+        `ClusterState.cut_off_key`, which maps different spellings of a principal to the same
+        string.
         """
         in_console = [*self.end_sessions()]
         connections = Counter(map(key, connected))
         sessions = Counter(map(key, in_console))
         names = {name.removeprefix("User:"): key(name) for name in (*connected, *in_console)}
-        # A restore or a snapshot can cut off thousands, and nobody asks about those.
+        # A restore or a metadata snapshot can cut off thousands of users at once. Nobody asks for
+        # the effects of those, so only the first few are recorded.
         for principal in [*principals][:PRINCIPALS_PER_CHANGE_MAX]:
             principal_key, suffix = key(principal), principal.removeprefix("User:").casefold()
             similar = sorted(

@@ -28,10 +28,11 @@ class DelegationTokens:
     `delegation.token.secret.key`, so the cluster stores no password. Requests to renew and expire a
     token name it by its HMAC.
 
-    Clients authenticate by SCRAM, with the HMAC in base64. Its SCRAM credential takes milliseconds
-    to compute. A broker does so when the token is first used there.
+    Clients authenticate by SCRAM, with the HMAC in base64. A token's SCRAM credential takes
+    milliseconds to compute, so each broker computes it only when a client first uses the token on
+    that broker.
 
-    It follows the metadata in `cache`.
+    The tokens themselves come from the cluster's metadata in `cache`.
     """
 
     def __init__(self, cache: MetadataCache, secret_key: str, clock: Clock) -> None:
@@ -57,7 +58,7 @@ class DelegationTokens:
         """Return the credential that a client with this token has to prove.
 
         Returns None if the token does not exist or has expired. Raises AuthenticationUnavailable if
-        too many passwords wait.
+        the queue for key derivation is full.
         """
         token = self._cache.state.delegation_tokens.get(token_id)
         if token is None or token.expired(self._clock.timestamp_ms()):
@@ -65,7 +66,7 @@ class DelegationTokens:
         key = (token_id, mechanism)
         if key not in self._credentials:
             self._credentials[key] = asyncio.create_task(self._derive(*key))
-        # Others may wait for the same task.
+        # Shield the task from cancellation, because other logins may wait for it too.
         credential = await asyncio.shield(self._credentials[key])
         return TokenCredential(
             credential,

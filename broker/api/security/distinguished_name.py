@@ -56,8 +56,8 @@ class _Element(NamedTuple):
 
 
 def subject_name(certificate: bytes) -> str:
-    """Return the name of the subject of `certificate`, which is in DER. It is empty if the subject
-    is.
+    """Return the name of the subject of `certificate`, which is in DER. An empty subject has an
+    empty name.
 
     Raises ValueError if `certificate` is not in DER.
     """

@@ -1,9 +1,10 @@
-"""The requests whose changes the controller makes, and the metadata by which they are authorized.
+"""Lists the APIs that a broker forwards to the controller, and how long they wait for fresh ACLs.
 
-The controller does not know the client, so the broker's check is the only one. A broker's metadata
-can be behind: it may lack a new topic, a new DENY entry or the removal of an ALLOW entry. A broker
-with an authorizer therefore catches up before it checks the rights of such a request (SAFETY.md,
-rule 26). Metadata and StreamsGroupHeartbeat do the same before they create topics.
+The controller does not know the client, so the broker's authorization is the only one. A broker's
+metadata can be behind: it may lack a new topic, a new DENY entry or the removal of an ALLOW entry.
+A broker with an authorizer therefore waits until its metadata has caught up with the controller's
+before it checks the rights of such a request (SAFETY.md, rule 26). Metadata and
+StreamsGroupHeartbeat also wait like this before they create topics.
 
 Reads, writes and the requests of coordinators must work without a controller. They use the broker's
 own metadata, and never act on a topic whose name the broker does not know.
@@ -44,8 +45,8 @@ among them, because the controller itself decides who may do that.
 CATCH_UP_MS: Final = 30_000
 """How long a request without its own time-out waits for current metadata."""
 ON_DEMAND_CATCH_UP_MS: Final = 2_000
-"""How long a request waits for current metadata before it creates topics on demand. The client
-retries.
+"""How long a request waits for current metadata before it creates topics on demand. If the wait
+times out, the client retries.
 """
 
 

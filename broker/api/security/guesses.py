@@ -1,7 +1,10 @@
 """Slows down clients that guess passwords, and never refuses a right password.
 
-The delay comes before the verdict, and is the same for a right and a wrong password. If only
-failures waited, a guesser would treat each silence as a failure and continue.
+The broker delays its response to a login, equally for a right and a wrong password. If only
+failures were delayed, an attacker could treat any slow response as a failure, and try the next
+password without waiting.
+
+There are three failure counters. Each allows some *free* failures, which cause no delay:
 
 | failures are counted by | free | slows down |
 |---|---|---|
@@ -9,8 +12,9 @@ failures waited, a guesser would treat each silence as a failure and continue.
 | address | 20 | other names at that address |
 | user | 20 | that user at other addresses |
 
-The last two do not apply to a user who has logged in from the address before. A success lowers no
-count, since the owner's logins would then help a guesser. This module reads no clock.
+The last two counters do not delay a user who has logged in from that address before. A successful
+login lowers no counter, because the real user's logins would otherwise give an attacker more free
+attempts. This module reads no clock.
 """
 
 from __future__ import annotations
@@ -45,6 +49,7 @@ class _FailureCounts:
         self._zero_ms: OrderedDict[int, int] = OrderedDict()
 
     def doublings(self, key: int, now_ms: int) -> int:
+        """Return how often the base delay is doubled for this key, or 0 for no delay."""
         count = -((now_ms - self._zero_ms.get(key, now_ms)) // FAILURE_DECAY_MS)
         return max(count + 1 - self._free, 0)
 
@@ -64,12 +69,13 @@ class PasswordGuessLimiter:
         self._known_pairs: OrderedDict[int, None] = OrderedDict()
 
     def delay_ms(self, host: str, user: str, *, is_right: bool, now_ms: int, base_ms: int) -> int:
-        """Count a checked password. Return how long its verdict has to wait.
+        """Record the result of a password check, and return how long to delay the response.
 
-        `base_ms` doubles with each failure that is not free.
+        The delay is 0 while failures are free. After that, it is `base_ms` doubled for each further
+        failure, up to `DELAY_MS_MAX`.
         """
         network = _network_key(host)
-        # Hashes, because a client chooses the length of a name.
+        # The keys are hashes, so that a client cannot use up memory with long user names.
         pair = hash((network, user))
         counts = [
             (self._by_pair, pair),

@@ -5,9 +5,10 @@ which fields name resources and which operation they need. `is_fully_authorized`
 request, and only looks the names up. If it returns False, `split_by_permission` removes the refused
 parts.
 
-A refused topic, group or transactional id takes its part of the request with it. If the whole
-request belongs to the refused resource, such as a commit to a group, nothing is left. Resources
-that the request does not name are left to its handler (`Access.checked_by_handler`).
+If a topic, a group or a transactional id is refused, the entries that refer to it are removed from
+the request. If the whole request is about the refused resource, such as a commit to a group,
+nothing is left. Resources that do not appear in the request are authorized by its handler
+(`Access.checked_by_handler`).
 
 Handlers check those resources with a `Permission`.
 """
@@ -34,9 +35,14 @@ class AccessCheck(NamedTuple):
 
     kind: AccessKind
     get: Callable[[Any], Any]
-    """Returns the field of a request: a name or an id, a list of them, or a list of holders."""
+    """Returns the field of a request: a name or an id, a list of them, or a list of structures that
+    each contain one.
+    """
     get_name: Callable[[Any], Any] | None
-    """Returns the name or the id of a holder. It is None if the field has no holders."""
+    """Returns the name or the id in one such structure.
+
+    It is None if `get` returns names or ids directly.
+    """
     has_ids: bool
     or_cluster: Operation | None
 
@@ -94,7 +100,7 @@ def is_fully_authorized(
             names = (names,)
         if has_ids:
             names = map(topic_name, paced(names))
-        # What the authorizer has allowed before needs no call for each name.
+        # Fast path: if all names are among the cached allowed names, the authorizer is not called.
         if (rights is None or not rights.allowed[kind].issuperset(names)) and not _passes_check(
             authorizer, session, check, request, topic_name
         ):
@@ -153,9 +159,10 @@ def split_by_permission(
 ) -> tuple[Any | None, list[RefusedPart]]:
     """Return `request` without what the client may not do, and the refused parts.
 
-    The request is None if nothing is left. `topic_name` resolves topic ids. An unknown id stays in
-    the request. Before its handler waits for anything, it must find that this broker's metadata
-    lacks the id, and report that.
+    The request is None if nothing is left. `topic_name` resolves topic ids. An unknown topic id
+    cannot be authorized, and stays in the request. The handler must report that id as unknown
+    before it waits for anything. Otherwise the topic could appear during the wait, and be used
+    without authorization.
     """
     refused: list[RefusedPart] = []
     for right in access:
@@ -183,7 +190,9 @@ def split_by_permission(
 
 
 class Permission:
-    """Decides to which resources a client has `access`."""
+    """Checks one `Access` of one client against single resources, for handlers that authorize by
+    themselves.
+    """
 
     __slots__ = ("_access", "_authorizer", "_session", "has_all")
 

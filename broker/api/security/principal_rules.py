@@ -1,4 +1,6 @@
-"""Rules that make a user's name from the name in its certificate (KIP-371)."""
+"""Maps the distinguished name in a client's certificate to a principal, by the rules in
+`ssl.principal.mapping.rules` (KIP-371).
+"""
 
 from __future__ import annotations
 
@@ -55,9 +57,9 @@ class PrincipalRules:
     5280, 4.1.2.6).
 
     Two things differ from Kafka. Patterns are RE2's, because Java's can take exponential time. And
-    the replacement is used once, for the whole name. Kafka uses it for each match within the name,
-    so that ``RULE:.*/guest/`` makes ``guestguest``. Patterns between ``^`` and ``$`` have the same
-    result.
+    the replacement is applied once, to the whole name. Kafka applies it to each match within the
+    name, so that ``RULE:.*/guest/`` produces ``guestguest`` there. A pattern between ``^`` and
+    ``$`` gives the same result in both.
 
     Raises ValueError, which names the rule, if `text` has a wrong rule.
     """

@@ -1,4 +1,8 @@
-"""What the broker knows about the client at the other end of a connection."""
+"""The state of one client connection: who the client is, and the data cached for its requests.
+
+A `Session` is unrelated to Kafka's fetch sessions and group sessions. *Groups* here are groups of
+users, as ACLs refer to them.
+"""
 
 from __future__ import annotations
 
@@ -72,8 +76,8 @@ class Session:
     """The identity and the state of one client connection.
 
     A connection has one session from its first byte to its last. Dispatch and handlers share it.
-    `authenticate` is the only way to another principal. Requests of one connection may carry
-    different client ids, so a handler uses the id of its request and not the latest one.
+    Only `authenticate` changes the principal. Requests of one connection may carry different client
+    ids, so a handler uses the id of its request and not the latest one.
     """
 
     __slots__ = (
@@ -148,7 +152,9 @@ class Session:
         No further request is served. The connection sets this field.
         """
         self.has_left: Callable[[], bool] = bool
-        """Whether the client has closed its connection, even if that is still unread."""
+        """Returns whether the client has closed its connection, even if the event loop has not
+        noticed that yet.
+        """
         self.on_close: Callable[[str], None] | None = None
         """Is called with the connection id when the connection closes, to end share sessions."""
         self.client_software = ""
@@ -157,12 +163,15 @@ class Session:
         """The client id of the latest request."""
         self.metadata_repeats = 0
         self.metadata_requested_ms = 0
-        """The time of the last Metadata request that suggested a stuck client (referral.py).
+        """The time of the last Metadata request which suggested that the client is stuck in a retry
+        loop (discovery/referral.py).
 
         `metadata_repeats` counts such requests while they follow each other closely.
         """
         self.routes: dict[int, Any] = {}
-        """What dispatch has resolved for the principal and the client id, by API and version."""
+        """The dispatcher's cached `Route` objects (decoded request headers with their handlers), by
+        API and version. They are valid for the current principal and client id.
+        """
         self.used_ns = 0
         """The event loop's time for this client that `ClientTimes` has not collected yet."""
         self.rights: Rights | None = None
@@ -206,7 +215,7 @@ class Session:
 
     def close(self) -> None:
         """Cancel the session's waits and call `on_close`, once the connection has closed."""
-        self.routes.clear()  # they refer to this session
+        self.routes.clear()  # break the reference cycle with each route
         waits, self._waits = self._waits, None
         for future in waits or ():
             future.cancel()

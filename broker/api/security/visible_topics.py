@@ -1,4 +1,9 @@
-"""Keeps the names of topics out of reports on the cluster, unless the user may see the topic."""
+"""Masks topic names in the cluster's health reports, unless the user may describe the topic.
+
+A report is a list of *problems*, which `ottla doctor` prints. Each problem has a *cause*, which is
+a sentence, and a *remedy*, which consists of *steps* such as commands. Topic names are found in
+these texts by regular expressions.
+"""
 
 from __future__ import annotations
 
@@ -23,13 +28,13 @@ DESCRIBE_TOPIC: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC)
 _SEE_TOPIC_NAME: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC, or_cluster=Operation.ALTER)
 """The right to see a topic's name.
 
-Alter on the cluster is enough, because such a user can grant any right, and must see its own
-restores.
+Alter on the cluster is enough, because such a user can grant itself any right, and must see the
+topics that it restores from the archive.
 """
 _LIST_PATTERN: Final = re.compile(r"((topic|partition)s? \()([^()]*)")
 """Matches a list of topics or partitions as `ottla.core.health.problems.named` writes it.
 
-The list may name topics that only the archive has.
+The list may name topics that exist only in the archive (the cluster's backup storage).
 """
 _NAME_PATTERN: Final = re.compile(r"[\w.-]+")
 _TOPIC_OPTION_PATTERN: Final = re.compile(r"--topic[ =]([\w.-]+)")
@@ -84,7 +89,11 @@ class VisibleTopics:
         return encode_within_limit(entries)
 
     def _mentions_hidden_topic(self, remedy: str, masked: Set[str]) -> bool:
-        """Return whether a remedy names a hidden topic, or a word that its cause has lost."""
+        """Return whether a remedy contains the name of a hidden topic.
+
+        `masked` has the words that were already masked in the problem's cause, and which the remedy
+        must not reveal either.
+        """
         words = {*_NAME_PATTERN.findall(remedy)}
         topics = {word for word in words if word in self._existing} | {
             *_TOPIC_OPTION_PATTERN.findall(remedy)

@@ -1,8 +1,9 @@
 """The client instances that send metrics, and when they may send requests (KIP-714). Pure.
 
-A client creates an instance id or receives one, and gets its subscription. Then it pushes metrics
-once per interval. With its last push, it reports that it terminates. The rules are those of Kafka's
-ClientMetricsInstance:
+A client creates an instance id or receives one, and gets its subscription. A *get* is a
+GetTelemetrySubscriptions request, and a *push* is a PushTelemetry request. The client pushes
+metrics once per interval. With its last push, it reports that it terminates. The rules are those of
+Kafka's ClientMetricsInstance:
 
     action              allowed                                      otherwise
     get                 an interval after the last get or push,      THROTTLING_QUOTA_EXCEEDED
@@ -40,6 +41,7 @@ class ClientInstance:
 
     instance_id: Uuid
     wanted: MergedSubscription
+    """The metrics and the push interval that the subscriptions request of this client."""
     subscription_id: int
     version: int
     """The version of the subscriptions from which `wanted` was computed."""
@@ -86,8 +88,11 @@ class ClientInstance:
 
 
 class ClientInstances:
-    """The instances that this broker knows. `forget` is called with an instance id when the metrics
-    of the instance must not be shown any more."""
+    """The client instances that have contacted this broker.
+
+    `forget` is called with an instance id when the metrics of that instance must be removed from
+    /metrics.
+    """
 
     def __init__(self, forget: Callable[[Uuid], None]) -> None:
         self._forget = forget
@@ -136,12 +141,12 @@ class ClientInstances:
         return instance
 
     def maybe_sweep(self, now_ms: int) -> bool:
-        """Remove expired instances, at most once in ten seconds."""
+        """Remove expired instances, at most once in ten seconds. Return whether the check ran."""
         if self._swept_ms is not None and now_ms - self._swept_ms < _SWEEP_MS:
             return False
         self._swept_ms = now_ms
-        silent = [key for key, instance in self._instances.items() if instance.is_expired(now_ms)]
-        for instance_id in silent:
+        expired = [key for key, instance in self._instances.items() if instance.is_expired(now_ms)]
+        for instance_id in expired:
             del self._instances[instance_id]
             self._forget(instance_id)
         return True

@@ -47,7 +47,9 @@ class DecodedPush:
     points: list[Point] = field(default_factory=list)
     resource: dict[str, str] = field(default_factory=dict)
     left_out: int = 0
-    """The number of points that exceed a limit, have another kind, or were not requested."""
+    """The number of dropped points: those that exceed a limit, are neither gauges nor sums, or were
+    not requested.
+    """
 
 
 def decode_push(
@@ -67,39 +69,39 @@ def decode_push(
         message.ParseFromString(decompress(payload, codec, size_max))
     except ProtobufError as error:
         raise DecodeError(f"the payload contains no OTLP metrics: {error}") from None
-    reading = DecodedPush()
+    decoded = DecodedPush()
     message_count = 0
     for resource in message.resource_metrics:
-        reading.resource.update(_attributes(resource.resource.attributes))
+        decoded.resource.update(_attributes(resource.resource.attributes))
         for scope in resource.scope_metrics:
             for metric in scope.metrics:
                 message_count += _read_metric(
-                    metric, wants, points_max, reading, MESSAGES_MAX - message_count
+                    metric, wants, points_max, decoded, MESSAGES_MAX - message_count
                 )
                 if message_count >= MESSAGES_MAX:
-                    return reading
+                    return decoded
             message_count += 1
         message_count += 1
         if message_count >= MESSAGES_MAX:
-            return reading
-    return reading
+            return decoded
+    return decoded
 
 
 def _read_metric(
     metric: Any,
     wants: Callable[[str], bool],
     points_max: int,
-    reading: DecodedPush,
+    decoded: DecodedPush,
     messages_max: int,
 ) -> int:
     """Read one metric. Return the number of messages that were read."""
     kind = metric.WhichOneof("data")
     if kind not in ("gauge", "sum"):
-        reading.left_out += kind is not None
+        decoded.left_out += kind is not None
         return 1
     data = getattr(metric, kind)
     if len(metric.name) > NAME_CHARACTERS_MAX or not wants(metric.name):
-        reading.left_out += len(data.data_points)
+        decoded.left_out += len(data.data_points)
         return 1
     is_sum = kind == "sum"
     message_count = 1
@@ -110,10 +112,10 @@ def _read_metric(
         value = _point_value(point)
         if value is None:
             continue
-        if len(reading.points) >= points_max:
-            reading.left_out += 1
+        if len(decoded.points) >= points_max:
+            decoded.left_out += 1
             continue
-        reading.points.append(
+        decoded.points.append(
             Point(
                 metric.name,
                 tuple(_attributes(point.attributes)),

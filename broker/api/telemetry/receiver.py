@@ -1,4 +1,8 @@
-"""Receives the metrics that clients send (KIP-714)."""
+"""Receives the metrics that clients send (KIP-714).
+
+Clients fetch their subscription with GetTelemetrySubscriptions (`get`), and send metrics with
+PushTelemetry (`push`). The values are exported as Prometheus series (series.py).
+"""
 
 from __future__ import annotations
 
@@ -82,7 +86,9 @@ class TelemetryReceiver:
         self.pushes: Counter[ErrorCode] = Counter()
         """The number of pushes, by result."""
         self.points_left_out = 0
-        """How many points exceeded a limit, had another kind, or were not requested."""
+        """The number of dropped data points: those that exceeded a limit, were neither gauges nor
+        sums, or were not requested.
+        """
         self._cache = cache
         self._clock = clock
         self._decode_lock = asyncio.Lock()
@@ -122,8 +128,8 @@ class TelemetryReceiver:
             codec = self._check_push(instance, subscription_id, compression, len(payload))
             if payload:
                 async with self._decode_lock:
-                    reading = await self._decode(instance, payload, codec)
-                self._store_points(instance, selectors, reading)
+                    decoded = await self._decode(instance, payload, codec)
+                self._store_points(instance, selectors, decoded)
         except ProtocolError as error:
             self.pushes[error.code] += 1
             if instance is not None:
@@ -170,18 +176,18 @@ class TelemetryReceiver:
             raise ProtocolError(ErrorCode.INVALID_RECORD, str(error)) from None
 
     def _store_points(
-        self, instance: ClientInstance, selectors: Mapping[str, str], reading: DecodedPush
+        self, instance: ClientInstance, selectors: Mapping[str, str], decoded: DecodedPush
     ) -> None:
-        self.points_left_out += reading.left_out
+        self.points_left_out += decoded.left_out
         identity_labels = {name: selectors[name] for name in ("client_id", "client_instance_id")}
         info = {
             name: selectors[name]
             for name in ("client_software_name", "client_software_version", "client_source_address")
         }
         for name in _RESOURCE_LABELS:
-            if name in reading.resource:
-                info[name] = reading.resource[name]
-        self.series.put(instance.instance_id, identity_labels, info, reading.points)
+            if name in decoded.resource:
+                info[name] = decoded.resource[name]
+        self.series.put(instance.instance_id, identity_labels, info, decoded.points)
 
     def _maybe_log(self, client: TelemetryClient, error: ProtocolError) -> None:
         """Log damaged payloads, at most one line per minute, since any client can send many."""

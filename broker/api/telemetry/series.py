@@ -1,4 +1,7 @@
-"""The Prometheus series for the metrics of clients, and the limits on them. Pure."""
+"""Converts the metrics that clients push (KIP-714) to Prometheus series, and limits their number.
+
+A *family* is all series of one metric name. This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +39,10 @@ class _Client:
     info: Labels
     keys: set[_Key] = field(default_factory=set)
     sums: set[_Key] = field(default_factory=set)
-    """The keys whose values are added up. If a push omits such a key, its value has not changed."""
+    """The keys of delta metrics, whose pushed values are added up.
+
+    If a push omits such a key, the series is kept, because its value has not changed.
+    """
 
 
 class ClientSeries:
@@ -110,30 +116,30 @@ class ClientSeries:
         return [*self._families.items()]
 
     def _maybe_put(self, client: _Client, key: _Key, point: Point) -> bool:
-        name, label = key
-        series = self._families.get(name)
-        if series is not None and series.is_counter != point.is_counter:
-            self.left_out += 1  # another client sends it as another kind
+        name, labels = key
+        family = self._families.get(name)
+        if family is not None and family.is_counter != point.is_counter:
+            self.left_out += 1  # The family already exists with the other type (counter or gauge).
             return False
         if key not in client.keys:
             if self._count >= SERIES_MAX or len(client.keys) >= CLIENT_SERIES_MAX:
                 self.left_out += 1
                 return False
-            if series is None:
-                series = self._families[name] = ClientFamily(point.is_counter)
+            if family is None:
+                family = self._families[name] = ClientFamily(point.is_counter)
             client.keys.add(key)
             self._count += 1
-            series.values[label] = point.value
+            family.values[labels] = point.value
             return True
-        assert series is not None
-        series.values[label] = point.value + (series.values[label] if point.is_delta else 0)
+        assert family is not None
+        family.values[labels] = point.value + (family.values[labels] if point.is_delta else 0)
         return True
 
     def _remove(self, client: _Client, keys: set[_Key]) -> None:
-        for name, label in keys:
-            series = self._families[name]
-            del series.values[label]
-            if not series.values:
+        for name, labels in keys:
+            family = self._families[name]
+            del family.values[labels]
+            if not family.values:
                 del self._families[name]
         client.keys -= keys
         client.sums -= keys
@@ -153,7 +159,8 @@ def _labels(sent: Iterable[tuple[str, str]], identity: Mapping[str, str]) -> Lab
         label = _INVALID_CHARACTERS.sub("_", name).lstrip("_")
         if not label or label[0].isdigit():
             label = f"label_{label}"
-        elif label in ("job", "instance"):  # with honor_labels, they would replace the node's
+        # With Prometheus's `honor_labels`, these labels would override those of the scraped node.
+        elif label in ("job", "instance"):
             label = f"exported_{label}"
         named[label] = value
     return tuple(sorted({**named, **identity}.items()))

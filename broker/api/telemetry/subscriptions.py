@@ -69,7 +69,8 @@ class Subscriptions:
                     ClientMatch(values.get(MATCH, "")),
                 )
             except ValueError as error:
-                # The controller has validated the subscription, but may have another version.
+                # The controller has validated the subscription, but it may run another release of
+                # Ottla with other rules.
                 logger.error("the subscription to metrics '%s' is not used: %s", name, error)
                 continue
             self._subscriptions.append(subscription)
@@ -80,7 +81,8 @@ class Subscriptions:
         return not any(subscription.prefixes for subscription in self._subscriptions)
 
     def wanted(self, client: Mapping[str, str]) -> MergedSubscription:
-        """Return what a client should send, given its selectors.
+        """Return the merged subscription for a client. `client` maps *selectors*, such as
+        `client_id`, to the client's values.
 
         `ottla.core.configs.client_metrics_configs` defines the selectors.
         """

@@ -6,8 +6,10 @@
     CHOSEN_AGAIN   SaslAuthenticate, to authenticate again (KIP-368)
     FAILED         nothing: the connection closes after the response
 
-SaslHandshake names a mechanism and leads to CHOSEN, the proof of the mechanism to AUTHENTICATED,
-and every error to FAILED. The principal and the mechanism of a connection never change.
+SaslHandshake selects a mechanism, and leads to CHOSEN. The mechanism's `Exchange` then processes
+the client's tokens. When it succeeds, it returns a `Proof`, which is the verified identity, and the
+state becomes AUTHENTICATED. Every error leads to FAILED. The principal and the mechanism of a
+connection never change.
 
 This module does no I/O and reads no clock. A mechanism may wait, for example for a derived key. The
 connection serves no further request during that time.
@@ -26,7 +28,10 @@ from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 
 LIFETIME_MS_MAX: Final = 100 * 365 * 86_400_000
-"""The longest session that is reported. Clients overflow from 292 years on (KAFKA-14604)."""
+"""The longest session lifetime that is reported to a client.
+
+Lifetimes of 292 years or more cause an integer overflow in clients (KAFKA-14604).
+"""
 
 
 class SaslListener:
@@ -155,7 +160,8 @@ class Authentication:
         request's version.
         """
         if self.state is State.AUTHENTICATED:
-            # As in Kafka, a client that has no reason to authenticate again keeps its connection.
+            # An unnecessary re-authentication gets an error, but the connection stays open, as in
+            # Kafka. It is unnecessary if the session never expires, or has only just begun.
             if self._session.expires_ms is None or now_ms - self._begun_ms < REAUTH_INTERVAL_MS_MIN:
                 return ErrorCode.ILLEGAL_SASL_STATE
             state = State.CHOSEN_AGAIN

@@ -1,7 +1,8 @@
 """Reads the user and the groups from the claims of a verified OAuth token. Pure.
 
-A group can be denied a right, so a user with fewer groups may have more rights. A token is
-therefore refused if its groups cannot be read completely.
+The result is a `Proof`, the verified identity of a client. Its groups are groups of users, to which
+ACLs can refer. A DENY entry can apply to a group, so omitting a group could give the user more
+rights. A token is therefore refused if its groups cannot be read completely.
 """
 
 from __future__ import annotations
@@ -71,8 +72,8 @@ def proof_of(claims: Mapping[str, Any], settings: OAuthSettings) -> Proof:
 
 
 def lacks_verification(claims: Mapping[str, Any], name_claim: str) -> bool:
-    """Return whether a provider can verify this kind of name, and these claims do not
-    report on it.
+    """Return whether the user's name is an email address or a phone number, and the claims do not
+    state whether the provider has verified it.
     """
     is_verifiable = _is_email_claim(name_claim) or name_claim == "phone_number"
     return (is_verifiable or _name_equals_email(claims, name_claim)) and not _verification_flags(
@@ -83,7 +84,7 @@ def lacks_verification(claims: Mapping[str, Any], name_claim: str) -> bool:
 def with_user_info(
     claims: Mapping[str, Any], user_info: Mapping[str, Any], name_claim: str
 ) -> dict[str, Any]:
-    """Return the claims of an ID token, completed from UserInfo.
+    """Return the claims of an ID token, completed from the OpenID UserInfo response.
 
     A name counts as not verified if either source reports that.
     """
@@ -110,7 +111,8 @@ def _check_verified(claims: Mapping[str, Any], name: str, settings: OAuthSetting
             f"the provider does not confirm {loggable(name)}, and ottla.verified.email.required is "
             "set; let it send email_verified (Entra ID: xms_edov), or name users by sub"
         )
-    # Google verifies a foreign address only once, so a former employee can keep such an account.
+    # If an account's address is at a domain that Google does not host, Google verifies it only
+    # once. A former employee could keep such an account after losing the mailbox.
     is_hosted = claims.get("hd") or name.lower().endswith(_GOOGLE_SUFFIXES)
     if claims.get("iss") in _GOOGLE_ISSUERS and not is_hosted:
         raise token_error(
@@ -169,7 +171,8 @@ def check_scopes(claims: Mapping[str, Any], settings: OAuthSettings) -> None:
 def _claim(claims: Mapping[str, Any], path: str) -> Any:
     """Return the value at `path`, in which dots lead into objects, or None if there is none.
 
-    Names have dots too, as in ``https://example.com/roles``. The longest name that exists wins.
+    A claim's own name may also contain dots, as in ``https://example.com/roles``. The longest
+    prefix of `path` that exists as a claim is therefore tried first.
     """
     if path in claims:
         return claims[path]

@@ -17,7 +17,9 @@ from broker.ports.fair_share import FairShareBudget
 from ottla.core.security.scram import ScramCredential, ScramMechanism, salted_password
 
 DECOY_MODELS_MAX: Final = 16
-"""The number of the oldest credentials that serve as models for decoy credentials."""
+"""A decoy, the fake credential of an unknown user, imitates one of this many oldest real
+credentials.
+"""
 _DIGITS: Final = b"0123456789abcdefghijklmnopqrstuvwxyz"
 _DEFAULT_DECOY_MODEL: Final = (
     ScramMechanism.SCRAM_SHA_512,
@@ -52,8 +54,9 @@ class Credentials:
     An unknown user gets a *decoy*, a credential that no password fits. The client then sees the
     same messages as for a wrong password, after the same work. A decoy has to look the same at each
     attempt and on each broker. It is therefore derived from the name of the user and from a secret
-    that all brokers have: a key of the oldest credential. It has the iterations and the kind of
-    salt of a real user, since these differ by the tool that created a user.
+    that all brokers have: a key of the oldest credential. The decoy copies the iteration count and
+    the salt format of a real credential, its *model*. These values depend on the tool that created
+    a user, so fixed values could reveal the decoy.
     """
 
     def __init__(self, cache: MetadataCache, tokens: TokenCredentials | None = None) -> None:
@@ -75,7 +78,10 @@ class Credentials:
         return None if self._tokens is None else await self._tokens.find(token_id, mechanism)
 
     def strongest_credential(self, user: str) -> tuple[ScramMechanism, ScramCredential | None]:
-        """Return the user's strongest credential, against which a plain password is checked."""
+        """Return the user's strongest credential, against which a plain password is checked.
+
+        For an unknown user, return the mechanism for its decoy, and None.
+        """
         for mechanism in sorted(ScramMechanism, reverse=True):
             credential = self.user_credential(user, mechanism)
             if credential is not None:
@@ -87,7 +93,7 @@ class Credentials:
         seed = self._decoy_seed(user)
         _, model = self._decoy_model(seed)
         salt = hashlib.shake_256(seed + bytes([mechanism])).digest(len(model.salt))
-        if model.salt.isalnum():  # Kafka's tools write a number to base 36
+        if model.salt.isalnum():  # Kafka's tools write the salt as a number in base 36.
             salt = bytes(_DIGITS[byte % len(_DIGITS)] for byte in salt)
         key = secrets.token_bytes(mechanism.key_bytes)
         return ScramCredential(salt, key, key, model.iterations)
@@ -100,7 +106,8 @@ class Credentials:
     def _decoy_model(self, seed: bytes) -> tuple[ScramMechanism, ScramCredential]:
         """Return the real credential that a decoy resembles.
 
-        A new user changes few or no decoys.
+        The choice is reservoir sampling, driven by `seed`. Creating a user therefore changes the
+        model of few or no decoys. A decoy that changed would reveal that its user does not exist.
         """
         found = _DEFAULT_DECOY_MODEL
         oldest = islice(self._cache.state.scram_credentials.items(), DECOY_MODELS_MAX)

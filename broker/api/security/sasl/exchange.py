@@ -1,4 +1,9 @@
-"""The interface of a SASL mechanism: one exchange of tokens for each authentication."""
+"""The interface of a SASL mechanism: one exchange of tokens for each authentication.
+
+A *token* is one SASL message of the client or the broker, unless it is called a delegation token.
+Each step of an `Exchange` returns either a `Challenge` for the client, or a `Proof`, which is the
+client's verified identity.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +35,7 @@ class Proof:
     groups: frozenset[str] = frozenset()
     """The client's groups at its identity provider, without ``Group:``."""
     issued_timestamp_ms: int | None = None
-    """The wall time at which the token was issued.
+    """The wall time at which the client's OAuth or delegation token was issued.
 
     The value is 0 if the token does not state the time, and None if the client has no token.
     """

@@ -1,7 +1,7 @@
-"""The issuers whose tokens a listener accepts, and whether their settings are usable and safe.
+"""Loads and validates the settings of the OAuth issuers whose tokens a listener accepts.
 
-The settings of the listener describe the first issuer. Each further one has a file with the same
-settings. Every issuer has its own keys, so that none can sign for another.
+The settings of the listener describe the first issuer. Each further issuer has a file that uses the
+same setting names. Every issuer has its own keys, so that none can sign for another.
 """
 
 from __future__ import annotations
@@ -74,8 +74,8 @@ def check_oauth_settings(
 ) -> list[str]:
     """Raise ConfigError for settings that cannot work, and return warnings for dangerous ones.
 
-    `is_open` says whether other machines can reach the listener. Addresses are not tried, since the
-    identity provider may start later.
+    `is_open` says whether other machines can reach the listener. Key set URLs are not contacted,
+    since the identity provider may start later.
     """
     warnings = []
     if settings.allow_unsecured:
@@ -112,8 +112,9 @@ def check_oauth_settings(
 def _shared_prefixes(issuer: OAuthSettings, other: OAuthSettings) -> list[str]:
     """Return the prefix settings whose values do not separate the two issuers.
 
-    An issuer without a prefix can name every user. That is intended if only one issuer has no
-    prefix.
+    Prefixes overlap if they are equal, or if one begins with the other. One issuer can then issue
+    tokens for the other's users. An empty prefix overlaps every prefix, but is taken as intended
+    and not reported, unless both issuers have it.
     """
     pairs = {_NAME_PREFIX_SETTING: sorted((issuer.name_prefix, other.name_prefix))}
     is_set = issuer.groups_prefix is not None or other.groups_prefix is not None

@@ -1,6 +1,6 @@
 """Reads the public keys that sign OAuth tokens: a JSON Web Key Set (RFC 7517).
 
-It comes from a file or an address. Its size and the time to read it are bounded.
+The key set comes from a file or a URL. Its size and the time to read it are bounded.
 """
 
 from __future__ import annotations
@@ -39,7 +39,10 @@ _ALGORITHMS: Final = {
     "EC": ("ES256", "ES384", "ES512"),
     "OKP": ("EdDSA",),
 }
-"""The accepted algorithms, by key type. Keys that can also sign, such as HMAC keys, are not used.
+"""The accepted algorithms, by key type.
+
+Symmetric keys, such as HMAC keys, are ignored, because anyone who can read them can also sign
+tokens.
 """
 _PUBLIC_NUMBERS: Final = {"RSA": ("n", "e"), "EC": ("x", "y"), "OKP": ("x",)}
 _COORDINATE_BYTES: Final = {
@@ -153,7 +156,7 @@ def _public_key(entry: Mapping[str, Any]) -> jwk.Key:
     """Import only the public numbers of an entry, which may also have private or unusual fields."""
     public = {name: entry[name] for name in ("kty", "crv") if name in entry}
     for name in _PUBLIC_NUMBERS[entry["kty"]]:
-        # Some providers write padding, or the standard alphabet. joserfc refuses both.
+        # Some providers use padding or standard base64 instead of base64url. joserfc refuses both.
         text = str.encode(entry[name]).replace(b"-", b"+").replace(b"_", b"/")
         number = base64.b64decode(text + b"=" * (-len(text) % 4))
         if entry["kty"] != "RSA" and len(number) != _COORDINATE_BYTES[entry["crv"]]:

@@ -1,4 +1,8 @@
-"""Makes the mechanisms that listeners offer."""
+"""Creates the SASL mechanisms that listeners offer.
+
+A mechanism is represented by a factory of `Exchange` objects, each of which runs one
+authentication.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +19,9 @@ from ottla.core.security.scram import ScramMechanism
 class Mechanisms:
     """Creates the exchanges of each mechanism.
 
-    The libraries of a mechanism are loaded only if a listener offers it. This happens at the start,
-    since it would hold the event loop for a tenth of a second.
+    The libraries of a mechanism are loaded only if a listener offers it. They are imported when the
+    node starts, because an import at the first login would block the event loop for a tenth of a
+    second.
 
     The listeners of a node share the credentials, the password queue and identical key sets.
     """

@@ -2,8 +2,9 @@
 
     n,,^Aauth=Bearer token^Akey=value^A^A        ^A is the byte 1; pairs are optional
 
-The broker's response is empty. For a token that is not valid, RFC 7628 has one more step, in which
-the broker describes the error. Kafka's protocol has a place for errors, so that step is left out.
+On success, the broker's response is empty, and the exchange returns a `Proof`, the client's
+verified identity. For a token that is not valid, RFC 7628 has one more step, in which the broker
+describes the error. Kafka's protocol has its own fields for errors, so that step is left out.
 """
 
 from __future__ import annotations
@@ -106,7 +107,7 @@ class OAuthBearerExchange:
             proof = await issuer.check(bearer)
         except (ValueError, TypeError, OverflowError, RecursionError):
             raise token_error("the token is malformed") from None
-        # The client need not know the prefix.
+        # The client may give its authorization id with or without the issuer's name prefix.
         names = (f"User:{acts_as}", f"User:{issuer.settings.name_prefix}{acts_as}")
         if acts_as and proof.principal not in names:
             raise AuthenticationFailed(

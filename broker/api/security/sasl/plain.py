@@ -22,7 +22,10 @@ class PlainExchange:
 
     def __init__(self, credentials: Credentials, derivations: KeyDeriver, host: str = "") -> None:
         self.host = host
-        """The client's address. The check counts against that address's share of the queue."""
+        """The client's address.
+
+        Each address may use only a share of the queue for key derivation.
+        """
         self._credentials = credentials
         self._derivations = derivations
         self.user = ""
@@ -39,7 +42,8 @@ class PlainExchange:
         if not self._credentials.are_known:
             raise AuthenticationUnavailable("this node has not received the cluster's metadata")
         mechanism, credential = self._credentials.strongest_credential(user)
-        # The decoy is made for known users too, so that the response takes the same time.
+        # A decoy is a fake credential for an unknown user. It is computed for known users too, so
+        # that the response time does not reveal whether a user exists.
         decoy = self._credentials.decoy(user, mechanism)
         expected = credential or decoy
         salted = await self._derivations.salted(

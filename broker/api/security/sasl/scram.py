@@ -116,10 +116,12 @@ class ScramExchange:
         return Challenge(challenge.encode())
 
     async def _expected_credential(self, name: str, is_token: bool) -> ScramCredential:
-        """Return the credential that the proof must match, and note the delegation token,
-        if any.
+        """Return the credential that the client's proof must match.
+
+        This also stores the delegation token, if any, and the cause to log if the proof fails.
         """
-        # The decoy is made for known users too, so that the response takes the same time.
+        # A decoy is a fake credential for an unknown user. It is computed for known users too, so
+        # that the response time does not reveal whether a user exists.
         decoy = self._credentials.decoy(name, self._mechanism)
         if is_token:
             self._token = await self._credentials.token_credential(name, self._mechanism)

@@ -26,8 +26,8 @@ FILE_REFRESH_MS: Final = 10_000
 class TokenKeys:
     """The current key set of one source.
 
-    The set is read at the start, then after `refresh_ms`, and earlier if no known key has signed a
-    token, but not more often than every `REFRESH_INTERVAL_MS_MIN`. Reading runs on a thread
+    The set is read at the start, and then every `refresh_ms`. A token that no known key has signed
+    causes an extra read, at most once per `REFRESH_INTERVAL_MS_MIN`. Reading runs on a thread
     (key_sets.py). If it fails, the previous keys stay in use, and the next attempts follow with
     growing pauses.
 
@@ -74,9 +74,9 @@ class TokenKeys:
         return keys.get(key_id, ())
 
     def reasons(self) -> Iterator[str]:
-        """Yield why the broker is not ready.
+        """Yield a reason why the broker is not ready, if no key set has been read yet.
 
-        Anyone may read this, so only the log has the cause.
+        Anyone may read this text, so it omits the error, which is only logged.
         """
         if self._keys is None:
             yield (
