@@ -1,14 +1,23 @@
-"""Reads the offsets of all partitions so that together they are a state that the cluster had.
+"""Takes a *cut*: the offsets of all partitions at one consistent moment of the cluster.
 
-1. All brokers hold their commits: each transaction has all its COMMIT markers, or none.
-2. The leaders of internal topics report their high watermarks, and then all other leaders. A
-   committed offset is therefore never beyond the end of its partition, and what a consumer
-   wrote before it committed is in the cut.
-3. The brokers release their commits.
-4. Metadata that is proven to be current must name the same partitions and leader epochs.
-   Otherwise a leader or a coordinator may have been replaced without knowing it.
+The archive coordinator takes a cut for each manifest, and the leaders then upload their records up
+to the cut. A *restore point* is a manifest in which every transaction is whole or absent. A cut has
+four steps:
 
-A mirror link copies each partition's markers on its own, so a cut can divide their transactions.
+1. The transaction coordinators *hold* (pause) their commits, so that each transaction has all its
+   COMMIT markers or none.
+2. The leaders of internal topics report their high watermarks, and then all other leaders do. A
+   group's committed offset is therefore never beyond the end of its partition, and the records that
+   a consumer wrote before it committed are in the cut.
+3. The coordinators *release* (resume) their commits.
+4. This broker catches up with the controller's metadata, which must still list the same partitions
+   and leader epochs. Otherwise a leader or a coordinator that responded may already have been
+   replaced.
+
+A mirror link copies each partition's markers independently, so a cut can divide a mirrored
+transaction.
+
+`Work` runs a long function in slices, so that the function does not block the event loop.
 """
 
 from __future__ import annotations
@@ -30,7 +39,9 @@ TRANSACTION_TOPIC: Final = "__transaction_state"
 CALL_MS_MAX: Final = 1_500
 CATCH_UP_MS_MAX: Final = 10_000
 REFILLING: Final = -2
-"""The value that a leader reports as its high watermark while it waits for the archive."""
+"""The value that a leader reports as its high watermark while it waits to copy missing records back
+from the archive (a *refill*).
+"""
 
 BrokerCall: TypeAlias = Callable[[int, pb.Request, int], Awaitable[bytes]]
 """Sends a request to a broker, by its id and with a timeout in ms, and returns the response. Raises
@@ -53,7 +64,9 @@ class LeaderOffsets(NamedTuple):
     to release 0.4.0 report this offset.
     """
     unproven_count: int = 0
-    """How many offsets directly below `start_offset` the leader lacks without a known deletion."""
+    """How many offsets directly below `start_offset` the leader lacks although it has no record of
+    deleting them.
+    """
 
     @property
     def deleted_below(self) -> int:
@@ -71,15 +84,22 @@ class Cut:
     positions: dict[PartitionKey, LeaderOffsets] = field(default_factory=dict)
     """The positions by topic id and index, for the partitions whose leader responded."""
     obstacle: str | None = None
-    """Why the positions do not form a restore point. Each position is committed even then."""
+    """Why the positions do not form a restore point, or None if they form one.
+
+    Even with an obstacle, each position covers only committed records.
+    """
     refilling: dict[PartitionKey, int] = field(default_factory=dict)
-    """The local start offset of each leader that waits for the archive, and so has no position."""
+    """The local start offset of each partition whose leader waits for a refill.
+
+    Such a partition has no entry in `positions`.
+    """
 
 
 class CutReader:
     """Takes cuts: reads the offsets of all partitions as one consistent state.
 
-    `topics` returns the topics to read. `is_backed_up` selects those that a restore point needs.
+    `topics` returns the topics to read. `is_backed_up` selects the topics that a restore point
+    needs. `catch_up` waits, with a timeout in ms, until this broker's metadata is current.
     """
 
     def __init__(
@@ -97,7 +117,8 @@ class CutReader:
         self._is_backed_up = is_backed_up
 
     async def take(self, timestamp_ms: int, token: int) -> Cut:
-        """Read the offsets of all partitions as one cut. `token` must be new for each call.
+        """Read the offsets of all partitions as one cut. `token` identifies the hold of commits,
+        and must be new for each call.
 
         Raises ProtocolError if no controller responds.
         """
@@ -121,7 +142,7 @@ class CutReader:
         held_epochs = await self._call_coordinators(
             cut, coordinator_ids, pb.Request(hold=pb.Hold(token=token))
         )
-        if cut.obstacle is not None:  # no commit waits for a cut that has failed
+        if cut.obstacle is not None:  # release at once: the cut has already failed
             await self._call_coordinators(cut, coordinator_ids, release)
             coordinator_ids = set()
         for by_leader in requests:

@@ -1,14 +1,22 @@
 """Decides which cluster may write where in an archive. All functions may raise ArchiveError.
 
-A *history* is a chain of manifests below one prefix. Its id is the id of its cluster, with a suffix
-if another history has used that. People copy settings files and disks, so an id proves nothing. A
-cluster owns a history only while the history's highest head is the one in its own metadata:
+The *archive* is the folder or bucket that stores a cluster's backups and tiered records. A
+*history* is the chain of manifests that one cluster writes under one key prefix. Its id is the id
+of its cluster, with a suffix if another history has already used that id. A *head* is a small
+object that publishes the key of a committed manifest, so that other clusters can find the manifest.
+People copy settings files and disks, so a matching id does not prove ownership. A cluster owns a
+history only while the history's highest head points to the manifest that the cluster's own metadata
+has committed. Otherwise one of these errors is raised:
 
     the archive's head is         because                                   error
     there, and ours is not        a new cluster has the same cluster.id     SharedClusterId
     higher, or another manifest   our disks are a clone, or rolled back     DivergedHistory
     lower, without our manifest   the archive is an older copy              OlderArchive
     deleted, with its member      another cluster has retired this one      RetiredHistory
+
+A *member* object registers a history in the archive. A *pin* is an object by which one cluster
+stops another from deleting a manifest and its objects. In a *take-over*, a cluster that may not
+continue its history begins a new history in the same archive.
 """
 
 from __future__ import annotations
@@ -38,7 +46,10 @@ SEEDING_PIN_SUFFIX: Final = "-seeding"
 
 
 def _take_over_steps(condition: str, *, loses_records: bool = False) -> list[Step]:
-    """Return the alternative that takes the archive over. A preview comes before a loss."""
+    """Return the remedy steps for `ottla backup take-over`, which apply under `condition`.
+
+    With `loses_records`, the first step previews the loss.
+    """
     words = ("backup", "take-over")
     if not loses_records:
         return [command_step("run {}", *words, "--execute").only_if(condition)]
@@ -86,7 +97,7 @@ class SharedClusterId(ForeignArchive):
 
 
 class DivergedHistory(ForeignArchive):
-    """The archive has continued without this cluster."""
+    """The archive has a manifest of this history that this cluster has not committed."""
 
     steps = (
         *_take_over_steps("to keep this cluster's state and back it up"),
@@ -145,10 +156,10 @@ async def is_highest_head(store: Store, head: ArchiveHead) -> bool:
 
 
 async def check_owner(store: Store, cluster_id: str, head: ArchiveHead | None) -> bool:
-    """Raise unless a cluster with this committed head may write. Return whether the head is
-    published.
+    """Check that a cluster whose metadata has `head` may write to the archive, and raise if not.
 
-    An error is valid only if `head` is still the committed head after the call.
+    Returns whether the head is also published in the archive. If another manifest is committed
+    during the call, the error may be wrong, so the caller must check that `head` is still current.
     """
     own_id = cluster_id if head is None else layout.owner_of(head.manifest_key)
     members = await cluster_ids(store)
@@ -189,7 +200,7 @@ async def check_owner(store: Store, cluster_id: str, head: ArchiveHead | None) -
 
 
 async def _read_published_key(store: Store, owner_id: str, generation: int) -> str | None:
-    """Return the key of the manifest that a head names.
+    """Return the key of the manifest that a head points to.
 
     Returns None if the head is missing, and an empty string if it is damaged.
     """
@@ -236,7 +247,9 @@ def pin_key(manifest_key: str, reader_id: str, suffix: str = "") -> str:
 
 
 async def pin(store: Store, manifest_key: str, reader_id: str, suffix: str = "") -> None:
-    """Make the history that wrote a manifest keep it, with all that it names."""
+    """Write a pin, so that the history that wrote the manifest keeps it and all its objects for the
+    history `reader_id`.
+    """
     key = pin_key(manifest_key, reader_id, suffix)
     await _write_once(store, key, Pin(manifest_key=manifest_key))
 

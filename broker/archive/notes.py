@@ -6,8 +6,10 @@ from ottla.core.health.problems import NAMES_MAX
 
 
 class Notes:
-    """Collects sentences for the operator. Each sentence has one `{}` for the names that it is
-    about.
+    """Collects sentences for the operator, and merges those that differ only in a name.
+
+    A sentence may contain `{}`, which is replaced by the list of all names that were added with
+    that sentence.
     """
 
     def __init__(self) -> None:

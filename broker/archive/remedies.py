@@ -1,4 +1,4 @@
-"""Steps that the problems of the archive share."""
+"""Remedy steps that several of the archive's problem reports share. `ottla doctor` prints them."""
 
 from __future__ import annotations
 

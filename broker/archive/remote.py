@@ -1,14 +1,18 @@
 """Decides what the local logs must keep for the archive, and reads their tiered records.
 
-The offsets of a tiered partition:
+The *archive* is the folder or bucket that stores a cluster's backups and tiered records. An
+*archive manifest* is the object that lists the archive's records at one moment. A *hold* marks the
+local records that retention and compaction must keep because the archive still needs them. The
+offsets of a tiered partition are:
 
     start           local start        end in the archive     high watermark
       |─── archive only ───|─── both tiers ───|─── local only ───|
 
-The start is the higher of the manifest's start offset and the floor that DeleteRecords left in the
-metadata. Each replica decides by its own copy of the archive manifest, which may be old or missing.
-It then keeps more, and refuses reads with a retriable error. It never concludes that records are
-gone.
+The start is the higher of the manifest's start offset and the *floor*, which is the start offset
+that DeleteRecords has stored in the metadata. Each replica uses its broker's copy of the manifest
+(the *view*). If that copy is old or missing, the replica keeps more local records than necessary,
+and rejects reads of tiered records with a retriable error. It never concludes from an old copy that
+records are gone.
 """
 
 from __future__ import annotations
@@ -68,16 +72,18 @@ class RemoteTier:
         is_suspended = log.topic_id in state.restores
         if not (config.is_tiered or wants_backup(state, log.topic, config)):
             return ArchiveHold(is_suspended=is_suspended)
-        # A later manifest may have dropped the topic, so an old view proves nothing.
+        # An outdated manifest cannot show that records are archived, because a later manifest may
+        # have dropped the topic.
         is_sure = self.view.is_current and self.view.is_owned
         archived = self.archived(log, config.is_tiered) if is_sure else None
         if archived is None:
             return ArchiveHold(0, is_suspended)
         end_offset = _matching_end(archived, log) if self._matches_archive(archived, log) else 0
         if config.is_tiered or config.compacts:
-            # The archive must have a transaction's marker first. A replica whose log begins inside
-            # the transaction does not know where the transaction began. A restore may also abort
-            # the transaction, and then needs the values that compaction would have replaced.
+            # Keep a transaction's records until its marker is archived. Otherwise a replica's log
+            # could begin inside the transaction, and the replica would not know where the
+            # transaction began. A restore may also abort the transaction, and then needs the values
+            # that compaction would have replaced.
             opened = (transaction.first_offset for transaction in archived.open_transactions)
             end_offset = min([end_offset, *opened])
         if not config.is_tiered:
@@ -220,7 +226,7 @@ class TieredLog:
             found = self._archived_records(offset + 1).read(offset, max_bytes)
             if found is not None:
                 return found if at_least_one or found.size <= max_bytes else None
-            self._archived_records(log.log_start_offset)  # the gap may end before the local start
+            self._archived_records(log.log_start_offset)  # raises if the manifest is too old
             offset = log.log_start_offset
         return log.read(offset, max_bytes, end_offset=end_offset, at_least_one=at_least_one)
 
@@ -251,9 +257,10 @@ class TieredLog:
     def _aborted_by_restore(self, end_offset: int) -> Iterator[AbortedTransaction]:
         """Yield the transactions below `end_offset` whose markers the archive lacks.
 
-        `RemoteTier.hold` keeps such a transaction in the local log. So either a restore has aborted
-        it, or this broker has an old manifest. Only a leader is sure to know the manifest that
-        allowed its local start.
+        `RemoteTier.hold` normally keeps such a transaction in the local log. If the transaction
+        begins below the local start, either a restore has aborted it, or this broker's manifest is
+        too old to contain the marker. Only a leader with a current manifest can rule out the second
+        case. Other replicas raise NotDownloaded.
         """
         tier, log, archived = self._tier, self._log, self._archived
         for opened in archived.open_transactions if archived else ():

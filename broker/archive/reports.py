@@ -1,4 +1,10 @@
-"""Builds the reports for clients on the state of the archive and its restore points."""
+"""Builds the reports for clients on the state of the archive and its restore points.
+
+The *archive* is the folder or bucket that stores a cluster's backups and tiered records. A *restore
+point* is a stored state from which the cluster can be restored. A *pin* is an object by which one
+cluster stops another from deleting a manifest and its objects. A cluster is *retired* once an
+operator has declared it gone.
+"""
 
 from __future__ import annotations
 
@@ -106,7 +112,7 @@ def status_of(
 ) -> BackupStatus:
     """Return the status of the backup. Only the archive coordinator knows all its fields.
 
-    Run this function in slices.
+    Run this function inside a `Work`, so that it yields to the event loop between slices of topics.
     """
     manifest, status = archive.view.manifest or pb.Manifest(), archive.status()
     cluster_id, deletions = manifest.cluster_id or cluster_id, manifest.deletions

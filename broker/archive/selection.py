@@ -1,4 +1,7 @@
-"""Decides which topics belong in the archive. Pure."""
+"""Decides which topics belong in the archive. Pure.
+
+The *archive* is the folder or bucket that stores a cluster's backups and tiered records.
+"""
 
 from __future__ import annotations
 
@@ -13,16 +16,17 @@ from storage.config import LogConfig
 from storage.process.slicing import paced
 
 SCHEMAS_TOPIC: Final = "_schemas"
-"""The registry's default topic. If the registry uses another topic, it enables that topic's backup
-itself.
+"""The schema registry's default topic.
+
+If the registry uses another topic, the registry enables that topic's backup itself.
 """
 
 
 def archived_topics(
     state: ClusterState, log_config: Callable[[TopicMetadata], LogConfig]
 ) -> list[TopicMetadata]:
-    """Return the topics that belong in the archive, without those that are still
-    being downloaded.
+    """Return the topics that belong in the archive, except those that a restore is still
+    downloading.
     """
     topics = []
     for topic in paced([*state.topics.values()]):

@@ -1,4 +1,11 @@
-"""Assembles a broker's parts for backups and tiered storage, and reports their problems."""
+"""Assembles a broker's parts for backups and tiered storage, and reports their problems.
+
+The *archive* is the folder or bucket that stores a cluster's backups and tiered records. An
+*archive manifest* is the object that lists the archive's records at one moment. The *archive
+coordinator* is the one broker that writes the manifests. For each manifest it takes a *cut*, the
+offsets of all partitions at one consistent moment. A *restore point* is a manifest from which the
+cluster can be restored.
+"""
 
 from __future__ import annotations
 
@@ -75,7 +82,9 @@ class Status(NamedTuple):
     lag: int
     """How many offsets of the last cut are not in the archive."""
     obstacle: str | None
-    """Why the last attempt made no restore point, or left records behind."""
+    """Why the last attempt made no complete restore point or left records out of the archive, or
+    None.
+    """
 
 
 class Archive:
@@ -186,7 +195,9 @@ class Archive:
             return b""
         head = self._metadata.state.archive_head
         if request.upload.generation > (head.generation if head else 0) + 1:
-            await self._catch_up(CATCH_UP_MS_MAX)  # the head names the history to write to
+            # The request is for a later manifest than this broker expects, so its metadata is
+            # stale. The metadata determines the key prefix under which the upload is stored.
+            await self._catch_up(CATCH_UP_MS_MAX)
         if request.HasField("unfinished"):
             return await list_unfinished(self._transactions, request.unfinished)
         return await self._early_uploads.serve(request)
@@ -331,7 +342,9 @@ class _CountedStore:
         try:
             yield
         except ArchiveError as error:
-            # Heads, pins and members are looked for before they are written.
+            # Some small objects (see layout.py) are read only to test whether they exist, for
+            # example before they are written. A missing one is normal, and is not counted as an
+            # error.
             is_probe = (
                 isinstance(error, MissingObject) and error.key.split("/")[-2] in _PROBED_FOLDERS
             )

@@ -1,4 +1,10 @@
-"""A broker's copy of the committed archive manifest."""
+"""A broker's copy of the committed archive manifest.
+
+The *archive* is the folder or bucket that stores a cluster's backups and tiered records. An
+*archive manifest* is the object that lists the archive's records at one moment. A manifest is
+*committed* once the cluster's metadata stores its key. The cluster *owns* the archive while it may
+write there, which membership.py checks.
+"""
 
 from __future__ import annotations
 
@@ -29,10 +35,10 @@ class KeyedManifest(NamedTuple):
 
 
 class ArchiveView:
-    """Follows the manifest that the metadata names. The copy may be outdated, and is never
-    modified.
+    """Keeps an in-memory copy of the committed manifest.
 
-    `committed_key` returns the key of that manifest, or None before the first commit.
+    The copy may be outdated. It is replaced by newer manifests, and never modified. `committed_key`
+    returns the key of the committed manifest, or None before the first commit.
     """
 
     def __init__(self, store: Store, committed_key: Callable[[], str | None]) -> None:
@@ -47,7 +53,7 @@ class ArchiveView:
         self.refusal: ArchiveError | None = None
         """Why this cluster may not write to the archive."""
         self.is_owned = True
-        """Whether the archive is known to continue the committed manifest."""
+        """Whether a check has confirmed that this cluster may write to the archive."""
         self.proposed: KeyedManifest | None = None
         """The key and the manifest that this broker is committing. If the commit succeeds, the
         manifest need not be read from the store.
@@ -79,10 +85,10 @@ class ArchiveView:
             self._changed.set()
 
     def install(self, key: str, manifest: Manifest) -> None:
-        """Use a committed manifest, unless the copy is newer."""
+        """Replace the copy with a committed manifest, unless the copy is at least as new."""
         if self.manifest is None or manifest.generation > self.manifest.generation:
             if self.manifest is not None or (self.refusal is not None and key != self._refused_key):
-                self.is_owned, self.refusal = True, None  # each commit follows a check
+                self.is_owned, self.refusal = True, None  # its writer checked the ownership
             self.key, self.manifest, self.error = key, manifest, None
             self._topics = {topic.topic_id: topic for topic in manifest.topics}
             for listener in self._listeners:
@@ -92,14 +98,19 @@ class ArchiveView:
         self.is_owned, self.refusal, self._refused_key = False, error, self._committed_key()
 
     async def watch(self, check_owner: Callable[[], Awaitable[object]], interval_ms: int) -> None:
-        """Check the ownership at the start, and while no manifests arrive. Runs until cancelled."""
+        """Check the ownership at the start, and in each interval without a new manifest, until
+        cancelled.
+
+        A new manifest needs no check, because the coordinator checks the ownership before each
+        commit.
+        """
         backoff, checked_key = Backoff(RETRY_MS_MIN, RETRY_MS_MAX), self.key
         while True:
             if not self.is_owned or checked_key == self.key:
                 with contextlib.suppress(ArchiveError, ProtocolError):
                     key = self._committed_key()
                     await check_owner()
-                    if key == self._committed_key():  # after a start, the metadata arrives later
+                    if key == self._committed_key():  # else the check used stale metadata
                         self.is_owned, self.refusal = True, None
             is_known, checked_key = self.is_owned or self.refusal is not None, self.key
             retry_ms = min(backoff.next_ms(), interval_ms)

@@ -1,7 +1,8 @@
 """Chooses the credentials for a bucket, as settings of obstore. Reads files, and sends no request.
 
-obstore reads the clouds' variables itself. If they are incomplete or unknown to it, it silently
-uses the identity of the machine, which may have other rights. This module adds two rules:
+obstore reads the clouds' variables itself. If the variables are incomplete or unknown to obstore,
+obstore silently uses the identity of the machine, which may have other rights. This module adds two
+rules:
 
 1. Credentials that an operator has set take precedence over the identity of a pod or a machine.
 2. Credentials that cannot be used are a StoreError, which names variables and never a secret.

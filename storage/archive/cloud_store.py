@@ -1,4 +1,8 @@
-"""An archive in a bucket of S3, GCS or Azure, through obstore."""
+"""An archive in a bucket of S3, GCS or Azure, through obstore.
+
+The *archive* is the folder or bucket that stores a cluster's backups and tiered records. obstore is
+the client library for the three clouds.
+"""
 
 from __future__ import annotations
 
@@ -55,7 +59,9 @@ _COLD_STORAGE_REMEDIES: Final = {
     "BlobArchived": "move it to the tier Hot, Cool or Cold ('az storage blob set-tier')",
     "BlobBeingRehydrated": "wait until its rehydration ends",
 }
-"""The remedies for an object in cold storage, by the error code. GCS serves every class at once."""
+"""The remedies for an object in cold storage, by the error code. GCS needs none, because it serves
+objects of every storage class without delay.
+"""
 _HINTS_BY_STATUS: Final = {
     "301": "check the region",
     "401": "check the credentials",
@@ -89,8 +95,9 @@ class _RequestError(StoreError):
 
     @property
     def may_lack_checksums(self) -> bool:
-        """Whether the server may not support checksums. A mismatch, such as BadDigest, does not
-        count.
+        """Whether the error suggests that the server does not support checksums.
+
+        This is False for a checksum mismatch, such as BadDigest.
         """
         codes = (None, "InvalidArgument", "InvalidRequest", "NotImplemented")
         return self.status == "501" or (self.status == "400" and self.code in codes)
@@ -101,8 +108,9 @@ class CloudStore:
 
     Each put is one request, so a crash leaves no unfinished multipart upload.
 
-    If an S3 server rejects a checksum or a bulk deletion, the store tries the basic request. It
-    keeps that choice only if the request succeeds.
+    If an S3 server rejects a checksum or a bulk deletion, the store retries with a *basic* request,
+    which has no checksum or deletes a single object. If the retry succeeds, later requests are
+    basic too.
 
     obstore's errors quote URLs and responses, which may have signatures and keys. Their text is
     therefore never passed on: a message has only the status, the error code and fixed words.
@@ -126,8 +134,8 @@ class CloudStore:
         except _RequestError as failure:
             if self._bucket.scheme != "s3" or not failure.may_lack_checksums:
                 raise
-            # Switch checksums on as well as off: a bucket can get Object Lock while the broker
-            # runs.
+            # Retry with the opposite choice. Checksums may also have to be switched on again,
+            # because Object Lock requires them and can be enabled while the broker runs.
             try:
                 await self._put(key, data, has_checksum=not has_checksum)
             except _RequestError as retry_failure:
@@ -236,8 +244,9 @@ class CloudStore:
         """Return whether a listed object only marks a folder.
 
         Consoles and copying tools mark a folder with `NAME/`, `NAME_$folder$` or `NAME/.keep`.
-        obstore lists `NAME/` without its slash. An object of the archive that has lost its bytes
-        looks the same, and must stay in the list as evidence of damage.
+        obstore lists `NAME/` without its slash. In a listing, that marker looks like an archive
+        object that was truncated to 0 bytes. Such an object must stay in the list as evidence of
+        damage, so an extra request checks whether the key really exists.
         """
         key = listed.key
         if not key or not key.startswith(prefix) or "/." in f"/{key}" or key.endswith("$folder$"):

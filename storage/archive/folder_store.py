@@ -1,4 +1,7 @@
-"""An archive in a folder, which may be on a network file system."""
+"""An archive in a folder, which may be on a network file system.
+
+The *archive* is the folder or bucket that stores a cluster's backups and tiered records.
+"""
 
 from __future__ import annotations
 
@@ -33,9 +36,9 @@ class FolderStore:
     key. It also removes what a crash left in `.incomplete` more than an hour ago.
 
     The store never creates the root, and never removes a folder. An unmounted file system leaves an
-    empty root behind. The store therefore remembers a folder that it has seen, and fails while that
-    folder is absent. The store has its own threads, so that a hanging mount does not occupy the
-    broker's threads.
+    empty root behind. To tell that from an empty archive, the store remembers one subfolder that it
+    has seen, and all calls fail while that subfolder is absent. The store has its own threads, so
+    that a hanging mount does not occupy the broker's threads.
     """
 
     object_bytes_max = 16 * 1024 * 1024
@@ -118,12 +121,13 @@ class FolderStore:
         except OSError as error:
             with contextlib.suppress(OSError):
                 vfs.unlink(temporary)
-            # A write-once file system refuses a repeated put, as after a restart.
+            # A write-once file system refuses a repeated put, as after a restart. The put still
+            # succeeds if the file already has this content.
             is_refused = isinstance(error, PermissionError | FileExistsError)
             if not is_refused or self._get(key, 0, None) != b"".join(parts):
                 raise
-        # Sync every level, since another broker may have created a folder and not yet synced its
-        # name.
+        # Sync every folder up to the root, since another broker may have created a folder and not
+        # yet synced its name.
         folder = self._path(key)
         while folder != self.url:
             folder = os.path.dirname(folder)

@@ -1,7 +1,11 @@
-"""Finds the batches in an extent, without an object for each batch.
+"""Scans the batch headers of an extent, without creating a Python object for each batch.
 
-An extent has up to 60,000 batches, and `iter_headers` takes three times as long for them. Nothing
-here compares a CRC. Inside a `Work`, the functions pause to let the event loop run.
+An *extent* is a range of one partition's batches inside an object of the archive. It has up to
+60,000 batches, for which `iter_headers` takes three times as long as these functions. Nothing here
+compares a CRC.
+
+The functions work in *steps* of STEP_BYTES. Inside a `Work` (storage/process/slicing.py), they
+pause between steps to let the event loop run.
 """
 
 from __future__ import annotations
@@ -17,7 +21,7 @@ from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, pause
 from storage.vfs import Buffer
 
 STEP_BYTES: Final = 32 * 1024
-"""A walk may pause after this many bytes, which contain at most 540 batches."""
+"""A scan may pause after this many bytes, which contain at most 540 batches."""
 # Length, magic.
 _SIZE_FIELDS: Final = Struct(">8xi4xb")
 # Base offset, length, magic, last offset delta, record count.
@@ -25,7 +29,7 @@ _OFFSET_FIELDS: Final = Struct(">qi4xb6xi30xi")
 
 
 class BatchRun(NamedTuple):
-    """Batches without a gap between their offsets. Both ends are exclusive."""
+    """A *run*: consecutive batches without a gap between their offsets. Both ends are exclusive."""
 
     position: int
     end_position: int

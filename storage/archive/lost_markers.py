@@ -1,7 +1,11 @@
-"""Replaces the ABORT markers of a lost object, which only `Extent.aborted` still lists.
+"""Recreates the ABORT markers that were in a lost object of the archive.
 
-A log derives its aborted transactions from its markers. Without them, a producer's next commit
-would include its aborted records.
+An *extent* is a range of one partition's batches inside an object of the archive. Its entry in the
+manifest lists its aborted transactions in `Extent.aborted`, so they are known even if the object is
+lost.
+
+A log derives its aborted transactions from its markers. Without the markers, a producer's next
+commit would include its aborted records.
 """
 
 from __future__ import annotations
@@ -22,13 +26,15 @@ def lost_abort_markers(
 ) -> bytes:
     """Return the markers to append once `log` has all remaining batches of `extent`.
 
-    `id_bits` are set in the log's producer ids, but not in the extent's producer ids.
+    A restore changes producer ids by setting bits in them (seeding.py). `id_bits` are those bits,
+    which the ids in `extent` lack.
     """
     batches, end_offset = bytearray(), log.log_end_offset
     for aborted in extent.aborted:
         producer_id, offset = aborted.producer_id | id_bits, aborted.last_offset
         producer = log.producers.get(producer_id)
-        # If a whole transaction is lost, its marker would abort the previous transaction.
+        # Skip a transaction of which the log has no record. Its marker would abort the producer's
+        # previous transaction.
         if producer is not None and aborted.first_offset < end_offset <= offset:
             marker = end_transaction_batch(
                 producer_id,

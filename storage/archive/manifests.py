@@ -1,5 +1,11 @@
 """Reads and writes manifests, and reads the objects that they refer to.
 
+An *archive manifest* is the object that lists the archive's records at one moment. Its *generation*
+is its sequence number. A *head* is a small object that publishes the key of a committed manifest,
+so that other clusters can find the manifest. An *extent* is a range of one partition's batches
+inside an object of the archive. A *page* is a stored list of extents, which the manifest refers to
+with a single entry.
+
 All functions may raise ArchiveError.
 """
 
@@ -22,7 +28,10 @@ M = TypeVar("M", bound=Message)
 
 _INLINE_BYTES_MAX: Final = 64 * 1024
 _UNPUBLISHED_MAX: Final = 2
-"""The most generations without a head: a committed generation, and a repair that follows it."""
+"""How many generations the newest manifest may be ahead of the newest head in an intact archive.
+
+One manifest may be committed but not yet published, and a repair may have written another.
+"""
 
 
 async def read_message(store: Store, kind: type[M], key: str) -> M:
@@ -99,11 +108,13 @@ async def latest_manifest(
 ) -> StoredManifest | None:
     """Return the key and content of the newest readable manifest, or None.
 
-    `faults` receives the reason why each newer manifest cannot be read. If no head leads to a
-    manifest, the result may never have been committed.
+    `faults` receives the reason why each newer manifest cannot be read. If no head points to a
+    readable manifest, the newest readable one in the store is returned, although its cluster may
+    never have committed it.
     """
     prefix = layout.manifests_prefix(cluster_id)
-    # List the manifests before the heads, since a running cluster adds both.
+    # List the manifests before the heads. A running cluster adds both, so in the opposite order
+    # heads could seem to be missing.
     stored = [] if faults is None else await _list_newest_first(store, prefix)
     faults = [] if faults is None else faults
     heads = await _list_newest_first(store, layout.heads_prefix(cluster_id))

@@ -1,4 +1,10 @@
-"""Turns record batches into extents, and packs extents into objects."""
+"""Turns record batches into extents, and packs extents into objects.
+
+An *extent* is a range of one partition's batches inside an object of the archive. The archive's
+manifest describes each extent with its offsets, timestamps, aborted transactions and location. A
+*page* is a stored list of extents, which the manifest refers to with a single entry. `pause` lets
+the event loop run when a function runs inside a `Work`.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +76,8 @@ class ExtentScanner:
         """
         partition = self.partition
         extent = partition.extents.add(base_offset=partition.end_offset, records_bytes=len(batches))
-        # Deleting records may have cut into the very first batch.
+        # The first batch may begin below the start offset, if DeleteRecords has deleted a part of
+        # it.
         offset = partition.end_offset if len(partition.extents) > 1 else 0
         max_timestamp, position, view = -1, 0, memoryview(batches)
         size, unpack = len(view), _SCANNED_FIELDS.unpack_from
@@ -190,7 +197,7 @@ def trim_extent_start(extent: Extent, batches: bytes, start_offset: int) -> byte
 
 
 def _new_buffer(size: int) -> mmap.mmap:
-    """Return a page-aligned buffer. Only the pages that are written use memory."""
+    """Return a page-aligned buffer. Only the memory pages that are written use memory."""
     return mmap.mmap(-1, size, mmap.MAP_PRIVATE)
 
 
@@ -292,7 +299,9 @@ class Packer:
 
 
 async def put(store: Store, key: str, parts: Sequence[Buffer]) -> int:
-    """Store an object, and return the number of attempts. Each has the same key and content."""
+    """Store an object, and return the number of attempts. Every attempt sends the same key and
+    content.
+    """
     for attempt in range(1, PUT_ATTEMPTS):
         with contextlib.suppress(StoreError):
             await store.put(key, parts)
@@ -303,7 +312,7 @@ async def put(store: Store, key: str, parts: Sequence[Buffer]) -> int:
 
 
 async def store_page(run: Sequence[Extent], packer: Packer) -> Extent:
-    """Store a page with these extents, and return the entry that names it."""
+    """Store a page with these extents, and return the manifest entry that refers to it."""
     first_aborted_offsets = [extent.first_aborted_offset for extent in run if extent.aborted]
     return Extent(
         base_offset=run[0].base_offset,

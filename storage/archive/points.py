@@ -1,4 +1,11 @@
-"""Finds restore points in an archive, without a cluster. All functions may raise ArchiveError."""
+"""Finds restore points in an archive, without a cluster. All functions may raise ArchiveError.
+
+An *archive manifest* is the object that lists the archive's records at one moment. A *restore
+point*, or point, is a manifest from which the cluster can be restored. A *history* is the chain of
+manifests that one cluster writes under one key prefix. A `Member` object registers each cluster,
+and a *head* points to a manifest (layout.py). A *page* is a stored list of extents, which the
+manifest refers to with a single entry.
+"""
 
 from __future__ import annotations
 
@@ -33,8 +40,10 @@ async def select_cluster_ids(store: Store, cluster_id: str | None) -> list[str]:
 
 
 async def check_complete(store: Store, cluster_id: str | None) -> None:
-    """Raise if an incomplete copy explains why this cluster, or any cluster, seems to have no
-    backup.
+    """Raise DamagedObject if the archive is an incomplete copy that lacks a part of a backup.
+
+    Call this when `cluster_id` seems to have no backup, to report the real cause. None stands for
+    any cluster.
     """
     for fault in await find_incomplete_histories(store):
         if cluster_id is None or fault.key == layout.member_key(cluster_id):
@@ -77,7 +86,9 @@ def _missing_member_error(cluster_id: str) -> DamagedObject:
 
 
 def find_point(manifest: Manifest, point: str) -> RestorePoint | None:
-    """Return the kept restore point with this name or generation, or None. A name wins."""
+    """Return the kept restore point with this name or generation, or None. If one point has this
+    name and another has this generation, the named point is returned.
+    """
     named = [candidate for candidate in manifest.points if point and candidate.name == point]
     found = named or [
         candidate for candidate in manifest.points if str(candidate.generation) == point

@@ -1,7 +1,12 @@
 """Reads and searches the archived records of a partition.
 
+An *extent* is a range of one partition's batches inside an object of the archive. A *page* is a
+stored list of extents, which the manifest refers to with a single entry. An *entry* is an extent or
+a page.
+
 Nothing here waits. A look-up that needs an extent or a page starts its download and raises
-NotDownloaded (storage/lookups.py). Only bytes with the CRC of the manifest are returned.
+NotDownloaded (storage/lookups.py). The caller repeats the look-up after the download. Bytes are
+returned only if their CRC matches the one in the manifest.
 """
 
 from __future__ import annotations
@@ -92,9 +97,9 @@ class ArchiveReader:
 
 
 class ArchivedRecords:
-    """The offsets [`start_offset`, `end_offset`) of a partition with the extents `entries`.
+    """Reads the offsets [`start_offset`, `end_offset`) of a partition from its `entries`.
 
-    A batch belongs to them if any of its offsets does. All methods may raise NotDownloaded.
+    A batch is included if any of its offsets is in that range. All methods may raise NotDownloaded.
     """
 
     __slots__ = ("_end_offset", "_entries", "_reader", "_start_offset")
@@ -152,7 +157,7 @@ class ArchivedRecords:
         """Return the aborted transactions with records in [`offset`, `end_offset`), in marker
         order.
 
-        A marker may lie anywhere after the records, also beyond the offsets of this object.
+        A marker may lie anywhere after the records, also beyond this instance's end offset.
         """
 
         def has_some(entry: Extent) -> bool:
@@ -180,8 +185,10 @@ class ArchivedRecords:
         return None
 
     def find_max_timestamp(self, known: TimestampAndOffset | None) -> TimestampAndOffset | None:
-        """Return the first record with the largest timestamp, among these records and the later
-        record `known`.
+        """Return the first record with the largest timestamp.
+
+        `known` is the best candidate among the records after this range, or None. It is returned if
+        its timestamp is larger than all timestamps here.
         """
         return self._find_max_timestamp_in(self._entries, known)
 

@@ -1,4 +1,4 @@
-"""Downloads parts of objects for look-ups that cannot wait, and keeps them within a bound.
+"""A cache of limited size for byte ranges (*parts*) of archive objects. Readers never block.
 
 `get` returns a part, or starts its download and raises NotDownloaded. All readers of a part share
 one download. A part passes through these states:
@@ -7,10 +7,12 @@ one download. A part passes through these states:
                     ↓
                  failed  →  forgotten after a pause, so that the next `get` tries again
 
-Its bytes count from the start of the download. Queued parts receive space in the order of their
-first request. A fresh part is not evicted until a reader has finished with it, or nobody has used
-it for `IDLE_MS`. Without that rule, many readers would evict each other's parts unread. So that
-slow readers cannot exclude all others, a part yields to a queued one after `FRESH_MS_MAX`.
+A part's size is charged to the cache from the start of its download. Queued parts receive space in
+the order of their first request. A downloaded part is *fresh*, and cannot be evicted. It becomes
+*spent*, and so evictable, when a reader has finished with it or nobody has used it for `IDLE_MS`.
+Without that rule, many readers would evict each other's parts unread. If a queued part needs the
+space, a part that has been fresh for `FRESH_MS_MAX` also becomes spent, so that slow readers cannot
+block all others.
 """
 
 from __future__ import annotations
@@ -130,8 +132,9 @@ class DownloadCache(Generic[T]):
             return part.value
         if part.failure is not None:
             raise NotDownloaded(part.failure, part.waiters, 0)
-        # If one download is slow, readers of other parts do not wait either. A request for many
-        # partitions would otherwise wait once for each.
+        # The wait is measured from the oldest running download, even if that is for another part.
+        # If the store is slow, a request for many partitions would otherwise wait the full time for
+        # each.
         since_ms = min(part.begun_ms, next(iter(self._downloading.values()), now_ms))
         wait_ms = max(0, since_ms + READER_WAIT_MS_MAX - now_ms)
         raise NotDownloaded(f"the archive has not sent {location.key} yet", part.waiters, wait_ms)

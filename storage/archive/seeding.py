@@ -1,7 +1,8 @@
 """Builds the folder of a restored replica from archived batches. Everything here blocks.
 
-The log is written into a temporary folder, whose name ends like that of a deleted log: the next
-start removes what a crash leaves. `install` then makes it the replica's log, in this order:
+A `Seed` is such a log while it is built from *extents*, the archive's ranges of batches. The log is
+written into a temporary folder that is named like a deleted log, so after a crash the next start
+removes the folder. `install` then makes the folder the replica's log, in this order:
 
 1. Sync the files.
 2. Commit the checkpoints: recovery point, log start, epochs, producers, and the high watermark at
@@ -10,9 +11,10 @@ start removes what a crash leaves. `install` then makes it the replica's log, in
 
 The records depend only on the manifest, so all replicas of a partition get the same bytes.
 
-A producer id of the old cluster may belong to another producer now. A log that remembered it would
-take that producer's first batches for retries, and acknowledge them without appending. Downloaded
-batches therefore get ids from DERIVED_ID_MIN on, which no controller allocates.
+A producer id of the old cluster may belong to another producer in the new cluster. A log that
+remembered the id would mistake the new producer's first batches for retries, and acknowledge them
+without appending. Downloaded batches therefore get *derived* ids, from DERIVED_ID_MIN on, which no
+controller allocates.
 """
 
 from __future__ import annotations
@@ -137,7 +139,8 @@ class Seed:
     def append_lost_abort_markers(self, extent: Extent) -> None:
         """Append the ABORT markers that `extent` has lost. Call this after `append`.
 
-        A repair may have stretched the extent over a lost object.
+        `ottla backup repair` may have extended the extent's offsets to cover a lost object. The
+        markers in that object are then recreated.
         """
         log = self._log
         markers = lost_abort_markers(log, extent, lambda _: log.last_epoch or 0, DERIVED_ID_MIN)
@@ -148,7 +151,8 @@ class Seed:
         """Close the gap that compaction left after the last batch."""
         log = self._log
         if log.log_end_offset < end_offset:
-            # With a later epoch, a consumer at `end_offset` would find that the log was truncated.
+            # The filler keeps the last leader epoch. With a later epoch, a consumer at `end_offset`
+            # would wrongly conclude that the log was truncated.
             filler = empty_batch(log.log_end_offset, end_offset - 1, log.last_epoch or 0)
             log.append_as_follower(memoryview(filler))
 
@@ -160,7 +164,8 @@ class Seed:
         log = self._log
         is_open = (i for i, p in log.producers.items() if p.transaction_first_offset is not None)
         for producer_id in sorted({*archived, *is_open}):
-            # Epoch 0 fences no live producer with this id.
+            # An unknown producer gets epoch 0, so that the marker cannot fence a live producer that
+            # has the same id.
             known = log.producers.get(producer_id)
             producer_epoch = 0 if known is None else known.producer_epoch
             marker = end_transaction_batch(
@@ -179,11 +184,12 @@ class Seed:
         """Rename the temporary folder to the replica's folder, unless that name is taken."""
         log, node_checkpoints = self._log, self._logs.checkpoints
         if log.active_segment.size:
-            log.seal(log.active_segment)  # the last segment is the one that opening reads
+            log.seal(log.active_segment)  # so that opening need not read this segment
         log.close()
         key, end_offset = log.key, log.log_end_offset
         previous, checkpoint = node_checkpoints.log(key), self._checkpoints.log(key)
-        # A higher recovery point proves that a longer log is lost. Opening must report that.
+        # If the existing checkpoint has a higher recovery point, this broker once had a longer log
+        # and has lost it. Keep that checkpoint, so that opening the log reports the loss.
         if checkpoint is not None and (previous is None or previous.recovery_point <= end_offset):
             node_checkpoints.forget(key)
             node_checkpoints.note_log(key, checkpoint)

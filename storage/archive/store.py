@@ -1,4 +1,9 @@
-"""The interface of the folder or bucket that stores an archive, and its errors."""
+"""The interface of the folder or bucket that stores an archive, and its errors.
+
+The *archive* is the folder or bucket that stores a cluster's backups and tiered records. It
+consists of *objects*, each with a key. Its *manifests* list the objects with their sizes and
+checksums. An *extent* is a range of one partition's batches inside an object of the archive.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +58,8 @@ class Store(Protocol):
     async def put(self, key: str, parts: Sequence[Buffer]) -> None:
         """Store the joined parts durably. The object appears whole or not at all.
 
-        After an error, the store may still read the parts.
+        After an error, a request that timed out may still be reading `parts`, so the caller must
+        not reuse their memory.
         """
         ...
 

@@ -1,8 +1,15 @@
 """Reads everything that the restore points of an archive need, and checks it. Writes nothing.
 
-Manifests are checked oldest first. An extent stays in the manifests from its upload until its
-removal, so the findings of one manifest are enough to read each extent once. Memory therefore grows
-with one manifest and with the faults, and not with the number of points.
+An *archive manifest* is the object that lists the archive's records at one moment. A *restore
+point*, or point, is a manifest from which the cluster can be restored. An *extent* is a range of
+one partition's batches inside an object of the archive. A *page* is a stored list of extents, which
+the manifest refers to with a single entry. An *entry* is an extent or a page, and a *finding* is a
+fault in an entry.
+
+Manifests are checked oldest first. An extent appears in every manifest from its upload until its
+removal. To read each extent only once, it is therefore enough to remember the findings for the
+previous manifest. Memory grows with the size of one manifest and with the faults, and not with the
+number of points.
 """
 
 from __future__ import annotations
@@ -274,7 +281,8 @@ class _ClusterCheck:
     async def _read_manifest(self, point: RestorePoint) -> Manifest:
         """Read the manifest of a point, without the partitions of topics that are not backed up.
 
-        A point does not keep the objects of those topics. LATEST is returned whole.
+        A point does not keep the objects of those topics. The manifest named LATEST_MANIFEST_NAME
+        is returned whole.
         """
         manifest = await read_message(self._store, Manifest, point.manifest_key)
         if point.name != LATEST_MANIFEST_NAME:

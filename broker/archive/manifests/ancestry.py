@@ -1,15 +1,18 @@
-"""Proves up to which generation two archive manifests have the same ancestors. Pure.
+"""Finds the last generation that two archive manifests have in common. Does no I/O.
 
-A *term* is a series of manifests that one process has committed in a row. It has a random id. A
-copy of a cluster's disks runs in other processes, so a term never forks. Two manifests that descend
-from one term therefore share all generations up to the lower of its two ends.
+A *generation* is the sequence number of a manifest. The chain of manifests can fork if a cluster's
+disks are cloned or rolled back. A *term* is a series of manifests that one process has committed in
+a row. It has a random id. A copy of a cluster's disks runs in other processes, so a term never
+forks. Two manifests that descend from one term therefore share all generations up to the point
+where the first of them left that term.
 
 A manifest lists its terms. A cluster whose manifest is lost still has the key in its metadata, so
-the key repeats some of them, oldest first and in hexadecimal digits:
+the key repeats some of the terms, oldest first and in hexadecimal digits:
 
     ID/manifests/GENERATION-UNIQUE { "." term id, 8 digits | its last generation }
 
-Both lists are bounded. A term that is left out can only lower what is proven.
+Both lists are bounded. If a term is left out, the computed common generation may be too low, but is
+never too high.
 """
 
 from __future__ import annotations
@@ -25,8 +28,10 @@ from storage.generated.archive_pb2 import Manifest, Term
 
 TERMS_MAX: Final = 1_000
 KEY_TERMS_MAX: Final = 8
-"""The most terms in a manifest's key. A pin's name contains the manifest's name, and a file name
-has at most 255 bytes.
+"""The most terms in a manifest's key.
+
+The limit exists because a file name has at most 255 bytes, and the name of a pin (an object that
+protects a manifest from deletion) contains the manifest's whole name.
 """
 
 _TERM: Final = re.compile(r"\.([0-9a-f]{8})([0-9a-f]{1,12})")
@@ -91,9 +96,11 @@ def _merge_terms(key: str, manifest: Manifest) -> list[Term]:
 
 
 def _thin_terms(terms: Sequence[Term], count: int) -> list[Term]:
-    """Return at most `count` terms: the newest, and those that are longest for their age.
+    """Return at most `count` terms: the newest term, and the terms that are longest relative to
+    their age.
 
-    A crash loop therefore does not displace the long terms, in which most copies of disks are made.
+    A crash loop creates many short terms. These must not displace the long terms, because most
+    copies of disks are made during a long term.
     """
     end = max(term.last_generation for term in terms) + 1
 

@@ -1,11 +1,28 @@
-"""Makes each manifest of the archive from the one before it.
+"""The archive coordinator, which builds each archive manifest from the previous one.
 
     cut → upload → store the manifest → commit it → publish its head
 
-The broker with the lowest id among the active ones coordinates. Two brokers may both believe that
-they do: only one of them can commit the next generation, and a sweep removes what the other stored.
-A failure at any step leaves the committed manifest as it is. Before the upload and before the
-commit, the coordinator checks that its cluster owns the history (membership.py).
+The active broker with the lowest id is the coordinator. Two brokers may briefly both act as the
+coordinator. Only one of them can commit the next generation, and a sweep deletes the objects that
+the losing broker stored. A failure at any step leaves the committed manifest as it is. Before the
+upload and before the commit, the coordinator checks that its cluster owns the history
+(membership.py).
+
+Terms:
+
+- An *archive manifest* is the object that lists the archive's records at one moment. Its
+  *generation* is its sequence number. A manifest is *committed* once the cluster's metadata stores
+  its key.
+- A *cut* is the set of all partitions' offsets at one consistent moment.
+- A *head* is a small object that publishes the key of a committed manifest, so that other clusters
+  can find the manifest.
+- A *history* is the chain of manifests that one cluster writes under one key prefix.
+- A *restore point*, or point, is a manifest from which the cluster can be restored. A point is
+  *partial* if some partition does not reach the cut. An *obstacle* is the reason why a manifest is
+  no complete point.
+- A *sweep* deletes the objects that no kept manifest refers to.
+- A manifest is *routine* if the timer started it and no caller waits for it.
+- `Work` runs a long function in slices, so that the function does not block the event loop.
 """
 
 from __future__ import annotations
@@ -67,7 +84,9 @@ class ClusterAccess:
     state: Callable[[], ClusterState]
     log_config: Callable[[TopicMetadata], LogConfig]
     catch_up: Callable[[int], Awaitable[None]]
+    """Waits, with a timeout in ms, until this broker's metadata is current."""
     commit: Callable[[int, str], Awaitable[None]]
+    """Stores a manifest's generation and key in the cluster's metadata."""
     call: BrokerCall
     topic_defaults: Callable[[], Mapping[str, str]] = dict
 
@@ -96,7 +115,9 @@ class ArchiveCoordinator:
         chance: random.Random,
     ) -> None:
         self.obstacle: str | None = None
-        """Why the last attempt made no restore point, or left records behind."""
+        """Why the last attempt made no complete restore point or left records out of the archive,
+        or None.
+        """
         self.error: ArchiveError | ProtocolError | None = None
         """Why the last attempt committed nothing."""
         self.failing_since_ms: int | None = None
@@ -124,7 +145,9 @@ class ArchiveCoordinator:
         self._own_key: str | None = None
         """The key of the last manifest that this process has committed and published."""
         self._ages_computed_ms = clock.now_ms()
-        """The time at which the ages in the committed manifest were computed, or a later time."""
+        """The monotonic time at which the ages of the restore points in the committed manifest were
+        computed, or a later time.
+        """
         self._history_suffix = ""
         self._ancestry = Ancestry()
         self._flush_lock = asyncio.Lock()
@@ -146,7 +169,9 @@ class ArchiveCoordinator:
 
     @property
     def is_displaced(self) -> bool:
-        """Whether a copy of the cluster has continued the head that this process published."""
+        """Whether a copy of this cluster has written a newer manifest on top of the manifest that
+        this process published last.
+        """
         return (
             isinstance(self.error, DivergedHistory) and self._manifest_published_here() is not None
         )
@@ -229,7 +254,9 @@ class ArchiveCoordinator:
             return await self._load_committed(is_routine=True)
 
     async def replace(self, history_id: str, manifest: Manifest) -> None:
-        """Commit a manifest that is not made from the committed one. The caller holds `writing`."""
+        """Commit a manifest that a repair or a take-over has built, in place of the normal
+        successor of the committed manifest. The caller holds `writing`.
+        """
         self.sweeper = Sweeper(self._store, history_id)
         head = self._cluster.state().archive_head
         key = self._new_manifest_key(history_id, manifest, head.manifest_key if head else "")
@@ -282,11 +309,14 @@ class ArchiveCoordinator:
         is_last: bool = False,
         is_hurried: bool = False,
     ) -> Manifest:
-        """Commit the next manifest. If it is a restore point, it gets `name`.
+        """Commit the next manifest and return it. If it is a complete restore point, it gets
+        `name`.
 
-        No caller waits for a routine manifest, so its upload begins slowly to spare the producers.
-        If it follows a manifest of this broker, only its cut proves that the metadata is current,
-        because each proof costs a write of the quorum.
+        `change` edits the draft of the manifest before the upload.
+
+        With `is_routine`, no caller waits, so the upload begins slowly to spare the producers. If
+        this process also wrote the previous manifest, the first catch-up with the controller is
+        skipped, because each catch-up costs a write of the quorum. The cut still catches up.
 
         With `repacks`, spend some time on repacking first (repacking.py). `is_last` means that the
         cluster may stop, so even a partial point is worth keeping. `is_hurried` ends the delays of
@@ -351,8 +381,9 @@ class ArchiveCoordinator:
     def _is_partial_due(self, manifest: Manifest, is_last: bool) -> bool:
         """Return whether the manifest should become a partial restore point.
 
-        The pause lets a failover end first. Older metadata versions get no partial points, because
-        release 0.3.0 would treat them as complete.
+        A partial point is due only after attempts have failed for a quarter of the lag limit, so
+        that an ordinary failover can finish first. Older metadata versions get no partial points,
+        because release 0.3.0 would treat them as complete.
         """
         state, since_ms, now_ms = self._cluster.state(), self.failing_since_ms, self._clock.now_ms()
         if finalized_level(state) < Level.ARCHIVE_FORMAT_2 or _restore_obstacle(state):
@@ -364,18 +395,26 @@ class ArchiveCoordinator:
 
     async def _repack(self, committed: Manifest) -> Manifest:
         ends_ms = self._clock.now_ms() + self._settings.lag_ms_max // SLOW_UPLOAD_DIVISOR
-        hurries = self._urgent_request_count
+        urgent_count_before = self._urgent_request_count
         return await self.repacker.repack(
             committed,
             partial(self.new_data_key, committed.generation + 1),
-            lambda: self._clock.now_ms() < ends_ms and self._urgent_request_count == hurries,
+            lambda: (
+                self._clock.now_ms() < ends_ms and self._urgent_request_count == urgent_count_before
+            ),
         )
 
     async def take_cut(self) -> Cut:
         return await self._cutter.take(self.timestamp_ms(), self._rng.getrandbits(63))
 
     async def check_owner(self, *, is_routine: bool = False) -> bool:
-        """Call `membership.check_owner`, and raise its refusal only if the metadata is current."""
+        """Check that this cluster may write to the archive, and return whether its head is
+        published.
+
+        `membership.check_owner` can refuse wrongly if this broker's metadata is stale. After a
+        refusal, this method therefore catches up, and raises the error only if the committed
+        manifest is unchanged.
+        """
         head = self._cluster.state().archive_head
         if is_routine and head is not None and await membership.is_highest_head(self._store, head):
             return True
@@ -403,8 +442,8 @@ class ArchiveCoordinator:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, "another broker maintains the archive")
 
     def _manifest_published_here(self) -> Manifest | None:
-        """Return the manifest that the metadata names, or None unless this process has committed
-        and published it.
+        """Return the committed manifest if this process has committed and published it, and
+        otherwise None.
         """
         head = self._cluster.state().archive_head
         is_own = head is not None and head.manifest_key == self._own_key == self._view.key
@@ -421,11 +460,15 @@ class ArchiveCoordinator:
         if manifest is None or not is_published:
             manifest = await read_message(self._store, Manifest, head.manifest_key)
             await self._publish(head.manifest_key, manifest, is_published=is_published)
-            self.maintenance_due.set()  # a sweep notices if this is an incomplete copy
+            self.maintenance_due.set()  # a sweep detects an incompletely copied archive
         return KeyedManifest(head.manifest_key, manifest)
 
     async def _store_pages(self, manifest: Manifest, settings: bytes) -> None:
-        """Store the cluster's settings and the manifest's new pages, together in one object."""
+        """Store the cluster's settings and the manifest's new pages, together in one object.
+
+        A page is a stored list of a partition's older extents (ranges of batches), which keeps the
+        manifest small.
+        """
         packer = Packer(self._store, partial(self.new_data_key, manifest.generation))
         try:
             before = manifest.cluster_settings
@@ -475,7 +518,7 @@ class ArchiveCoordinator:
         await self.sweeper.note(key, manifest)
         self._own_key = key
 
-    # ---- facts
+    # ---- keys, ids and topics
 
     def new_data_key(self, generation: int) -> str:
         history_id = membership.history_id(self._cluster.state())
@@ -514,8 +557,10 @@ def coordinator_id(state: ClusterState) -> int | None:
 
 
 def _mark_partial_topics(manifest: Manifest, previous: Manifest, cut: Cut) -> None:
-    """Mark the topics that do not reach the cut as partial. If a topic has left the backup, mark
-    the last point as preceding a deletion.
+    """Set `is_partial` on each topic whose archived records do not reach the cut.
+
+    If a topic was backed up in `previous` and is not in `manifest`, also set `precedes_deletion` on
+    the last point. The flag protects that topic's last backup from thinning (expiry.py).
     """
     removed_ids = {topic.topic_id for topic in paced(previous.topics) if topic.is_backed_up}
     for topic in manifest.topics:

@@ -1,4 +1,13 @@
-"""The archive manifest that the coordinator prepares: its topics, and what leaders upload."""
+"""The next archive manifest while the coordinator prepares it: its topics and pending uploads.
+
+An *archive manifest* is the object that lists the archive's records at one moment. A manifest is
+*committed* once the cluster's metadata stores its key. A *cut* is the set of all partitions'
+offsets at one consistent moment. A *position* is one partition's entry in the cut.
+
+An *extent* is a range of one partition's batches inside an object of the archive. A *restore
+point*, or point, is a manifest from which the cluster can be restored. A point with a name never
+expires, so the draft names a point before it drops records that a leader has lost.
+"""
 
 from __future__ import annotations
 
@@ -26,8 +35,10 @@ from storage.process.slicing import Work, paced
 logger = logging.getLogger(__name__)
 
 TRUNCATED_EPOCH: Final = -1
-"""The `compared_leader_epoch` of a partition whose diverged history is already kept by a restore
-point. Finding the common prefix can take several cuts.
+"""The `compared_leader_epoch` of an archived partition that was truncated to match its leader.
+
+Finding the common prefix can take several cuts. The value shows that a restore point already keeps
+the truncated records, so that later truncations name no further point.
 """
 
 
@@ -138,7 +149,8 @@ class ManifestDraft:
             name=topic.name,
             settings=state.configs.get((TOPIC, topic.name), {}),
             replication_factor=topic.replication_factor,
-            # The first tiered manifest needs the start offset of each leader.
+            # A topic becomes tiered in the manifest only once every leader has reported its start
+            # offset.
             is_tiered=config.is_tiered and (previous.is_tiered or None not in positions),
             is_backed_up=selection.is_backed_up(state, topic, config),
             is_compacted=config.compacts,
@@ -152,7 +164,8 @@ class ManifestDraft:
             partition = entry.partitions.add()
             if index < len(previous.partitions):
                 partition.CopyFrom(previous.partitions[index])
-            # The start offset from DeleteRecords may be newer than the cut.
+            # A DeleteRecords request after the cut may have set a start offset above the cut's end,
+            # so the start offset is capped.
             end_offset = partition.end_offset if position is None else position.high_watermark
             floor = min(state.archive_floors.get((topic.topic_id, index), 0), end_offset)
             planning.raise_start_offset(partition, floor)
@@ -173,10 +186,12 @@ class ManifestDraft:
         return uploads
 
     def _follow_log_start(self, partition: Partition, position: LeaderOffsets) -> None:
-        """Drop the records that the leader has deleted, and keep those that it has only lost.
+        """Raise the archived start offset past the records that the leader has deliberately
+        deleted. Records that the leader has lost by accident stay in the archive.
 
-        If the leader has also lost records that were never uploaded, it cannot continue the
-        archive. The partition then begins anew, and a named point keeps its earlier records.
+        If the leader has also lost records that were never uploaded, its log does not connect to
+        the archived records. The archived partition then begins anew, and a named point keeps its
+        earlier records.
         """
         if partition.extents and partition.start_offset < position.lost_below_offset:
             self._keep_as_named_point("lost-segments")
@@ -213,13 +228,14 @@ class ManifestDraft:
                 self.error = f"{upload.name} cannot follow its new leader: {error}"
 
     async def _truncate(self, upload: PendingUpload, result: RangeResult) -> None:
-        """Truncate the archived partition to follow a leader whose history has diverged.
+        """Truncate the archived partition to the offset at which the leader's log differs from it.
 
-        A named restore point keeps the history that the archive had.
+        A named restore point keeps the records that are truncated.
         """
         partition = upload.partition
         if upload.name == f"{TRANSACTION_TOPIC}-{upload.range.index}":
-            # This topic is never refilled. A named point would keep all other topics for ever.
+            # The transaction topic is never refilled from the archive, so its leader just uploads
+            # anew. No point is named, because that point would keep all other topics for ever.
             logger.warning("%s: its leader lacks archived records, and uploads anew", upload.name)
             partition.Clear()
             self.has_progressed = True
@@ -246,7 +262,9 @@ class ManifestDraft:
         )
 
     def _keep_as_named_point(self, event: str) -> str:
-        """Keep the committed manifest as a named point, or else give the last point a name.
+        """Keep the records that are archived so far, by naming a restore point after `event`. If
+        partial points are allowed, the committed manifest becomes that point. Otherwise the last
+        existing point is used.
 
         Returns a phrase that names the point in the node's log.
         """

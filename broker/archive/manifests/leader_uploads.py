@@ -1,4 +1,10 @@
-"""Asks the leaders to upload the records that the next archive manifest needs."""
+"""Asks the leaders to upload the records that the next archive manifest needs.
+
+This runs on the archive coordinator. An *archive manifest* is the object that lists the archive's
+records at one moment. A *cut* is the set of all partitions' offsets at one consistent moment. An
+upload is *routine* if no caller waits for its manifest. The *lag limit* is
+`ottla.archive.lag.max.ms`.
+"""
 
 from __future__ import annotations
 
@@ -16,8 +22,10 @@ from ottla.core.errors import ProtocolError
 UPLOAD_MS_MIN: Final = 5_000
 """Leaders upload for the interval between manifests, but at least this long."""
 SLOW_UPLOAD_DIVISOR: Final = 6
-"""A routine upload is slow for the lag limit divided by this number. The interval between manifests
-takes half of the limit, which leaves a third for the rest of the upload.
+"""A routine upload is throttled during its first `lag limit / SLOW_UPLOAD_DIVISOR` ms.
+
+The interval between manifests takes half of the lag limit, which leaves a third for the rest of the
+upload.
 """
 UPLOAD_SLACK_MS: Final = 180_000
 COMPACTED_UPLOAD_BYTES_PER_MS_MIN: Final = 1_000
@@ -30,8 +38,7 @@ that leader.
 class LeaderUploads:
     """Sends each leader its ranges, and adds the results to the draft of the manifest.
 
-    It owns the pace: a routine upload begins slowly, and continues at full speed once `hurry` is
-    set.
+    A routine upload begins slowly, and continues at full speed once `hurry` is set.
     """
 
     def __init__(self, call: BrokerCall, settings: ArchiveSettings) -> None:

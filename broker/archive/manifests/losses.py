@@ -1,4 +1,12 @@
-"""Describes what another history has and this cluster lacks, for `retire` and `take-over`."""
+"""Describes the data that an operator gives up with `ottla backup retire` or `take-over`.
+
+A *history* is the chain of manifests that one cluster writes under one key prefix. Retiring another
+cluster's history deletes its restore points. In a *take-over*, a cluster that may not continue its
+history begins a new history in the same archive.
+
+In this file, `own` is this cluster's manifest and `latest` is the last manifest of the other
+history. An *extent* is a range of one partition's batches inside an object of the archive.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +72,11 @@ async def describe_retirement(store: Store, own: Manifest, cluster_id: str) -> l
 
 
 def join_many_names(names: Sequence[str]) -> str:
-    """Join up to NAMES_MAX names. Before a deletion, a few examples are not enough."""
+    """Join up to NAMES_MAX names.
+
+    The limit is high because an operator who is about to delete data needs more than a few
+    examples.
+    """
     more = len(names) - NAMES_MAX
     return ", ".join(names[:NAMES_MAX]) + (f" and {more} more" if more > 0 else "")
 
@@ -91,8 +103,9 @@ class _BatchContent(NamedTuple):
 class _HistoryComparison:
     """Compares the start and the end of each partition in two histories.
 
-    After a rollback, two histories have different records at the same offsets and leader epochs, so
-    the comparison reads the last batch.
+    Offsets and leader epochs are not enough: after a cluster's disks are rolled back, two histories
+    can have different records at the same offsets and epochs. The comparison therefore reads the
+    last batch.
     """
 
     def __init__(self, store: Store) -> None:
@@ -153,8 +166,8 @@ class _HistoryComparison:
     async def _batch_at(self, extent: Extent, offset: int) -> _BatchContent | None:
         """Return the timestamp and the records of the batch that contains `offset`, or None.
 
-        The rest of the header is left out, because a download changes the producer id and so the
-        CRC.
+        The rest of the header is left out, because a restore with `--download` changes the producer
+        id, and with it the CRC.
         """
         data = await read_location(self._store, extent.location)
         self._read_bytes += len(data)

@@ -1,4 +1,24 @@
-"""The archive coordinator's work between manifests: sweeps, and the commands of operators."""
+"""The archive coordinator's work between manifests: sweeps, and the commands of operators.
+
+Terms:
+
+- An *archive manifest* is the object that lists the archive's records at one moment. A *restore
+  point*, or point, is a manifest from which the cluster can be restored.
+- A *sweep* deletes the objects that no kept manifest refers to. A *prune* is a sweep that an
+  operator requests.
+- A *history* is the chain of manifests that one cluster writes under one key prefix. A cluster must
+  be a *member* of the archive to write to it.
+- A *head* is a small object that publishes the key of a committed manifest, so that other clusters
+  can find the manifest.
+- A *pin* is an object by which one cluster stops another from deleting a manifest and its objects.
+  A restored cluster pins the manifest that it was restored from.
+- To *retire* a history is to delete the restore points of a cluster that is gone (retiring.py). A
+  cluster is *silent* while it writes no manifest.
+- In a *take-over*, a cluster that may not continue its history begins a new history in the same
+  archive.
+
+With `is_trial`, a command only reports what it would do.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +60,10 @@ logger = logging.getLogger(__name__)
 TAKE_OVER_PAUSE_MS: Final = 5_000
 SILENCE_WAIT_MS_MAX: Final = 5_000
 UNUSED_PIN_MS: Final = 600_000
-"""How long an unused pin is kept. A restore writes its pins before it creates its topics."""
+"""How long an unused pin is kept.
+
+A restore writes its pins before it creates its topics, so a new pin looks unused at first.
+"""
 
 
 class _SeenHead(NamedTuple):
@@ -85,13 +108,16 @@ class Maintenance:
         self._seen_heads: dict[str, _SeenHead] = {}
         """The latest head of each history, by the history's id."""
         self._pins_freeable_at_ms: dict[str, int] = {}
-        """For each retired history whose pins the last prune has kept, the time from which a prune
-        can free them.
+        """By the id of a retired history: the time from which a prune can delete that history's
+        pins. Only histories whose pins the last prune had to keep are listed.
         """
 
     @property
     def failure(self) -> str | None:
-        """Why deleted records stay in the archive, or None."""
+        """Why deleted records cannot be removed from the archive, or None.
+
+        A single failed sweep is not reported.
+        """
         errors = self._sweep_errors
         return errors[-1] if len(errors) > 1 else self._coordinator.repacker.error
 
@@ -110,13 +136,13 @@ class Maintenance:
                 await self._scan_for_repacking_if_due()
             except (ArchiveError, ProtocolError) as error:
                 logger.warning("the archive was not swept: %s", error)
-                if is_displaced:  # each failed check makes the next attempt due
+                if is_displaced:  # pause, or the next attempt would start at once
                     await asyncio.sleep(TAKE_OVER_PAUSE_MS / 1000)
 
     # ---- deleting
 
     async def forget_point(self, name: str) -> None:
-        """Let a named point expire like any other."""
+        """Remove the name of a restore point, so that the point expires like an unnamed one."""
 
         def forget(manifest: Manifest) -> None:
             found = [point for point in manifest.points if point.name == name]
@@ -147,16 +173,15 @@ class Maintenance:
         return await losses.describe_retirement(self._store, own_manifest, cluster_id)
 
     def pin_wait_ms(self, cluster_id: str) -> int:
-        """Return the time until `prune` can free the pins that it has kept for a
-        retired cluster.
-        """
+        """Return the ms until `prune` can delete the pins of the retired cluster, or 0."""
         now_ms = self._clock.now_ms()
         return max(self._pins_freeable_at_ms.get(cluster_id, now_ms) - now_ms, 0)
 
     def _age_ms(self, latest: Manifest) -> int:
         """Return the age of a history's latest manifest.
 
-        A manifest with a future timestamp ages from the time at which this process first saw it.
+        The age is at least the time since this process first read the manifest. A manifest with a
+        timestamp in the future therefore also grows older.
         """
         return max(
             self._coordinator.timestamp_ms() - latest.timestamp_ms, self._head_unchanged_ms(latest)
@@ -212,11 +237,11 @@ class Maintenance:
         return sentence
 
     async def prune(self, *, is_hurried: bool = False) -> PruneResult:
-        """Delete the objects that are due. With `is_hurried`, also delete what could still be
-        undeleted.
+        """Delete the objects that are due. With `is_hurried`, also delete the objects whose
+        deletion an operator could still cancel.
 
-        The result includes the routine sweeps that run meanwhile, because the manifests of this
-        call can make a sweep due.
+        This call commits manifests, which can trigger a background sweep. The result includes the
+        objects that such a sweep deletes.
         """
         coordinator, before = self._coordinator, self._pruned_total
         async with self._lock:
@@ -235,16 +260,18 @@ class Maintenance:
         return pruned
 
     async def _silent_retirements(self) -> list[Retirement]:
-        """Return the waiting retirements of clusters that this process has seen silent for long
-        enough.
+        """Return the pending retirements whose clusters have written no manifest for long enough.
 
-        Timestamps are not enough: with a wrong wall clock, a running cluster also seems silent.
+        This process measures the silence itself, and waits out a remainder of up to
+        SILENCE_WAIT_MS_MAX. The manifests' timestamps are not enough: with a wrong wall clock, a
+        running cluster also seems silent.
         """
         silent, wait_ms, left_ms, self._pins_freeable_at_ms = [], 0, 0, {}
         for retirement in (self._view.manifest or Manifest()).deletions.retirements:
             found = await latest_manifest(self._store, retirement.cluster_ids[0])
             _, latest = found or ("", Manifest())
-            # A cluster that was retired earlier may read through the pins of later ones.
+            # `left_ms` carries over to later retirements, because a cluster that was retired
+            # earlier may read objects that only the pins of a later one protect.
             left_ms = max(
                 left_ms, retiring.silence_ms_min(latest) - self._head_unchanged_ms(latest)
             )
@@ -314,22 +341,24 @@ class Maintenance:
             manifest = await self._coordinator.advance(change=end)
 
     async def _release_pins(self, manifest: Manifest, *, is_restoring: bool) -> None:
-        """Delete this history's pins once it reads nothing through them."""
-        own_ids_manifest, now_ms = (
+        """Delete the pins that this cluster has written, once it has not needed them for
+        UNUSED_PIN_MS.
+        """
+        own_ids, now_ms = (
             (manifest.cluster_id, *manifest.retired_cluster_ids),
             self._clock.now_ms(),
         )
-        reads_others = bool(self._coordinator.sweeper.owner_ids.difference(own_ids_manifest))
+        reads_others = bool(self._coordinator.sweeper.owner_ids.difference(own_ids))
         pins = await membership.list_pins(self._store, await cluster_ids(self._store))
         self._unused_pins = {
             pin.key: self._unused_pins.get(pin.key, now_ms)
             for pin in pins
-            if pin.reader(own_ids_manifest)
+            if pin.reader(own_ids)
             and not is_restoring
             and (pin.name.endswith(membership.SEEDING_PIN_SUFFIX) or not reads_others)
         }
         if due := [key for key, ms in self._unused_pins.items() if now_ms - ms >= UNUSED_PIN_MS]:
-            with contextlib.suppress(ArchiveError):  # still locked; the status shows the pins
+            with contextlib.suppress(ArchiveError):  # if locked, the status shows the pins
                 await self._store.delete(due)
 
     async def _scan_for_repacking_if_due(self) -> None:
@@ -343,7 +372,7 @@ class Maintenance:
                 await self._scan_for_repacking(manifest)
 
     async def _scan_for_repacking(self, manifest: Manifest) -> None:
-        async with self._lock:  # a sweep would delete its pages
+        async with self._lock:  # a sweep could delete pages that are being read
             await self._coordinator.repacker.survey(self._view.manifest or manifest)
         self._last_repack_scan_ms = self._clock.now_ms()
 
@@ -375,8 +404,9 @@ class Maintenance:
                     await membership.join(self._store, cluster_id, coordinator.timestamp_ms())
 
     async def take_over(self, *, is_trial: bool) -> list[str]:
-        """Begin a new history beside the one that this cluster may not continue (takeover.py).
-        Returns a sentence for each change."""
+        """Begin a new history if this cluster may not continue its current one (takeover.py).
+        Returns a sentence for each change.
+        """
         coordinator, store = self._coordinator, self._store
         async with self._lock, coordinator.writing:
             await coordinator.check_role()
@@ -394,7 +424,7 @@ class Maintenance:
             cut, sources = await coordinator.take_cut(), await find_sources(store, state)
             if (head := state.archive_head) is not None:
                 own_manifest = sources.get(head.manifest_key, own_manifest)
-            if not is_trial:  # pin the sources before reading which objects they name
+            if not is_trial:  # pin first, so that their objects are not deleted
                 await self._replace_pins([*sources], new_id)
             tiered = [t for t in state.topics.values() if self._cluster.log_config(t).is_tiered]
             inheritance = await plan_inheritance(store, state, tiered, cut, own_manifest, sources)
@@ -451,7 +481,8 @@ class Maintenance:
     async def _repair(self, *, is_trial: bool) -> list[str]:
         coordinator, repair = self._coordinator, ManifestRepair(self._store)
         async with self._lock:
-            # This pass reads all objects, so it runs without the lock that delays manifests.
+            # This pass reads all objects and is slow, so it runs without `coordinator.writing`,
+            # which would block new manifests.
             _, sentences = await self._build_repaired_manifest(repair)
             if not sentences:
                 coordinator.sweeper.missing = []  # the objects are back

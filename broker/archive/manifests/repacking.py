@@ -1,8 +1,13 @@
-"""Moves records out of objects that also have deleted ones, so that those objects can be deleted.
+"""Copies live records out of archive objects that also contain deleted records.
 
-A *survey* finds the objects of which the committed manifest names only a part. The next manifests
-then name copies of these parts, with one topic in each object. The old objects stay until the last
-restore point that names them is deleted.
+An object can only be deleted whole, so its deleted records would otherwise stay in the archive. A
+*survey* finds the objects of which the committed manifest refers to only a part. The next manifests
+then refer to copies of these parts, with one topic in each new object. The old objects stay until
+the last restore point that refers to them is deleted.
+
+An *extent* is a range of one partition's batches inside an object of the archive. A *page* is a
+stored list of extents, which the manifest refers to with a single entry. An *entry* is an extent or
+a page.
 """
 
 from __future__ import annotations
@@ -33,16 +38,17 @@ class Repacker:
         self._partly_deleted_keys: set[str] = set()
         """The keys of the objects that contain deleted bytes."""
         self._finished_pages: set[ExtentAddress] = set()
-        """The pages that name no object in `_partly_deleted_keys`."""
+        """The pages that refer to no object in `_partly_deleted_keys`."""
 
     @property
     def has_work(self) -> bool:
         return bool(self._partly_deleted_keys)
 
     async def survey(self, manifest: Manifest) -> None:
-        """Find the objects of which the manifest names only a part.
+        """Find the objects of which the manifest refers to only a part.
 
-        Objects of another history are skipped unless it is retired, because they stay anyway.
+        Objects that another cluster wrote are skipped unless that cluster is retired, because this
+        cluster may not delete them.
         """
         parts: defaultdict[str, dict[int, int]] = defaultdict(dict)
         pages: dict[ExtentAddress, set[str]] = {}
@@ -79,6 +85,8 @@ class Repacker:
         """Return a repacked copy of `committed`, from which the next manifest is made.
 
         `new_key` returns keys for the objects of the next manifest.
+
+        After the first change, copying stops as soon as `has_time` returns False.
         """
         manifest, surveyed, is_changed = Manifest(), self._partly_deleted_keys, False
         manifest.CopyFrom(committed)

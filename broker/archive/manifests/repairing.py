@@ -5,6 +5,11 @@
     only the archive had               a gap, as compaction leaves one
 
 A restore point that needs a damaged object is dropped.
+
+This is the logic of `ottla backup repair`. An *archive manifest* is the object that lists the
+archive's records at one moment. An *extent* is a range of one partition's batches inside an object
+of the archive. A *page* is a stored list of extents, which the manifest refers to with a single
+entry. A *cut* is the set of all partitions' offsets at one consistent moment.
 """
 
 from __future__ import annotations
@@ -28,7 +33,7 @@ _TopicSet = frozenset[tuple[bytes, str]]
 
 
 class ManifestRepair:
-    """Repairs manifests. It reads each extent once, however many manifests name the extent.
+    """Repairs manifests. It reads each extent once, however many manifests refer to the extent.
 
     Its methods raise StoreError.
     """
@@ -46,7 +51,8 @@ class ManifestRepair:
     async def apply(self, manifest: Manifest, cut: Cut) -> list[str]:
         """Change the manifest, and return a sentence for each change.
 
-        Raises INVALID_REQUEST if the cut lacks a partition that is damaged.
+        Raises INVALID_REQUEST if a damaged partition has no leader that reported its offsets for
+        `cut`.
         """
         sentences = []
         for topic in manifest.topics:
@@ -54,7 +60,8 @@ class ManifestRepair:
                 if await self._are_intact(partition.extents):
                     continue
                 name, position = f"{topic.name}-{index}", cut.positions.get((topic.topic_id, index))
-                # its refill may wait for this manifest
+                # The leader is copying records back from the archive and may be waiting for the
+                # repaired manifest, so the repair must not fail because of this partition.
                 if (topic.topic_id, index) in cut.refilling:
                     sentences.append(f"{name} is being refilled: repair again when it serves.")
                     continue
@@ -86,8 +93,9 @@ class ManifestRepair:
     def _describe_lost_topics(
         self, manifest: Manifest, dropped: Sequence[RestorePoint]
     ) -> list[str]:
-        """Return sentences that name each topic that only dropped points have, with the first such
-        point.
+        """Return sentences about the topics whose only backups are in the `dropped` points.
+
+        Each topic is listed with the first of those points that contains it.
         """
         seen = {
             _backed_up_topics(manifest),
@@ -134,7 +142,7 @@ class ManifestRepair:
             first, end = max(extent.base_offset, start_offset), min(extent.end_offset, local_start)
             if is_tiered and first < end:
                 changes.append(f"loses the offsets {first} to {end - 1}")
-            if partition.extents and first < end:  # its aborted transactions may have records there
+            if partition.extents and first < end:  # keep the lost extent's aborted transactions
                 previous = partition.extents[-1]
                 previous.end_offset = first = end
                 previous.aborted.extend(

@@ -1,9 +1,16 @@
-"""Decides whether this cluster may take over the objects of a history that is gone.
+"""Decides whether this cluster may *retire* the archived history of a cluster that is gone.
 
-A restored cluster reads the objects of the old one, and nobody else would ever delete them. Once
-the old history is *retired*, this cluster's sweeps treat its objects like their own. A retirement
-first waits for the old cluster's own delay. It is cancelled if that history has written again, or
-has a new reader. All functions may raise ArchiveError.
+A *history* is the chain of manifests that one cluster writes under one key prefix. A restored
+cluster reads the objects of the old cluster's history, and nobody else would ever delete them. Once
+the old history is retired, this cluster deletes those objects when it does not need them, just as
+it deletes its own.
+
+A retirement first waits for the deletion delay that the old cluster had configured. The retirement
+is cancelled if the old cluster writes again, or if a third cluster begins to read the history. A
+reader announces itself with a *pin*, an object that protects a manifest from deletion.
+
+`own` is this cluster's manifest, and `latest` is the old history's last manifest. All functions may
+raise ArchiveError.
 """
 
 from __future__ import annotations

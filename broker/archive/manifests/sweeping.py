@@ -1,13 +1,21 @@
-"""Deletes the objects that no archive manifest lists, of this cluster and of retired ones.
+"""Runs *sweeps*, which delete the archive objects that no kept manifest refers to.
 
-A sweep begins from a committed manifest, and deletes only objects of its generation or below. A
-later manifest can name such an object only if this manifest, one of its points or the source of a
-restore does. The same rule removes what has expired and what a crash or a lost race has left.
-Objects with records stay at least until their generation is older than the delay (expiry.py).
+A sweep covers this cluster's *history* (its chain of manifests under one key prefix) and the
+*retired* histories, which belong to clusters that an operator has declared gone. A *generation* is
+the sequence number of a manifest. An object's key contains the generation for which it was written.
+A *pin* is an object by which one cluster stops another from deleting a manifest and its objects. A
+*page* is a stored list of extents, which the manifest refers to with a single entry.
+
+A sweep starts from a committed manifest, and deletes only objects of that generation or below. This
+is safe while new manifests are written: a later manifest can refer to such an object only if the
+committed manifest, one of its restore points or the source of a running restore does. The same rule
+removes expired objects, and the leftovers of a crash or of a coordinator that failed to commit.
+Objects with records stay at least until their generation is older than the deletion delay
+(expiry.py).
 
 Reading all restore points for each sweep would cost thousands of requests. The sweeper therefore
-remembers the last generation in which it saw each object. An object is needed if a kept manifest
-lies between its own generation and that one.
+remembers, for each object, the last generation that referred to it. An object is needed if the
+generation of a kept manifest lies between the object's own generation and that last one.
 """
 
 from __future__ import annotations
@@ -30,13 +38,13 @@ from storage.generated.archive_pb2 import Extent, Manifest, Pin
 from storage.process.slicing import Work, for_each, paced
 
 GRACE_GENERATIONS: Final = 2
-"""An object stays for this many generations after the last manifest that names it, because brokers
-may still read an older manifest.
+"""An object stays for this many generations after the last manifest that refers to it, because
+brokers may still read an older manifest.
 """
 DELETE_BATCH_KEYS: Final = 1_000
 FAILED_DELETES_MAX: Final = 3
-"""A sweep stops deleting after this many refused requests. It continues after the first, because
-only some objects may be locked.
+"""A sweep stops deleting after this many refused requests. One refusal does not stop it, because
+the bucket may have locked only some of the objects.
 """
 
 
@@ -101,13 +109,15 @@ class Sweeper:
         self._backup_references = _ObjectReferences()
         """The objects used by backed-up topics. Every restore point keeps these objects."""
         self._tiered_references = _ObjectReferences()
-        """The objects used by the other topics. A point keeps these objects only for the delay, or
-        while it is pinned.
+        """The objects used by tiered topics that are not backed up.
+
+        A restore point keeps these objects only during the deletion delay, or while the point is
+        pinned.
         """
         self._scanned_manifest_keys: set[str] = set()
 
     async def note(self, key: str, manifest: Manifest) -> None:
-        """Remember which objects a committed manifest names."""
+        """Remember which objects a committed manifest refers to."""
         await Work(partial(self._record_references, key, manifest))
 
     def _record_references(self, key: str, manifest: Manifest) -> None:
@@ -127,7 +137,8 @@ class Sweeper:
         """Delete the objects that are not needed.
 
         `manifest` is committed and published under `key`. `sources` are the manifest keys of
-        restores. The pins of the retired histories, and of the histories in `gone`, are deleted.
+        restores. The pins that the retired histories and the histories in `gone` have written are
+        deleted.
 
         Raises ArchiveError and deletes nothing if the sweep cannot determine all needed objects.
         """
@@ -137,8 +148,8 @@ class Sweeper:
         }
         recent = range(manifest.generation - GRACE_GENERATIONS, manifest.generation + 1)
         readers, unneeded, pinned = retired.union(gone), [], {key, *sources}
-        # The highest generation of a pinned manifest that is lost. That manifest may have named any
-        # object up to this generation.
+        # The highest generation of a pinned manifest that is lost. That manifest may have referred
+        # to any object up to this generation.
         lost_generation = -1
         try:
             for pin in await list_pins(self._store, [self.history_id]):
@@ -163,8 +174,8 @@ class Sweeper:
             absent_key for absent_key in absent if self._first_generation(absent_key) < recent.stop
         )
         young: list[str] = []
-        # If a generation has two manifests, one may belong to a copy of the cluster, which needs it
-        # for a take-over.
+        # If a generation has two manifests, one may belong to a copy of the cluster. The copy needs
+        # that manifest to begin its own history (takeover.py), so neither is deleted early.
         prefix = f"{self.history_id}/manifests/"
         manifest_counts = Counter(_generation(name) for name in listed if name.startswith(prefix))
 
@@ -185,7 +196,8 @@ class Sweeper:
         await for_each(sorted(listed.keys() - needed), classify)
         archived_ids = await cluster_ids(self._store) if retired else ()
         if members := retired.intersection(archived_ids):
-            # Delete the members first, so that no restore from them begins.
+            # Delete the objects that list the retired histories as members of the archive first, so
+            # that no new restore from these histories begins.
             await self._store.delete([*map(layout.member_key, sorted(members))])
         await self._delete(unneeded, FAILED_DELETES_MAX)
         with contextlib.suppress(StoreError):  # a bucket may lock objects for the delay
@@ -243,11 +255,11 @@ class Sweeper:
     async def _filter_references(
         self, uses: _ObjectReferences, required: set[int], kept: set[int]
     ) -> _NeededKeys:
-        """Return the objects that the `required` generations may name, and the objects that those
-        or the `kept` generations may name. Forget all other objects.
+        """Return the objects that manifests of the `required` and `kept` generations may refer to.
+        Remove all other objects from `uses`.
 
-        An object that only a pin names may be missing, because a repair cannot change a pinned
-        manifest.
+        An object that only a pinned manifest refers to is kept but not required. It may be missing
+        for good, because a repair cannot change a pinned manifest.
         """
 
         def is_named(generations: list[int], key: str, last_generation: int) -> bool:
@@ -283,9 +295,9 @@ class Sweeper:
         return needed
 
     def _first_generation(self, key: str) -> int:
-        """Return the first generation that can name the object.
+        """Return the first generation of this history that can refer to the object.
 
-        An object of another cluster may be in any generation.
+        The result is 0 for an object of another history, because any generation may refer to it.
         """
         return _generation(key) if owner_of(key) == self.history_id else 0
 

@@ -1,16 +1,23 @@
-"""Decides what a new history inherits from the history that its cluster may not continue.
+"""Decides which archived records a cluster keeps in a take-over.
 
-The brokers upload all their records anew. Only the tiered records that they lack are inherited:
+A *history* is the chain of manifests that one cluster writes under one key prefix. A cluster may
+not continue its history if, for example, its disks were rolled back or a clone of it has written
+there. In a *take-over*, the cluster begins a new history, and its brokers upload all their records
+anew. The new history *inherits* only the tiered records that the brokers lack:
 
     from                               how far
     the cluster's committed manifest   to its end, if the archive still has all its objects
     else the manifest that has most    as far as they are proven to be this cluster's, and at most
     of them                            to the leader's local start
 
-A record is proven if it was archived before the two histories parted (ancestry.py). Other records
-stay in the old history, and the operator is told how to read them.
+The *split* is the last generation (manifest number) that this cluster shares with the archive's
+latest manifest (ancestry.py). A record is *proven* to be this cluster's if it was archived up to
+the split. Other records stay in the old history, and the operator is told how to read them.
 
-A leader that waits for a refill cannot serve before the take-over. It inherits all that is proven.
+A leader that waits to copy missing records from the archive (a *refill*) cannot serve before the
+take-over. Its partition inherits all proven records. A *cut* is the set of all partitions' offsets
+at one consistent moment. An *extent* is a range of one partition's batches inside an object of the
+archive.
 
 All functions may raise ArchiveError.
 """
@@ -57,14 +64,15 @@ class _ChosenVersion(NamedTuple):
 
     partition: Partition
     refused_end_offset: int
-    """The end of the offsets that are refused for lack of proof, or 0."""
+    """The end of the offsets that are not inherited because they may be another cluster's, or 0."""
 
 
 async def find_sources(store: Store, state: ClusterState) -> dict[str, Manifest]:
     """Return the archive's latest manifest and the committed manifest, by key.
 
-    If the committed manifest is deleted, the points on both sides of the split replace it, because
-    the other history may have deleted records after the split.
+    If the committed manifest is deleted, the restore points directly before and after the split are
+    returned in its place. The latest manifest alone is not enough, because its writer may have
+    deleted records after the split.
     """
     latest, head = await latest_manifest(store, history_id(state)), state.archive_head
     sources = dict([latest] if latest else [])
@@ -215,8 +223,10 @@ async def _choose_partition_version(
     *,
     is_refilling: bool,
 ) -> _ChosenVersion:
-    """Return the sources' version of a partition that has the most proven offsets that the leader
-    may lack. A version with all its objects is preferred.
+    """Choose the source manifest from which a partition inherits its records.
+
+    A version whose objects all exist is preferred. Among equals, the version wins that has the most
+    proven offsets that the leader may lack.
     """
     best, best_rank = Partition(start_offset=local_start, end_offset=local_start), (False, 0)
     refused_end = 0
@@ -250,7 +260,7 @@ async def _proven_end(store: Store, source: _Source, candidate: Partition, local
         return candidate.end_offset
     end_offset = await _shared_end(store, source, candidate.extents)
     if source.continues_head and candidate.truncated_generation <= source.shared_generation:
-        return max(end_offset, local_start)  # a log deletes only what its manifest has
+        return max(end_offset, local_start)  # a log deletes only archived records
     return end_offset
 
 

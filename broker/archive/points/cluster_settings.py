@@ -1,4 +1,4 @@
-"""Users, rights, quotas and settings in a restore point.
+"""Saves a cluster's users, ACLs, quotas and settings in a backup, and restores them.
 
 The bytes are a `Snapshot` of proto/metadata.proto with only these records, so every later release
 reads them as it reads a controller's snapshot. The settings of topics are in the manifest.
@@ -59,7 +59,8 @@ _MAX_CONNECTIONS_PER_IP: Final = "max.connections.per.ip"
 def snapshot(state: ClusterState) -> bytes:
     """Encode the settings as they are at the moment of the call. Equal settings give equal bytes.
 
-    The function pauses when it runs inside `storage.process.slicing.Work`.
+    Inside `storage.process.slicing.Work`, the function runs in slices and lets the event loop run
+    between them.
     """
     return encode(_settings_records(state))
 
@@ -130,8 +131,8 @@ def missing_settings(
 ) -> ClusterState:
     """Return the settings in `old` that `state` lacks, fitted to the cluster of `state`.
 
-    The principal `operator` gets no groups and no cut-off, since either could lock the operator
-    out.
+    `operator` is the principal that runs the restore. Its account is not restored, because its old
+    groups, or an old cut-off of its access, could lock the operator out.
     """
 
     def lacking(values: Mapping[str, T], own: Mapping[str, T]) -> dict[str, T]:
@@ -147,7 +148,8 @@ def missing_settings(
         new.replay(ConfigsChanged(*resource, lacking(values, state.configs.get(resource, {}))))
     for entity, limits in old.quotas.items():
         new.replay(QuotasChanged(entity, lacking(limits, state.quotas.get(entity, {}))))
-    # An old password of another mechanism must not open the account of a user of this cluster.
+    # If a user has another password in this cluster, none of its old credentials is restored.
+    # Otherwise the old password would still work through another SCRAM mechanism.
     users = {
         user
         for (user, mechanism), credential in state.scram_credentials.items()
@@ -190,7 +192,9 @@ def check_access(
     rules: Callable[[Iterable[Acl]], AccessRules],
     groups: frozenset[str] = frozenset(),
 ) -> None:
-    """Raise INVALID_REQUEST if the `new` entries would lock the operator out, at any address."""
+    """Raise INVALID_REQUEST if adding the `new` ACLs to this cluster's `own` ACLs would take the
+    right to alter the cluster away from `principal`, on any host.
+    """
     before = [acl for acl in own if acl.resource is ResourceType.CLUSTER]
     after = before + [acl for acl in new if acl.resource is ResourceType.CLUSTER]
     rules_before_and_after = rules(before), rules(after)
@@ -211,7 +215,7 @@ def check_access(
 
 async def apply(new: ClusterState, controller: ControllerClient) -> None:
     """Add the settings to the cluster. Raises the ProtocolError of the first refused setting."""
-    # Rights first: no restored user may act before the entries that deny it something exist.
+    # ACLs come first, so that a restored user cannot act before the ACLs that restrict it exist.
     acls = sorted(new.acls, key=lambda acl: acl.permission)  # denials first
     _raise_first_error(
         (result.code, result.message) for result in await controller.acls.create(acls, TIMEOUT_MS)

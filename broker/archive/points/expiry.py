@@ -4,9 +4,17 @@
       ▲                    │
       └─────undelete───────┘
 
-No wall clock takes part. Ages count on `Manifest.expiry_timestamp_ms`, which advances by the time
-that a coordinator has run since the manifest before. A point is therefore never younger than it
-seems. No single settings file decides either: the manifest has the policy, and a lower one waits.
+A *restore point* is an earlier manifest from which the cluster can be restored. It is *partial* if
+some of its partitions are incomplete. *Thinning* drops points so that older points lie further
+apart.
+
+Ages are not measured by the wall clock, which may jump. They are measured by
+`Manifest.expiry_timestamp_ms`, which advances by the time that a coordinator has run since the
+previous manifest. A point's computed age is therefore never above its true age.
+
+The *policy* (retention and deletion delay) is stored in the manifest. If a broker's settings have
+lower values, these apply only after the deletion delay, so one wrong settings file cannot delete
+points at once.
 """
 
 from __future__ import annotations
@@ -40,7 +48,10 @@ POINTS_MAX: Final = 3_000
 NEWEST_POINTS_KEPT: Final = 3
 """This many of the newest complete points never expire."""
 PRE_DELETION_POINTS_MAX: Final = 20
-"""This many of the points that were the last to contain a topic escape thinning."""
+"""The last point before a topic's deletion escapes thinning.
+
+This is the most such points that do.
+"""
 DELAY_MS_MAX: Final = 1 << 60
 """The longest delay, chosen so that a time plus the delay fits into 64 bits."""
 AGE_STEP_MS_MAX: Final = 10 * MINUTE_MS
@@ -159,7 +170,8 @@ class _KeptAndExpired(NamedTuple):
 def _split_by_retention(points: Sequence[RestorePoint], retention_ms: int) -> _KeptAndExpired:
     """Return the kept points and the expired points.
 
-    Ages count from the newest point, so no point expires while no new points can be made.
+    Ages are measured from the newest point and not from the present. If backups stop working, the
+    existing points therefore do not expire.
     """
     newest = _newest_generations(points)
     kept: list[RestorePoint] = []

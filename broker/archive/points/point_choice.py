@@ -1,4 +1,10 @@
-"""Finds the restore point that a request means, and checks that its objects exist."""
+"""Chooses the restore point for a restore request, and checks that its objects exist.
+
+A *restore point* is an archive manifest (a list of the archived records at one moment) from which a
+cluster can be restored. A point is *partial* if some of its partitions are incomplete, and its
+field `lacks` then gives the reason. The *members* of an archive are the clusters that have written
+to it.
+"""
 
 from __future__ import annotations
 
@@ -65,7 +71,7 @@ async def points_of(
         _, published = latest
         manifests.append(published)
     if view.is_owned and view.manifest is not None and view.manifest.cluster_id == cluster_id:
-        manifests.append(view.manifest)  # its head may not be written yet
+        manifests.append(view.manifest)  # committed, but perhaps not yet published
     return max(manifests, key=lambda manifest: manifest.generation).points if manifests else ()
 
 
@@ -142,14 +148,15 @@ async def choose_point(view: ArchiveView, own_id: str, request: RestoreRequest) 
 def _points_certainly_before(
     points: Sequence[RestorePoint], claimed: RestorePoint, timestamp_ms: int
 ) -> _Candidates:
-    """Return the points up to `timestamp_ms`, without those whose times run backwards, and notes.
+    """Return the points that were certainly made by `timestamp_ms`, and notes for the operator.
 
-    `claimed` is the last point that claims such a time. If it is left out, a note or an
-    INVALID_REQUEST names it.
+    A point is left out if its timestamp is lower than that of an earlier point. Either the clock
+    was behind for this point or it was ahead for the earlier one, so the point may contain later
+    records than its timestamp suggests. `claimed` is the last point with a timestamp up to
+    `timestamp_ms`. If it is left out, a note or an INVALID_REQUEST error says so.
 
-    Times run backwards if the clock was behind for those points, or ahead for their predecessors.
-    The coordinator cannot force the times to rise: one clock that is a year ahead would spoil the
-    times for a year.
+    The coordinator cannot simply force the timestamps to rise: one clock that is a year ahead would
+    then spoil them for a year.
     """
     highest = [*accumulate((point.timestamp_ms for point in points), max)]
     certain = [
@@ -180,7 +187,8 @@ async def _exclude_partial_points(
 ) -> _Candidates:
     """Return the points that the request permits, and a note if the newest point is not among them.
 
-    A partial point counts as complete for a topic that is complete in it.
+    If the request is for one topic, a partial point is permitted as long as that topic is complete
+    in it.
     """
     if request.allows_partial:
         return _Candidates(points, [])
@@ -258,7 +266,8 @@ async def _read_newest_point(
 async def _find_last_point_with_topic(
     store: Store, points: list[RestorePoint], name: str
 ) -> RestoreSource | None:
-    """Return the last point that has a topic which the newest point lacks, or None.
+    """Return the last point that contains the topic `name`, or None. The newest point is known to
+    lack the topic.
 
     Beyond the last `SEARCHED_POINTS_MAX` points, the search reads few manifests, and so may miss a
     topic that existed only briefly.

@@ -1,7 +1,8 @@
 """Keeps the settings that a restored topic had from the defaults of its old cluster.
 
-A manifest stores those defaults once. If one differs in the new cluster, and decides which records
-are deleted or accepted, the topic gets the old value as its own setting.
+The backup stores the old cluster's defaults once for all topics. The new cluster may have another
+default for a setting that controls which records are deleted or accepted, such as `retention.ms`.
+The restored topic then gets the old value as a topic-level setting.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ def restored_topic_settings(
     has_all_replicas: bool,
     notes: Notes,
 ) -> dict[str, str]:
-    """Return the topic's own settings in the new cluster.
+    """Return the topic-level settings in the new cluster.
 
     `old` and `new` are the defaults of the two clusters. `old` lacks the defaults that are unknown.
     """

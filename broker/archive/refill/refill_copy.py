@@ -1,7 +1,13 @@
-"""Appends to a log what only the archive has, with the same offsets, epochs and producers.
+"""Copies records from the archive into a log, with the same offsets, epochs and producers.
 
-The log follows the archive as it would follow a leader. After each step it is a prefix of the
+The log follows the archive as it would follow a leader. After each step the log is a prefix of the
 archive, so a crash or another election may interrupt the copy anywhere.
+
+In a *refill*, a leader whose log is shorter than the archive copies the missing records from the
+archive before it serves. refilling.py decides when this copy runs. An *extent* is a range of one
+partition's batches inside an object of the archive. A *page* is a stored list of extents, which the
+manifest refers to with a single entry. `Work` runs a long function in slices, so that the function
+does not block the event loop.
 """
 
 from __future__ import annotations
@@ -37,7 +43,7 @@ APPEND_BYTES: Final = 128 * 1024
 """The event loop runs between two appends of this size."""
 UNWRITTEN_BYTES_MAX: Final = 2 * 1024 * 1024
 """A copy waits for the disk while its log directory has more unwritten bytes than this. Producers
-wait only at BEHIND_BYTES.
+are held back only at the higher limit BEHIND_BYTES, so the copy waits first.
 """
 WRITE_POLL_MS: Final = 2
 
@@ -49,7 +55,8 @@ def epochs_of(archived: ArchivedPartition) -> LeaderEpochCache:
 def tail_offset(archived: ArchivedPartition, is_own: Callable[[Extent], bool]) -> int:
     """Return the offset at which the local log of a tiered partition begins.
 
-    The log contains each open transaction from its first offset.
+    The refill copies about the last TAIL_BYTES, but only from extents that `is_own` accepts. The
+    offset is lowered so that the log contains each open transaction from its first record.
     """
     offset, size = archived.end_offset, 0
     for entry in reversed(archived.extents):
@@ -132,10 +139,15 @@ class RefillCopy:
         await self._wait_until_written()
 
     async def _is_outdated(self, shared_offset: int) -> bool:
-        """Return whether the archive may lack a tombstone or a marker for the log's records."""
+        """Return whether a compacted log must be replaced whole, instead of being continued.
+
+        If compaction has removed archived records beyond the log's end, these may include a
+        tombstone or a transaction marker that the log's older records need.
+        """
         if not (self._log.config.compacts and self._log.size_bytes):
             return False
-        # Leader epochs cannot prove that uncommitted records in a gap belong to the history.
+        # Start at the high watermark. Where compaction has left a gap in the archive, leader epochs
+        # cannot prove that the log's uncommitted records were ever committed.
         shared_offset = min(shared_offset, self._replica.high_watermark)
         async for extent, data in self._download_extents(shared_offset):
             if data is not None and await Work(partial(_has_gap, extent, data, shared_offset)):

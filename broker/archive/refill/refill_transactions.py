@@ -1,8 +1,13 @@
-"""Ends the transactions of a refilled log whose markers were lost with the log's end.
+"""Aborts the transactions that a refill leaves open for ever.
 
-Such a transaction would block `read_committed` for ever, or become part of its producer's next one.
-It is aborted, as in a restore. One that its coordinator has yet to end stays open. So do those of a
-mirrored topic: their markers come from the source, whose next record needs the next offset.
+In a *refill*, a leader whose log is shorter than the archive copies the missing records from the
+archive before it serves. If a transaction's marker was never uploaded, the refilled log has the
+transaction's records but not its end. Such a transaction would block `read_committed` consumers for
+ever, or become part of its producer's next transaction. It is therefore aborted, as in a restore.
+
+A transaction stays open if its coordinator has yet to end it. The transactions of a mirrored topic
+also stay open: their markers come from the source cluster, and a local marker would take the offset
+that the source's next record needs.
 """
 
 from __future__ import annotations
@@ -29,7 +34,9 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 QUERY_TIMEOUT_MS: Final = 10_000
-"""A coordinator that does not respond for this long counts as having no transaction."""
+"""If a transaction coordinator does not respond within this time, it is assumed to have no
+unfinished transaction.
+"""
 RETRY_MS: Final = 250
 
 

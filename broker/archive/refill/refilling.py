@@ -1,18 +1,22 @@
-"""Makes a leader whose log is shorter than the archive *refill* that log before it serves.
+"""Decides when a new leader must copy missing records from the archive (a *refill*).
 
-An elected replica compares its log with the archive manifest that its broker has in memory. If that
-copy is out of date, the replica's past decides how long it waits for the committed manifest:
+A leader whose log is shorter than the archive refills the log before it serves. An elected replica
+compares its log with its broker's in-memory copy of the *archive manifest*, which lists the
+archived records. If that copy is out of date, the replica may wait for the current manifest. The
+wait depends on the replica's state before the election:
 
     in sync or eligible                      not at all
     the same, but its process has crashed    for the first attempt, at most CRASH_WAIT_MS
     its machine has lost power               `POWER_LOSS_WAIT_MS`
     stale, on a new disk, or half refilled   until the store responds
 
-If that manifest is lost, a take-over or a repair ends the wait with a new one. Neither may wait for
-such a leader, so a cut lists it as `refilling`.
+If the current manifest is lost, `ottla backup take-over` or `repair` writes a new one, which ends
+the wait. These commands ask all leaders for their offsets, and must not wait for a leader that
+waits for them. Such a leader therefore reports itself as `refilling` (cuts.py).
 
-A leader that has not waited is refilled later, unless it has appended meanwhile. Its history has
-then diverged, and draft.py sets the archive's history aside.
+A leader that has not waited is refilled later, when an upload finds its log too short. If the
+leader has appended records meanwhile, its log has *diverged* from the archive. draft.py then
+truncates the archived partition, and keeps the old records in a named restore point.
 
 `__transaction_state` is never refilled. With an old state, a coordinator would take a producer's
 next commit for a retry, and confirm it without writing markers.
@@ -62,8 +66,10 @@ LOST_OBJECT_WAIT_MS: Final = 60_000
 LOST_OBJECT_WAITS_MAX: Final = 5
 """A refill waits for this many lost objects, and skips further ones at once."""
 COPIES_MAX: Final = 4
-"""The most copies that run at once for users' topics. As many run for internal topics. Each copy
-has an extent in memory twice.
+"""The most copies that run at once for users' topics.
+
+Internal topics have a separate limit of the same size. Each copy keeps one downloaded range of
+batches in memory twice.
 """
 
 
@@ -74,7 +80,9 @@ class _Refill:
     wait_ms: int
     """How long the leader waits for the committed manifest."""
     may_truncate: bool
-    """Whether the records above the log's high watermark are in no committed history."""
+    """Whether the refill may truncate the records above the log's high watermark, because they are
+    known to be uncommitted.
+    """
     task: asyncio.Task[None] | None = None
     error: Exception | None = None
     lost_since_ms: dict[str, int] = field(default_factory=dict)
@@ -82,7 +90,9 @@ class _Refill:
 
 
 class Refills:
-    """Runs a refill task for each leader that waits for the archive. `resume` lets it lead."""
+    """Runs a refill task for each leader that waits for the archive. `resume` is called when a
+    refill ends, and lets the replica serve as the leader.
+    """
 
     def __init__(
         self,
@@ -147,7 +157,8 @@ class Refills:
     def begin_late_refill(self, replica: Partition) -> bool:
         """Begin a refill after an upload has found that a leader lacks archived records.
 
-        Returns False if the leader's history has diverged, or if its topic is never refilled.
+        Returns False if the leader's log has diverged from the archive, or if its topic is never
+        refilled.
         """
         if replica.topic == TRANSACTION_TOPIC:
             return False
@@ -212,7 +223,8 @@ class Refills:
         if node_id in (*previous.isr, *previous.elr):
             has_crashed = log.directory.stop_state is StopState.PROCESS_CRASH
             return CRASH_WAIT_MS if has_crashed and self._view.manifest is None else 0
-        # The longest log wins this election, even if its broker is no last-known member.
+        # With no ISR or ELR member left, the replica with the longest log is elected, even if it is
+        # not in `last_known_elr`.
         has_its_disk = bool(previous.last_known_elr) and not replica.is_unmatched
         return POWER_LOSS_WAIT_MS if has_its_disk else NEVER
 
@@ -306,7 +318,8 @@ class Refills:
             log.facts.note_refilling(True)
             first_offset = self._start_offset(log, archived)
             if log.config.is_tiered and self._tier.is_tiered(log):
-                # The producer ids of restored batches may belong to other producers here.
+                # Batches that came from a restore are not copied into the local log, because their
+                # producer ids may belong to other producers in this cluster.
                 is_restored = log.topic_id in self._metadata.state.restores
                 own_prefix = () if is_restored else f"{manifest.cluster_id}/"
                 tail = tail_offset(
@@ -339,7 +352,8 @@ class Refills:
 
     async def _on_lost(self, refill: _Refill, error: DamagedObject) -> None:
         since_ms = refill.lost_since_ms.pop(error.key, self._clock.now_ms())
-        await self._view.store.get(self._view.key or "", 0, 1)  # the folder may not be mounted
+        # Raises if the folder is not mounted.
+        await self._view.store.get(self._view.key or "", 0, 1)
         if len(refill.lost_since_ms) < LOST_OBJECT_WAITS_MAX:
             refill.lost_since_ms[error.key] = since_ms
             if self._clock.now_ms() - since_ms < LOST_OBJECT_WAIT_MS:

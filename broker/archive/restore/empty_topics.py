@@ -1,7 +1,10 @@
-"""Removes the empty topics whose names a restore needs. Applications create them when they start.
+"""Deletes the empty topics whose names a restore needs.
 
-A producer may write between the check and the deletion. So each topic first refuses all batches,
-and is deleted only if every replica that can be elected is still empty after that.
+Applications often create such topics when they start against the new cluster.
+
+A producer may write between the check for emptiness and the deletion. Each topic therefore first
+gets `max.message.bytes=0`, so that it rejects all batches. It is deleted only if every replica that
+can be elected is still empty after that.
 """
 
 from __future__ import annotations

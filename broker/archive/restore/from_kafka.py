@@ -1,4 +1,8 @@
-"""`ottla restore --from-kafka`: converts Kafka's directories, with users, rights and quotas."""
+"""`ottla restore --from-kafka`: converts Kafka's log directories into a restore point.
+
+storage/archive/kafka/ converts the topics. This module adds the settings, users, ACLs and quotas.
+The `notes` list what is not converted.
+"""
 
 from __future__ import annotations
 
@@ -65,7 +69,7 @@ def _settings_records(metadata: kafka.Metadata, notes: list[str]) -> Iterator[st
             kept = {key: value for key, value in kept.items() if not fault({key: value})}
         if kept:
             yield state.ConfigsChanged(kind, name, kept)
-        if dropped := sorted(values.keys() - kept.keys()):  # a value may be a password
+        if dropped := sorted(values.keys() - kept.keys()):  # names only: a value may be secret
             owner = f"{kind} {name}" if name else "all brokers"
             notes.append(f"Settings of {owner}: {', '.join(dropped)}.")
     for parts, limits in metadata.quotas.items():

@@ -1,4 +1,9 @@
-"""Reports to this broker's coordinators how the transactions of a restored cluster ended."""
+"""Tells this broker's transaction coordinator how the old cluster's transactions ended.
+
+A restore of a whole cluster does not copy `__transaction_state` like other topics. Instead, the
+leader of each of its partitions adds the *outcomes*, which it derives from the backup: for each
+transactional id, how its last transaction ended.
+"""
 
 from __future__ import annotations
 
@@ -26,8 +31,8 @@ class Coordinators(Protocol):
     async def groups_with_offsets(self, restored_topics: set[str]) -> list[str]:
         """Return the ids of the groups that have committed offsets.
 
-        An offset of 0 in one of `restored_topics` does not count, because that empty topic is
-        replaced.
+        An offset of 0 in one of `restored_topics` is ignored, because the restore replaces that
+        empty topic.
         """
 
     async def create_transaction_topic(self) -> None: ...
@@ -38,13 +43,17 @@ class Coordinators(Protocol):
         """
 
     async def add_outcomes(self, store: Store, manifest_key: str) -> None:
-        """Add the outcomes to the partitions of `partitions_lacking_outcomes` that are loaded."""
+        """Add the outcomes to each partition that `partitions_lacking_outcomes` returns, if the
+        coordinator has loaded that partition.
+        """
 
 
 class TransactionOutcomes:
     """Adds the outcomes of restored transactions to this broker's coordinators.
 
-    It follows the metadata until the restore is released, so a new leader continues the work.
+    It checks for missing outcomes after each change of the metadata, until an operator ends the
+    restore with `ottla backup release`. If a partition gets a new leader, that leader therefore
+    continues the work.
     """
 
     def __init__(self, store: Store, metadata: MetadataCache, coordinators: Coordinators) -> None:
@@ -72,7 +81,7 @@ class TransactionOutcomes:
         has_ids = any(topic.name == TRANSACTION_TOPIC for topic in manifest.topics)
         if finalized_level(self._metadata.state) < Level.ARCHIVE_FORMAT_2:
             notes.add("Transactional ids are left out, since they need metadata.version 28.")
-        elif has_ids or not manifest.HasField("topic_defaults"):  # 0.3.0 stored neither
+        elif has_ids or not manifest.HasField("topic_defaults"):  # release 0.3.0 stored neither
             notes.add("Transactional producers of the old cluster are fenced: start them again.")
             if not is_dry_run:
                 with contextlib.suppress(ProtocolError):  # the first producer creates it then
@@ -89,7 +98,9 @@ class TransactionOutcomes:
                 except (ArchiveError, ProtocolError) as error:
                     logger.warning("transactional ids are not restored yet: %s", error)
                 await asyncio.sleep(self._backoff.delay_ms / 1000)
-                self._backoff.next_ms()  # after the sleep, so that a restore waits for it too
+                # Raise the delay only after the sleep, so that `delays_restore` stays true during
+                # the last sleep below the limit.
+                self._backoff.next_ms()
             await self._changed.wait()
 
     def _pending_manifest_key(self) -> str | None:

@@ -1,4 +1,4 @@
-"""Shows what a restore would do in a cluster that is not started yet."""
+"""Computes the plan of a restore from the archive alone, for a cluster that is not started yet."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Computes what retention would delete in a restored topic as soon as it is released."""
+"""Computes what retention would delete in a restored topic as soon as it is released.
+
+Retention is suspended in a restored topic until an operator *releases* the topic with `ottla backup
+release`. This preview lets the operator see the loss first.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,8 @@ def preview_retention(
 ) -> Expired:
     """Compute what retention would delete in the topic's partitions that this broker leads.
 
-    Run this function in slices.
+    Run this function inside a `Work`, so that it yields to the event loop between slices of
+    partitions.
     """
     config, clock, archived = replicas.log_config(topic), replicas.clock, view.topic(topic.topic_id)
     examined_count = total_offsets = expired_offsets = expired_bytes = 0

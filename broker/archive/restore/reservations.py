@@ -1,10 +1,13 @@
 """Keeps the clients of a lost cluster from spoiling its restore.
 
-They reconnect as soon as an empty cluster has the old addresses. A cluster without a manifest
-therefore looks at the other histories in its archive once, and reserves two things:
+These clients reconnect as soon as an empty cluster has the old addresses, perhaps before the
+restore. A cluster that has not written a backup yet therefore reads the other clusters' backups
+(their *histories*) in its archive once. It reserves two things:
 
-- The names of their topics. No client creates one by using it. CreateTopics still does.
-- Their producer ids. If two producers shared one, a log could discard a batch as a retry.
+- The names of their topics. Such a topic is not created automatically, but CreateTopics can still
+  create it.
+- Their producer ids. If an old and a new producer shared an id, a log could discard the batch of
+  one as a retry of the other.
 """
 
 from __future__ import annotations
@@ -32,9 +35,14 @@ from storage.generated.archive_pb2 import Manifest
 logger = logging.getLogger(__name__)
 
 RESERVE_ALL_MS_MAX: Final = 30_000
-"""For this long after its start, a broker that cannot read the archive reserves everything."""
+"""For this long after its start, a broker that cannot read the archive treats all topic names and
+producer ids as reserved.
+"""
 RESERVE_AFTER_JOIN_MS: Final = 10_000
-"""How long names stay reserved after the first manifest, which may precede a restore's topics."""
+"""How long names stay reserved after this cluster's first archive manifest.
+
+A restore may write that manifest before it creates its topics.
+"""
 WAIT_MS_MAX: Final = 1_000
 """How long a request waits until the broker has read the archive."""
 CATCH_UP_MS: Final = 10_000
@@ -62,7 +70,9 @@ class Reservations:
 
     @property
     def is_drill(self) -> bool:
-        """Whether this cluster has restored topics of another history, and has none of its own."""
+        """Whether this cluster is a restore *drill*: it has restored another cluster's topics, but
+        has written no backup itself.
+        """
         state = self._metadata.state
         has_restored = bool(state.restores) or not self._topic_ids.isdisjoint(state.topics)
         return state.archive_head is None and has_restored

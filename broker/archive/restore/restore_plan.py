@@ -1,4 +1,8 @@
-"""Decides which topics a restore creates, and fits them to this cluster. Pure."""
+"""Decides which topics a restore creates, and fits them to this cluster. Pure.
+
+A topic is restored in one of two ways. With `is_download`, the brokers copy its records to their
+disks. Otherwise the records stay in the archive, and the topic becomes tiered.
+"""
 
 from __future__ import annotations
 

@@ -8,10 +8,16 @@
     6  the unfenced broker with the lowest id finishes each restore
 
 Each step may be repeated, and a request that is sent again continues with the same point. Steps 5
-and 6 follow from the metadata alone.
+and 6 are driven by the metadata, and so continue without the request.
 
 A restore is finished when every replica that can be elected has its log, and this cluster's own
-manifest has adopted the records that stay in the archive.
+manifest lists the records that stay in the archive.
+
+An *archive manifest* is the object that lists the archive's records at one moment. A *restore
+point*, or point, is a manifest from which the cluster can be restored. To *join* the archive is to
+register as a cluster that writes to it. A *pin* is an object by which one cluster stops another
+from deleting a manifest and its objects. A *drill* is a restore that downloads all records and does
+not join. `Work` runs a long function in slices, so that the function does not block the event loop.
 """
 
 from __future__ import annotations
@@ -154,7 +160,7 @@ class Restorer:
         yield from self.reservations.problems()
 
     def progress(self) -> list[TopicProgress]:
-        """Return the progress of each restored topic. Run this method in slices."""
+        """Return the progress of each restored topic. Run this method inside a `Work`."""
         state, found = self._metadata.state, []
         for topic_id, restore in paced([*state.restores.items()]):
             if (topic := state.topics.get(topic_id)) is not None:
@@ -398,7 +404,8 @@ class Restorer:
     async def _join_and_pin(self, source: RestoreSource, is_download: bool) -> None:
         """Join the archive, and pin the point until the restore is finished.
 
-        A second pin stays if this cluster's manifests will name the objects of another cluster.
+        If the records stay in another cluster's objects, a second pin is written, which outlasts
+        the restore.
         """
         await self._maintenance.join()
         own_id, source_id = history_id(self._metadata.state), source.manifest.cluster_id
@@ -522,7 +529,9 @@ class Restorer:
     async def _finish(self, restores: list[Restore]) -> None:
         """Finish the restores whose electable replicas are all built.
 
-        Other replicas are not awaited, because they must copy a leader before they can be elected.
+        A replica is electable if it is in the ISR, the ELR or the last known ELR. The restore does
+        not wait for other replicas, because they must catch up with a leader before they can be
+        elected.
         """
         state = self._metadata.state
         adopted = [

@@ -1,9 +1,13 @@
 """Builds the logs of this broker's restored replicas (storage/archive/seeding.py).
 
-All replicas of a partition build the same log, each at its own speed. That is safe with a full ISR:
-a replica serves nothing until its log is complete, and the high watermark cannot pass a member that
-has not subscribed. A slow follower leaves the ISR as any other, and joins it again later. A
+To *seed* a replica is to build its log from the archive. All replicas of a partition build the same
+log, each at its own speed, and all start in the ISR. That is safe: a replica serves nothing until
+its log is complete, and the high watermark cannot advance until every ISR member has begun to
+replicate. A slow follower leaves the ISR like any lagging follower, and joins it again later. A
 leader that meets an error gives up its leadership.
+
+An *extent* is a range of one partition's batches inside an object of the archive. A *page* is a
+stored list of extents, which the manifest refers to with a single entry.
 """
 
 from __future__ import annotations
@@ -40,8 +44,10 @@ T = TypeVar("T")
 
 OFFSETS_TOPIC: Final = "__consumer_offsets"
 CONCURRENT_SEEDS_MAX: Final = 4
-"""The most logs of users' topics that are downloaded at once. As many other logs are built at once.
-Each has an extent and its copy in memory.
+"""The most logs of users' topics that are downloaded at once.
+
+All other logs have a separate limit of the same size. Each download keeps one extent in memory
+twice.
 """
 STORE_PAUSE_MS: Final = (200, 15_000)
 """The first and the longest pause before a request to the store is repeated."""
@@ -151,7 +157,8 @@ class RestoredLogBuilder:
     async def _seed(self, topic: TopicMetadata, index: int, progress: ReplicaProgress) -> None:
         key, is_built = (topic.topic_id, index), False
         backoff = Backoff(*RESTART_PAUSE_MS)
-        # A replica for which the restore has not waited can copy its leader instead.
+        # If the restore finishes without this replica, stop building. The replica then fetches the
+        # records from its leader.
         while (
             restore := self._metadata.state.restores.get(topic.topic_id)
         ) and not restore.is_finished:
@@ -275,7 +282,8 @@ def records_bytes(partition: Partition) -> int:
 async def _run_in_thread(work: Callable[[], None]) -> None:
     """Run `work` in a thread.
 
-    A cancellation waits for the thread, which must not write into a folder that is being removed.
+    If the task is cancelled, it first waits for the thread to end. Otherwise the thread could write
+    into a folder that the caller is removing.
     """
     future = asyncio.ensure_future(asyncio.to_thread(work))
     try:

@@ -1,7 +1,10 @@
-"""Compares the bytes of a log with those in the archive.
+"""Checks that a local log and the archive contain the same records, by comparing their bytes.
 
-Equal offsets and leader epochs prove nothing after disks were copied or rolled back: two histories
-can then have used the same epoch.
+Equal offsets and leader epochs are not enough. After disks were cloned or rolled back, two leaders
+can have written different records at the same offset in the same epoch.
+
+An *extent* is a range of one partition's batches inside an object of the archive. A *page* is a
+stored list of extents, which the manifest refers to with a single entry.
 """
 
 from __future__ import annotations
@@ -43,7 +46,7 @@ class _LocalBatches(NamedTuple):
 async def first_difference(
     store: Store, reader: SliceReader, log: Log, entries: Iterable[Extent]
 ) -> int | None:
-    """Compare the log with the last extent that it reaches. Return the offset of a batch that
+    """Compare the log with the last extent that overlaps it. Return the offset of a batch that
     differs, or None.
 
     The extent is downloaded only if its CRC differs from that of the log's bytes. Batches that are
@@ -107,9 +110,14 @@ async def _read_local_batches(reader: SliceReader, log: Log, extent: Extent) -> 
     slices: list[LogSlice] = []
     offset, size = max(extent.base_offset, log.log_start_offset), 0
     while offset < extent.end_offset and size < EXTENT_BYTES_MAX:
-        within = partial(log.read, offset, EXTENT_BYTES_MAX, end_offset=extent.end_offset)
-        across = partial(log.read, offset, 1, end_offset=log.log_end_offset)
-        if (log_slice := await run_lookup(within, 0) or await run_lookup(across, 0)) is None:
+        read_within_extent = partial(
+            log.read, offset, EXTENT_BYTES_MAX, end_offset=extent.end_offset
+        )
+        read_overlapping_batch = partial(log.read, offset, 1, end_offset=log.log_end_offset)
+        if (
+            log_slice := await run_lookup(read_within_extent, 0)
+            or await run_lookup(read_overlapping_batch, 0)
+        ) is None:
             break
         slices.append(log_slice)
         offset, size = log_slice.end_offset, size + log_slice.size
@@ -126,7 +134,12 @@ class _PendingComparison(NamedTuple):
 
 
 class LogComparisons:
-    """Compares logs in the background, for retention that cannot wait for the next manifest."""
+    """Compares logs with the archive in the background.
+
+    Retention may delete archived records from a log only after a comparison in the current leader
+    epoch. The leader compares during its next upload, but retention should not have to wait for
+    that.
+    """
 
     def __init__(self, store: Store, reader: SliceReader) -> None:
         self._store = store

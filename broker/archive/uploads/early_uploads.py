@@ -1,7 +1,13 @@
-"""Lets a busy leader upload before the coordinator asks, while the page cache has the batches.
+"""Lets a busy leader upload batches early, while they are still in the page cache.
 
-Reading them from the disk half a minute later would cost producers more than all the rest of a
-backup.
+Normally the archive coordinator takes a *cut* (a consistent set of all partitions' offsets), asks
+the leaders to upload up to it, and writes a *manifest* that lists the uploaded objects. By then the
+batches may be half a minute old. Reading them from the disk would slow producers more than all the
+rest of a backup.
+
+A *generation* is the sequence number of a manifest. An *extent* is a range of one partition's
+batches inside an object of the archive. A *sweep* deletes the objects that no kept manifest refers
+to.
 """
 
 from __future__ import annotations
@@ -38,8 +44,8 @@ requests.
 CHECK_INTERVAL_MS: Final = 250
 CONCURRENT_READS_MAX: Final = 8
 UPLOAD_MS_MAX: Final = 2_000
-"""The longest duration of an early upload, without its pauses. A request of the coordinator waits
-for an early upload.
+"""The longest duration of an early upload, without its pauses. It is short because a request of the
+coordinator must wait until the early upload ends.
 """
 SLOW_UPLOAD_DIVISOR: Final = 3
 """An early upload is spread over the time in which its batches arrived, divided by this number."""
@@ -74,11 +80,11 @@ class _RangeInputs(NamedTuple):
 class EarlyUploads:
     """Passes the coordinator's requests to the uploader, and predicts the next request.
 
-    Between a manifest and the next cut, it uploads committed batches for the next generation. If
-    the request then begins as predicted, only the rest is uploaded, and the response has both
-    parts. Otherwise the early objects are forgotten, and a sweep deletes them. No sweep deletes
-    them while their generation can still be committed. Nothing counts as archived before that
-    commit.
+    Between a manifest and the next cut, this class uploads committed batches for the next
+    generation. If the request then begins as predicted, only the rest is uploaded, and the response
+    has both parts. Otherwise the early objects are forgotten, and a sweep deletes them. No sweep
+    deletes them while their generation can still be committed. The records are not considered
+    archived until a manifest lists them.
     """
 
     def __init__(
@@ -123,7 +129,7 @@ class EarlyUploads:
             self._idle.clear()
             try:
                 await self._upload_early()
-            except Exception as error:  # the coordinator's request repeats and reports it
+            except Exception as error:  # the regular upload retries, and reports it
                 self._ends_ms = None
                 if not isinstance(error, ProtocolError):
                     logger.exception("an early upload failed")
@@ -264,9 +270,9 @@ class EarlyUploads:
 def _skip_uploaded_prefix(
     upload_range: pb.Range, uploaded: dict[PartitionKey, _UploadedPrefix]
 ) -> _UploadedPrefix | None:
-    """Return the uploaded start of `upload_range`, and shorten the range to the rest.
+    """Return the part of `upload_range` that was uploaded early, and shorten the range to the rest.
 
-    Returns None if its start is not uploaded.
+    Returns None, and leaves the range unchanged, if no early upload matches the range's start.
     """
     start = uploaded.get((upload_range.topic_id, upload_range.index))
     if start is None or _range_inputs(start.first) != _range_inputs(upload_range):

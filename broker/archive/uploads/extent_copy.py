@@ -1,4 +1,9 @@
-"""Copies the batches of an extent from a log into an object, in steps that delay no producer."""
+"""Copies batches from a log into an upload buffer, in steps so small that no producer is delayed.
+
+An *extent* is a range of one partition's batches that is stored together in the archive. The copy
+runs inside a `Work`, which runs a plain function in slices on the event loop. There, `pause` lets
+other tasks run, and `wait` awaits a coroutine.
+"""
 
 from __future__ import annotations
 
@@ -62,12 +67,13 @@ class UploadThrottle:
 
 
 class ExtentCopy:
-    """Fills `target` with the bytes of `slices`, and checks each step while the CPU's cache has it.
+    """Fills `target` with the bytes of `slices`, and verifies their checksums.
 
-    The event loop copies what is in the page cache, and a thread of `reader` copies the rest.
+    Each step is verified while it is still in the CPU's cache. The event loop copies what is in the
+    page cache, and a thread of `reader` copies the rest.
 
-    `check_leader` runs after each read, and raises if the log may have been truncated. The bytes of
-    such a log must not count as damage.
+    `check_leader` runs after each read, and raises if the log may have been truncated. A read from
+    a truncated log can return other bytes, which must not be reported as disk damage.
     """
 
     def __init__(

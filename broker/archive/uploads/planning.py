@@ -1,7 +1,12 @@
 """Decides how a partition's extents change between archive manifests. Pure.
 
-The functions change the messages that they are given, which belong to a manifest that is not
-committed yet.
+An *archive manifest* is the object that lists the archive's records at one moment. An *extent* is a
+range of one partition's batches inside an object of the archive. A *page* is a stored list of
+extents, which the manifest refers to with a single entry. A compacted log is uploaded *whole* from
+time to time, which replaces all its extents.
+
+The functions change the protobuf messages that they are given, which belong to a manifest that is
+not committed yet.
 """
 
 from __future__ import annotations
@@ -49,7 +54,7 @@ def raise_start_offset(partition: Partition, offset: int) -> None:
     partition.start_offset = offset
     del partition.extents[: bisect_right(partition.extents, offset, key=_END_OFFSET)]
     if not partition.extents:
-        if offset > partition.end_offset:  # their markers may never have been uploaded
+        if offset > partition.end_offset:  # the transactions' markers may be skipped
             del partition.open_transactions[:]
         partition.end_offset = offset
         del partition.epochs[:]
@@ -63,7 +68,8 @@ def apply_retention(
     timestamp_ms: int,
     node_time: Callable[[int], int] = int,
 ) -> None:
-    """Apply the total retention of a tiered topic. Only the archive's bytes count, each once.
+    """Apply the total retention of a tiered topic. `retention.bytes` is compared with the archived
+    bytes alone, without the replicas' local copies.
 
     `node_time` translates a client's timestamp to the time of a clock that a test has moved.
     """
@@ -120,8 +126,8 @@ def next_range(
 
 
 def _is_rewrite_due(partition: Partition, position: LeaderOffsets, timestamp_ms: int) -> bool:
-    """Return whether the log should be uploaded whole, so that the archive follows
-    its compaction.
+    """Return whether a compacted log should be uploaded whole, so that the archive also drops the
+    records that compaction has removed.
     """
     if not partition.extents:
         return position.high_watermark > partition.end_offset
@@ -136,8 +142,9 @@ def _is_rewrite_due(partition: Partition, position: LeaderOffsets, timestamp_ms:
 def _merge_start_offset(partition: Partition) -> int:
     """Return the offset from which small extents are uploaded again.
 
-    An extent is merged only with at least as many newer bytes. A byte is therefore uploaded a few
-    times, and a quiet partition has few extents.
+    The new upload merges the small extents at the partition's end into one, so that a quiet
+    partition has few extents. Apart from the newest few, an extent is included only if the extents
+    after it are together at least twice as large. Each byte is therefore uploaded only a few times.
     """
     offset, size, count = partition.end_offset, 0, 0
     for extent in reversed(partition.extents):
@@ -170,8 +177,10 @@ def count_mergeable_extents(partition: Partition) -> int:
 def add_uploaded(
     partition: Partition, wanted: Range, uploaded: Partition, timestamp_ms: int
 ) -> None:
-    """Replace the extents from the start of `uploaded` on. An upload that ends before the
-    archive's end is ignored."""
+    """Add the extents of `uploaded` to `partition`, replacing those that cover the same offsets.
+
+    An upload that ends before the archived end offset is ignored.
+    """
     partition.compared_leader_epoch = uploaded.compared_leader_epoch = wanted.leader_epoch
     if not uploaded.extents or uploaded.end_offset < partition.end_offset:
         return

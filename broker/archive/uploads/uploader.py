@@ -1,7 +1,14 @@
 """Serves the archive coordinator on a leader: reports the offsets, and uploads the batches.
 
-The leader decides nothing. An upload counts only once an archive manifest lists it. Every batch is
-checked, and an upload ends before a damaged batch.
+The *archive coordinator* is the broker that writes the *manifests*, which list the archive's
+records. It chooses the ranges, and the leader only uploads them. Records are archived only once a
+manifest lists them. Every batch is checked, and an upload ends before a damaged batch.
+
+An *extent* is a range of one partition's batches inside an object of the archive. A `Packer`
+collects extents into objects. A *whole* upload replaces all extents of a compacted log. In a
+*refill*, a leader whose log is shorter than the archive copies the missing records from the archive
+before it serves. `Work` runs a long function in slices, so that the function does not block the
+event loop.
 """
 
 from __future__ import annotations
@@ -39,7 +46,10 @@ SMALL_EXTENT_BYTES: Final = 1024 * 1024
 objects, which can be deleted after the merge.
 """
 SINGLE_TOPIC_OBJECT_BYTES: Final = 16 * 1024 * 1024
-"""An object of this size ends with its topic, so that retention frees it as a whole."""
+"""Once an object has this size, the next topic begins a new object.
+
+An object with a single topic can be deleted as soon as that topic's retention allows.
+"""
 REPAIR_WAIT_MS: Final = 250
 """How long the other partitions of an upload wait for the repair of one partition."""
 
@@ -150,7 +160,8 @@ class Uploader:
     async def upload(self, request: pb.Upload, *, is_early: bool = False) -> pb.Uploaded:
         """Upload the requested ranges. Raises ProtocolError.
 
-        The small extents of an early upload are never merged, so they need no separate object.
+        The small extents of an early upload (early_uploads.py) are never merged, so they need no
+        separate object.
         """
         if self._is_uploading:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "an earlier upload is under way")
@@ -258,13 +269,15 @@ class Uploader:
     ) -> ArchivedPartition:
         began_ms, segments = self._clock.now_ms(), [*log.segments] if wanted.is_whole else []
         offset = wanted.from_offset if _may_upload_again(log, wanted) else wanted.archived_offset
-        # Records that were deleted before their upload may have ended transactions.
+        # If records were deleted before their upload, they may have included markers. The archive's
+        # list of open transactions is then unreliable, and is ignored.
         start_offset = log.log_start_offset
         has_gap = start_offset > wanted.archived_offset
         known = ArchivedPartition.FromString(b"" if has_gap else wanted.open_transactions)
         known_offset = 0 if wanted.is_whole else wanted.archived_offset
         scanner = ExtentScanner(offset, known_offset, known.open_transactions)
-        # A truncation needs another leader epoch.
+        # The log can be truncated only in another leader epoch, so checking the epoch also detects
+        # a truncation.
         check_leader = partial(
             self._leader_partition, wanted.topic_id, wanted.index, wanted.leader_epoch
         )
@@ -292,7 +305,8 @@ class Uploader:
             is_ahead = extent.end_offset > wanted.archived_offset
             if is_ahead and not wanted.is_whole and self._clock.now_ms() >= ends_ms:
                 break
-        # Compaction must not have removed a record in favour of one that the upload lacks.
+        # Reject the upload if compaction may have removed a record whose replacement (a newer value
+        # or a tombstone) is not in the upload.
         is_slow = self._clock.now_ms() - began_ms >= log.config.delete_retention_ms
         is_changed = any(segment.removed for segment in segments)
         if (is_slow and is_changed) or (
@@ -363,9 +377,9 @@ def _has_lost_archived_records(log: Log, wanted: pb.Range) -> bool:
 def _may_upload_again(log: Log, wanted: pb.Range) -> bool:
     """Return whether the log can replace the archive's extents from `from_offset` on.
 
-    A part of a compacted log cannot, because it may lack the tombstone for a record in an earlier
-    extent. Even the active segment may lack a tombstone, if its batches were copied from another
-    log.
+    The compacted part of a log cannot, because compaction may have removed the tombstone for a
+    record in an earlier extent. Even the active segment may lack a tombstone, if its batches were
+    copied from another log.
     """
     if wanted.is_whole:
         return True

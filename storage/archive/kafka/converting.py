@@ -1,7 +1,12 @@
 """Writes the topics of Kafka's directories as a restore point, under Kafka's cluster id.
 
-The order is: data, manifest, head, member. A conversion that fails leaves only objects that nothing
-names. It reads with blocking calls, so it runs in the command's process and never in a broker.
+A *restore point* is a backup from which an Ottla cluster can be restored. The objects are written
+in this order (layout.py): the data, the *manifest* that lists the data, the *head* that points to
+the manifest, and the *member* object that registers the cluster. A conversion that fails therefore
+leaves only objects that nothing refers to. An *extent* is a range of one partition's batches inside
+an object of the archive.
+
+The conversion reads with blocking calls, so it runs in the command's process and never in a broker.
 Memory holds two objects of the archive, the list of extents, the committed offsets, and the
 transactional ids of one partition.
 """
@@ -207,7 +212,8 @@ class _TopicWriter:
 
     async def _write_transactions(self, topic: KafkaTopic) -> None:
         entry = self._add_topic(topic)
-        entry.is_backed_up = False  # 0.3.0 would restore it as a topic, with its open transactions
+        # Otherwise release 0.3.0 would restore it as an ordinary topic, with its open transactions.
+        entry.is_backed_up = False
         for source in topic.sources:
             latest, scanner = self._transactions.read(self._read_batches(source)), ExtentScanner(0)
             await self._pack(scanner, build_log_batches(latest, self._manifest.timestamp_ms))
@@ -265,7 +271,9 @@ class _TopicWriter:
         return source.replica.batches(source.start_offset, self._count_progress)
 
     def _note_first_gap(self, source: PartitionSource, batches: Iterable[Batch]) -> Iterator[Batch]:
-        """Pass the batches on, and note the first gap: somebody may have removed a segment."""
+        """Yield the batches unchanged, and report the first gap in their offsets. In a topic that
+        is not compacted, a gap suggests that somebody removed a segment.
+        """
         offset, is_noted = source.start_offset, False
         for data, header in batches:
             if header.base_offset > offset and not is_noted:

@@ -1,7 +1,10 @@
 """Reads the state of Kafka's coordinators: decided transactions and committed offsets. Pure.
 
-`__consumer_offsets` is rewritten, because Ottla's always has 50 partitions. It gets the latest
-committed offsets and nothing else: members join again.
+This is part of converting a stopped Kafka cluster into a backup. A transaction is *decided* if its
+state is PrepareCommit: it will commit, but some markers may be unwritten.
+
+`__consumer_offsets` is rewritten, because in Ottla this topic always has 50 partitions. The new
+topic gets only the latest committed offsets. Group members are not copied, and join again.
 """
 
 from __future__ import annotations
@@ -156,7 +159,9 @@ def build_log_batches(pairs: Iterable[tuple[bytes, bytes]], timestamp_ms: int) -
 
 
 def _apply_transaction(latest: _OffsetRecords, values: _OffsetRecords) -> None:
-    """Apply a transaction's offsets to `latest`. The later record wins, not the later commit."""
+    """Apply a transaction's offsets to `latest`. If a key already has a value, the record with the
+    higher log offset wins, whichever was committed later.
+    """
     for key, entry in values.items():
         if key not in latest or latest[key].offset < entry.offset:
             latest[key] = entry
@@ -165,7 +170,8 @@ def _apply_transaction(latest: _OffsetRecords, values: _OffsetRecords) -> None:
 def _with_commit_timestamp(data: bytes, timestamp_ms: int) -> bytes:
     """Return the offset's value with a new commit time.
 
-    The group has no members yet. With its old time, the offset could expire before they join.
+    The group has no members yet. With its old time, the offset could expire before the consumers
+    join again.
     """
     value, version = decode_versioned(OffsetCommitValue, data)
     value.commit_timestamp = timestamp_ms

@@ -1,4 +1,5 @@
-"""The log directories of Apache Kafka. They are only read.
+"""Reads the log directories of a stopped Apache Kafka, to convert them into a backup. They are
+never modified.
 
 meta.properties                    cluster.id, and node.id or broker.id
 .lock                              a running node has a POSIX lock on it

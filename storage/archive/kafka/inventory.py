@@ -1,4 +1,8 @@
-"""Finds the topics and their settings in Kafka's directories, and detects missing partitions."""
+"""Finds the topics and their settings in Kafka's directories, and detects missing partitions.
+
+This is the first step of converting a stopped Kafka cluster into a backup. A partition's *source*
+is the replica whose records are copied.
+"""
 
 from __future__ import annotations
 
@@ -134,7 +138,8 @@ class KafkaInventory:
         by_index: dict[int, list[Replica]] = {}
         for replica in replicas:
             by_index.setdefault(replica.index, []).append(replica)
-        # Kafka notes a start below the first segment only for a tiered topic.
+        # Without metadata, infer the tiering: only a tiered topic has a checkpointed start offset
+        # below its first segment.
         is_tiered = settings.get("remote.storage.enable", "").lower() == "true" or (
             not state.partitions
             and any(
@@ -162,7 +167,8 @@ class KafkaInventory:
                 )
                 self._missing.append(f"{what}{state.name}-{index}{where}")
         kept_settings = self._supported_settings(state.name, settings)
-        # The policy may come from server.properties. Without it, retention would delete the keys.
+        # `cleanup.policy` may come from server.properties, which is not read. A topic that Kafka
+        # has compacted must stay compacted, or retention would delete its keys.
         was_compacted = any(replica.key in replica.directory.clean_offsets for replica in replicas)
         if was_compacted and "cleanup.policy" not in kept_settings:
             kept_settings["cleanup.policy"] = "compact"

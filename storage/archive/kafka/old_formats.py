@@ -4,7 +4,8 @@
     | timestamp int64 (format 1) | key length int32, key | value length int32, value
 
 The value of a compressed message is a sequence of messages, and its offset is that of the last
-one. Their own offsets are absolute in format 0, and relative in format 1 (KIP-31).
+inner message. The offsets of the inner messages are absolute in format 0, and relative in format 1
+(KIP-31).
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Reads the replicas in Kafka's directories, and chooses the one to copy.
 
 As in Kafka's own recovery, a log that was not stopped cleanly ends at the first faulty batch after
-its recovery point. Any other faulty batch is damage.
+its recovery point. Such a log is *torn*. Any other faulty batch is damage, which stops the
+conversion.
 """
 
 from __future__ import annotations
@@ -76,7 +77,8 @@ class Replica:
         nonempty_bases = [
             base for base in self.base_offsets if self._segment_path(base).stat().st_size
         ]
-        # The scan begins before the recovery point, so that it sees the last batch that stays.
+        # The scan begins before the recovery point, so that it finds the last valid batch even if
+        # everything after the recovery point is torn.
         first = (
             len(nonempty_bases) - 1
             if is_clean
@@ -187,14 +189,16 @@ def replicas_in(directories: Iterable[Directory]) -> Iterator[Replica]:
 
 @dataclass(frozen=True, slots=True)
 class PartitionSource:
-    """The offsets of a partition from `start_offset` on, in the replica that has them."""
+    """The replica from which a partition is copied, and the first offset to copy."""
 
     replica: Replica
     start_offset: int
     remote_count: int
     """How many earlier offsets only Kafka's remote storage has."""
     lost_count: int
-    """How many later offsets a replica knew as committed."""
+    """How many offsets beyond this replica's end were committed, according to the highest high
+    watermark of all replicas.
+    """
 
 
 def choose_source(replicas: Sequence[Replica], *, is_tiered: bool = False) -> PartitionSource:
