@@ -162,7 +162,7 @@ PLANTED = (
         patches.sequences_outlive_a_truncation,
         seeds=40,
         settings=lean(cut_between_two=3, cut_off=3, pause_of_a_broker=2, slow_link=2),
-        known_seed=27,
+        known_seed=29,
     ),
     Planted(
         "reads to the log end",
@@ -207,7 +207,7 @@ PLANTED = (
         "10: nothing is sent before the prefix is proven by leader epoch",
         patches.prefix_not_proven,
         settings=lean(cut_between_two=2, cut_off=3, pause_of_a_broker=3, slow_link=2),
-        known_seed=1,
+        known_seed=12,
     ),
     Planted(
         "truncate by high watermark",
@@ -219,7 +219,6 @@ PLANTED = (
         "10: positions are forgotten with the stream, and late acknowledgements are dropped",
         patches.late_acknowledgement_counts,
         settings=_overtaken_acknowledgements,
-        known_seed=11,
     ),
     Planted(
         "positions maximised",
@@ -296,7 +295,7 @@ PLANTED = (
         "13: metadata never goes backwards",
         patches.older_metadata_accepted,
         seeds=30,
-        known_seed=9,
+        known_seed=7,
         settings=_while_joining("crash"),
     ),
     Planted(
@@ -304,7 +303,7 @@ PLANTED = (
         "5: no fenced member gets in (KIP-841)",
         patches.fenced_member_accepted,
         seeds=20,
-        known_seed=2,
+        known_seed=1,
         settings=_while_joining("crash"),
     ),
     Planted(
@@ -380,6 +379,6 @@ PLANTED = (
         "records are reported as deleted once no crash of a replica in sync brings them back",
         patches.log_start_saved_by_nobody,
         settings=lambda seed: settings_of(DELETED_FROM + seed),
-        known_seed=18,
+        known_seed=1,
     ),
 )
