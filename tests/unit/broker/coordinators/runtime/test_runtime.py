@@ -23,11 +23,11 @@ class Fixture:
         self.partitions = {n: MemoryPartition() for n in range(partitions)}
         self.machines: list[CountingMachine] = []
         self.runtime: CoordinatorRuntime[CountingMachine] = CoordinatorRuntime(
-            "__test", self._create_runner, self._at, options.pop("clock", self.clock)
+            "__test", self._make, self._at, options.pop("clock", self.clock)
         )
         self.task: asyncio.Task[None] | None = None
 
-    def _create_runner(self, index: int) -> CountingMachine:
+    def _make(self, index: int) -> CountingMachine:
         self.machines.append(CountingMachine())
         return self.machines[-1]
 
