@@ -1,7 +1,12 @@
-"""Checks a piece of a segment by the checksums of its blocks, without a walk over its batches.
+"""Checks a part of a segment against its block checksums, which is faster than a walk.
 
-The sparse indexes need no checksum here either: each entry is compared with the one header that it
-names.
+A *block* is about 32 KiB of a segment's batches, with one checksum. A *walk* reads and checks a
+segment's batches one by one. A file is *foreign* if its batches are valid, but are not the batches
+that this log wrote: it is another log's file, or an older copy.
+
+The sparse indexes have no checksum. Each index entry is instead compared with the header of the
+batch to which it points. examining.py calls these functions during a scrub, the periodic read of
+all logs that looks for damage.
 """
 
 from __future__ import annotations
@@ -19,7 +24,9 @@ from storage.segments.segment import Segment
 # Base offset, length, last offset delta, largest timestamp.
 _HEADER: Final = Struct(">qI11xi8xq")
 DIFFERING_BYTES_MAX: Final = 8 << 20
-"""If more adjacent bytes than these differ although their batches are intact, the file is foreign.
+"""The longest span of adjacent blocks with wrong checksums that is treated as damage.
+
+If a longer span differs although its batches are valid, the whole file is treated as foreign.
 """
 FLIP_SEARCH_BYTES_MAX: Final = 512 << 20
 """The search for a flipped offset ends after checksums of so many bytes, about 0.1 s."""
@@ -38,11 +45,14 @@ def read_matching_blocks(
     size: int,
     sums: RunningChecksums | None,
 ) -> MatchingBlocks | None:
-    """Read about `size` bytes from the block with `offset` on. Returns None if they need a walk.
+    """Read and verify about `size` bytes of whole blocks, from the block that contains `offset` on.
 
-    `sums` covers the segment's bytes before `offset`, and receives the new bytes. If `sums`
-    contradicts the blocks, the walk continues to the end of the segment, where the manifest
-    decides.
+    Returns None if the block checksums cannot verify these bytes, so that the caller must walk
+    them.
+
+    `sums` is the running checksum of the segment's bytes before `offset`, and the new bytes are
+    added to it. If `sums` contradicts the block checksums, the rest of the segment is walked too.
+    The caller then compares the final sums with the log's manifest.
     """
     start = blocks.floor_offset(offset)
     first_end = blocks.ceiling(start.position + 1)
@@ -99,10 +109,12 @@ def _matches_checksum(batches: BatchWalker, start: BlockBoundary, end: BlockBoun
 def find_differing_range(
     batches: BatchWalker, blocks: BlockChecksums, start: BlockBoundary, end: BlockBoundary
 ) -> tuple[BlockBoundary, BlockBoundary] | None:
-    """Return the start and end of the differing blocks around the block from `start` to `end`.
+    """Extend the mismatching block from `start` to `end` by its mismatching neighbours, and return
+    the start and end of that span.
 
-    Returns None if the file may be another log's or an older copy: no block matches, or the file
-    differs in more than its last block from some point on.
+    Returns None if the file may be foreign. That is the case if the file is too short, if no block
+    matches, or if the span exceeds DIFFERING_BYTES_MAX. It is also the case if the span has several
+    blocks and reaches the end of the file.
     """
     if batches.size < blocks.last.position:
         return None
@@ -126,10 +138,11 @@ def find_flipped_offset(
     end: BlockBoundary,
     headers: Sequence[tuple[int, BatchHeader]],
 ) -> dict[int, int]:
-    """Return the position and the right base offset of a batch that one flipped bit has moved.
+    """Find a batch whose base offset has one flipped bit. Returns {position: correct base offset}.
 
-    `headers` are the batches of a block that differs, with their positions. The result is empty
-    unless that one change makes the block match its checksum.
+    A batch's own CRC does not cover its base offset, but the block's checksum does. `headers` are
+    the batches of a mismatching block, with their positions. The result is empty unless flipping
+    one bit back makes the block match its checksum.
     """
     if end.position - start.position > DIFFERING_BYTES_MAX:
         return {}

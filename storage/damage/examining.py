@@ -1,9 +1,21 @@
-"""Reads a piece of a log in a thread, marks its damage, and compares the indexes with it.
+"""Reads a part of a log in a thread, records its damaged ranges, and checks the indexes against it.
 
-The sparse indexes need no checksum: each entry repeats what a batch says. Pieces that are checked
-in order add up to the content of their segment, which is then compared with the manifest's. A
-*walk* reads a piece batch by batch. A piece whose block checksums match needs no walk
-(block_check.py). A segment that lacks block checksums receives them at the end.
+This runs after a read has failed, and during a *scrub*, the periodic read of all logs. The terms:
+
+- A *piece* is the part of one segment that is read in one step.
+- A *block* is about 32 KiB of a segment's batches, with one checksum.
+- A *walk* reads and checks a segment's batches one by one. A piece whose block checksums match
+  needs no walk (block_check.py).
+- A segment's *content* is its expected size and checksums (`SegmentContent`), as the manifest
+  records them.
+- A file is *foreign* if its batches are valid, but are not the batches that this log wrote: it is
+  another log's file, or an older copy. Such a file is *set aside*: it is renamed, and all its
+  offsets become damaged.
+
+The checksums of consecutive pieces are accumulated. At the end of the segment, they are compared
+with the recorded content. A segment that lacks block checksums receives them at that point.
+
+The sparse indexes need no checksum, because each entry can be compared with its batch.
 """
 
 from __future__ import annotations
@@ -64,7 +76,10 @@ class _PieceResult:
     aborted: set[int] = field(default_factory=set)
     """The offsets of the abort markers whose records are in the piece too."""
     moved: dict[int, int] = field(default_factory=dict)
-    """The right base offsets of batches that have moved within a gap, by position."""
+    """The correct base offsets, by file position, of batches whose stored base offset is corrupt.
+
+    Such a batch looks valid if the wrong offset lies within a gap that compaction left.
+    """
     confirmed_positions: set[int] = field(default_factory=set)
     """The positions in `moved` whose offsets the checksum of their block confirms."""
 
@@ -77,7 +92,10 @@ class _ExpectedContent(NamedTuple):
     saved_offsets: Callable[[], SavedOffsets]
     """Creates a SavedOffsets, since each walk needs its own."""
     may_change_file: bool
-    """Whether a difference of blocks may lead to more than a damaged range."""
+    """Whether a block mismatch may lead to rewriting base offsets or to setting the file aside.
+
+    If False, a mismatch only becomes a damaged range.
+    """
 
     @classmethod
     def of(
@@ -111,7 +129,11 @@ async def examine(log: DamagedLog, offset: int, end_offset: int) -> None:
 
 
 async def _load_blocks(log: DamagedLog, segment: Segment) -> BlockChecksums | None:
-    """Load the segment's blocks. A start does not read a whole segment whose blocks are lost."""
+    """Load the segment's block checksums.
+
+    While the log is opening, this returns None if they are lost, because checking them would then
+    read the whole segment.
+    """
     if log.damage.is_busy:  # otherwise the work runs without an event loop
         return await run_lookup(lambda: segment.checksums.blocks)
     blocks = segment.checksums.blocks
@@ -136,8 +158,8 @@ def _compare_walk(
     """Check that the intact batches of a walk from `offset` on are the batches that were written.
 
     Another log's segment has valid CRCs, and looks like a wrong index or a missing end. Repairing
-    such a fault would accept the foreign batches. This check therefore runs after every walk,
-    before any damage is marked.
+    the index or the end would then accept the foreign batches. This check therefore runs after
+    every walk, before any damage is marked.
     """
     content, blocks = written.content, written.blocks
     if content is not None and content.size:
@@ -188,7 +210,8 @@ def _find_faulty_batches(
     block = _walk_piece(segment, batches, start.offset, end.offset, batches.size, visit)
     new = [damage for damage in block.damage if damage not in (*batches.known, *piece.damage)]
     piece.damage += new
-    # Only a log that was compacted here has saved offsets. A copy of it has the checksums.
+    # Only a log that was compacted on this broker has a file with saved base offsets. A replica
+    # that copied a compacted log must search for the flipped bit by the block checksums.
     proven = {} if new else find_flipped_offset(batches, start, end, headers)
     if written.may_change_file:
         piece.moved |= entries.moved | proven
@@ -271,7 +294,8 @@ async def check_piece(
         blocks = await run_lookup(lambda: segment.checksums.blocks)
         batches, recorded = segment.batches(min(bytes_max // 4, CHUNK_BYTES)), segment.content
         written = _ExpectedContent.of(log, segment, batches, blocks)
-        # An index of aborted transactions without a checksum needs the markers.
+        # If the transaction index has no checksum, only a walk can check it against the abort
+        # markers.
         must_walk = bool(segment.damage) or not _has_aborted_index_checksum(segment)
         if segment.next_offset > log.written_end_offset or log.writes.has_slow_steps:
             await log.damage.in_thread(log.write_queued)
@@ -318,7 +342,8 @@ def _resume_scrub_sums(segment: Segment, offset: int) -> ScrubProgress | None:
     before = segment.scrubbed
     if before is None or before.changes != segment.changes:
         return None
-    # A copy, since the proof of a move and a scrub may read one segment at the same time.
+    # Return a copy, since the check before a replica move and a scrub may read one segment at the
+    # same time.
     return replace(before, headers=before.headers.copy(), blocks=before.blocks.copy())
 
 
@@ -398,8 +423,9 @@ async def _restore_offsets(log: DamagedLog, segment: Segment, piece: _PieceResul
 
     log.directory.damage_count += 1
     if piece.moved.keys() != piece.confirmed_positions:
-        log.facts.forget_checksums(segment)  # it may have been read with the wrong offsets
-    log.queue_change(write)  # a truncation must not overtake it
+        # The checksums may have been computed from the wrong offsets.
+        log.facts.forget_checksums(segment)
+    log.queue_change(write)  # queued, so that a later truncation cannot run before this write
     try:
         await log.damage.in_thread(log.flush)
     finally:
@@ -438,7 +464,8 @@ async def _check_transactions(
     is_lacking = indexed is not None and not piece.aborted <= indexed
     if is_lacking and log.damage.replay_offset is None:
         index.note_damaged()
-    if not (index.is_checked or index.is_unknown):  # `_compare_content` handles the latter
+    # `_compare_content` handles an index that `is_unknown`.
+    if not (index.is_checked or index.is_unknown):
         log.damage.rebuild_transactions(segment)
 
 
@@ -511,7 +538,8 @@ def _check_blocks_or_walk(
         entries = _IndexEntryCollector(segment, batches, written.saved_offsets(), scrubbed)
         piece = _walk_piece(segment, batches, offset, batches.end_offset or 0, size, entries.visit)
         piece.aborted, piece.moved = entries.aborted, entries.moved
-        if blocks is not None and has_lost_blocks(blocks):  # `_compare_content` reads them once
+        # Without block checksums, `_compare_content` checks the whole segment once at its end.
+        if blocks is not None and has_lost_blocks(blocks):
             written = written._replace(blocks=None)
         _compare_walk(segment, batches, written, offset, piece)
         agree = partial(entries.match_segment_indexes, piece.damage, offset, piece.next_offset)

@@ -1,17 +1,24 @@
-"""The damaged ranges of a log, the readers that wait for them, and the jobs that examine them.
+"""Tracks the damaged ranges of a log, the readers that wait for them, and the jobs that examine
+them.
 
-A reader only *suspects* damage. A thread reads those offsets again, and its result counts only if
-the segment has not changed meanwhile. So a race with an append, a truncation or a compaction marks
-nothing. Each segment holds its own ranges, so they leave the log with the segment.
+A *damaged range* is a span of offsets whose bytes are corrupt or missing. It is repaired from
+another copy of the partition (storage/repair).
 
-A range is *unreplayed* if producers and aborted transactions were derived without its batches.
-Until they are derived again (replaying.py), the log takes no producer snapshot. If the range may
-hold the marker of an open transaction, readers of committed records stop at that transaction.
+A reader that fails only *suspects* damage. A thread reads those offsets again, and its result is
+used only if the segment has not changed meanwhile. A read that merely raced with an append, a
+truncation or a compaction therefore marks nothing as damaged. Each segment stores its own ranges,
+so removing a segment also removes its ranges.
 
-The manifest keeps both facts for the next start. It only says where to read, so a stale entry does
-no harm.
+To *replay* batches is to read them again, in order to rebuild the producer state and the aborted
+transactions. A damaged range is *unreplayed* if the producer state was rebuilt without the batches
+in that range. Until a replay has included those batches (replaying.py), the log takes no producer
+snapshot. If the range may contain the commit or abort marker of an open transaction, read_committed
+consumers stop at that transaction.
 
-Everything runs on the event loop, except `suspect` and `report`. Without a loop, work runs at once.
+The log's manifest file stores the offsets of the damaged ranges and of the pending replay, for the
+next start. The start only reads the log at those offsets, so a stale entry does no harm.
+
+Everything runs on the event loop, except `suspect` and `report`. Without a loop, jobs run at once.
 """
 
 from __future__ import annotations
@@ -50,12 +57,17 @@ _Job: TypeAlias = Callable[[], _Coroutine]
 READER_WAIT_MS: Final = 5_000
 """How long readers wait for a repair after damage was found. Later they fail at once."""
 PRODUCER_WAIT_MS: Final = 15_000
-"""How long a batch of unknown age waits. This exceeds the pause between repair attempts."""
+"""How long a produced batch of unknown age is delayed for a repair (`should_delay_producer`).
+
+This exceeds the pause between repair attempts.
+"""
 RETRY_WAIT_MS: Final = 600_000
-"""How long a batch that is older than the damage waits. This is twice the time for which librdkafka
-retries by default, and five times that of the Java client."""
+"""How long a produced batch that is older than the damage is delayed for a repair. This is twice
+the time for which librdkafka retries by default, and five times that of the Java client.
+"""
 CLOCK_LEAD_MS_MAX: Final = 1_000
-"""A timestamp that is further in the future does not show when its batch was built."""
+"""If a batch's timestamp is further in the future than this, the batch's age is treated as unknown.
+"""
 SUSPICIONS_MAX: Final = 64
 """The most queued suspicions. Further suspicions are dropped, and the next read raises them again.
 """
@@ -186,7 +198,8 @@ class LogDamage:
         self._saved_in_manifest = manifest.damaged_offsets, manifest.replay_offset
         self._found_ms = 0
         self._producers_wait_since_ms: int | None = None
-        self._unreplayed_timestamp_ms = client_timestamp_ms(clock)  # all ranges are older
+        # All unreplayed ranges were written before this time.
+        self._unreplayed_timestamp_ms = client_timestamp_ms(clock)
         self._waiters: Waiters = {}
         self._jobs: dict[Hashable, _Job] = {}
         self._task: asyncio.Task[None] | None = None
@@ -236,11 +249,15 @@ class LogDamage:
         return max(0, READER_WAIT_MS - self.age_ms) if self.ranges else 0
 
     def should_delay_producer(self, max_timestamp: int | None) -> bool:
-        """Whether a batch with this timestamp has to wait for the repair of the unreplayed ranges.
+        """Whether a produced batch with this timestamp must wait for the repair of the unreplayed
+        ranges.
 
-        A retry has the timestamps of its first attempt, so a batch that is newer than the ranges
-        never waits. The first batch that waits starts the time for all producers. Before that, the
-        replicas that have a copy may have been down. None means that the batch's age is unknown.
+        The batch may be a retry of a batch in such a range, and the log could not detect that
+        duplicate. A retry keeps the timestamps of its first attempt, so a batch that is newer than
+        the ranges never waits. `max_timestamp` is None if the batch's age is unknown.
+
+        All producers share one timer. It starts when the first batch has to wait, and not when the
+        damage is found, because the replicas with an intact copy may have been down until then.
         """
         latest_ms = client_timestamp_ms(self.clock) + CLOCK_LEAD_MS_MAX
         if max_timestamp is not None and max_timestamp <= self._unreplayed_timestamp_ms:
@@ -259,6 +276,9 @@ class LogDamage:
         return self._task is not None
 
     def error(self, what: object, damage: Damage | None = None) -> NotRepaired:
+        """Return the error for a read that must wait for the repair of `damage`, or for a running
+        job.
+        """
         wait_ms = READER_WAIT_MS if damage is None else self.wait_ms
         if damage is None and not self.is_busy and (loop := _running_loop()):
             loop.call_later(
@@ -383,7 +403,7 @@ class LogDamage:
             self._queue_job("replay", partial(self._implementation.replay, log))
         if ranges != before:
             self.on_change()
-        if self._waiters:  # not in the middle of the caller's change
+        if self._waiters:  # wake them later, not in the middle of the caller's change
             loop = _running_loop()
             loop.call_soon(wake, self._waiters) if loop else wake(self._waiters)
 
@@ -448,7 +468,7 @@ class LogDamage:
             self._is_inline = False
 
     def _note_done(self, task: asyncio.Task[None]) -> None:
-        if self._task is task:  # it was cancelled
+        if self._task is task:  # the task was cancelled; otherwise `_run_jobs` has cleared this
             self._task = None
 
     async def _run_jobs(self) -> None:
@@ -466,7 +486,9 @@ class LogDamage:
                     await asyncio.sleep(RETRY_MS / 1000)
                     if (
                         key == "replay" and log.health.usable
-                    ):  # readers ask again for all other work
+                        # Only a replay is retried here; the next failed read queues any other job
+                        # again.
+                    ):
                         self._jobs[key] = job
             wake(self._waiters)
         self._task = None

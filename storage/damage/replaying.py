@@ -1,4 +1,12 @@
-"""Derives the producers and aborted transactions of an open log again, in a thread."""
+"""Rebuilds the producer state and the aborted transactions of an open log, in a thread.
+
+To *replay* batches is to read them again, in order to rebuild the producer state and the aborted
+transactions. A replay has to skip damaged ranges, whose bytes are corrupt or missing. It is
+therefore repeated after such a range is repaired.
+
+This module also rebuilds a segment's transaction index if the index is *damaged* (it contradicts
+its checksum) or *unchecked* (no checksum covers all of it).
+"""
 
 from __future__ import annotations
 
@@ -16,9 +24,12 @@ from storage.segments.checked_batches import Damage
 from storage.segments.segment import Segment
 
 SMALL_LOG_BYTES: Final = 1 << 20
-"""In a larger log, an index without a checksum is checked at its first use, not at the start."""
+"""In a log above this size, an unchecked transaction index is rebuilt at its first use, and not
+when the log opens.
+"""
 MARGIN_BYTES: Final = 64 << 20
-"""The check of such an index begins this many bytes before the first record that the index names.
+"""The replay for an unchecked transaction index begins this many bytes before the first record to
+which the index refers.
 """
 _FINAL_READ_BYTES_MAX: Final = 128 << 10
 _CATCH_UPS_MAX: Final = 32
@@ -54,7 +65,8 @@ async def replay(log: DamagedLog) -> None:
                 segment.replace_aborted(first, segment.next_offset, aborted)
         oldest = log.segments[0]
         lacks_start = offset == oldest.base_offset and bool(oldest.damage) and not oldest.size
-        if not (damage.has_snapshot_producers or lacks_start):  # otherwise the snapshot has more
+        # Otherwise the snapshot has producers that the replay could not find.
+        if not (damage.has_snapshot_producers or lacks_start):
             log.producers = replayer.producers
         log.on_rewritten()  # the last stable offset may have changed
         log.on_change(log)
@@ -79,7 +91,11 @@ def _save_transaction_indexes(log: DamagedLog) -> None:
 
 
 async def _catch_up(log: DamagedLog, replayer: Replayer) -> bool:
-    """Replay up to the end of a growing log. The last batches are read without a pause."""
+    """Replay up to the end of a growing log. Returns False if replayed batches changed meanwhile.
+
+    The last batches are read on the event loop, so that no append can follow them before the caller
+    uses the result.
+    """
     for _ in range(_CATCH_UPS_MAX):
         appended_bytes = log.writes.appended_bytes
         if not await replay_up_to(replayer, log, log.log_end_offset):
@@ -129,7 +145,8 @@ async def rebuild_transactions(log: DamagedLog, segment: Segment) -> None:
         replayer, end_offset = replayer_before_segment(log, segment), segment.next_offset
         if await replay_up_to(replayer, log, end_offset):
             aborted, unreplayed = replayer.aborted.get(segment, []), replayer.unreplayed
-            if unreplayed and index.unchecked_entries():  # the index has more than the batches show
+            # The replay skipped damage, so keep the old entries, which may cover it.
+            if unreplayed and index.unchecked_entries():
                 aborted, unreplayed = index.unchecked_entries(), []
             log.damage.note_unreplayed(unreplayed)
             segment.replace_aborted(segment.base_offset, end_offset, aborted)

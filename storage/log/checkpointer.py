@@ -1,7 +1,11 @@
 """Saves a log's offsets and leader epochs in the checkpoints, and then unlinks its removed files.
 
-The checkpoints never hold a recovery point above what the files hold. They receive a higher one
-after the flush, and a lower one before the truncation.
+The *checkpoints* are the broker's database of each log's offsets and leader epochs, outside the
+log's folder. To *note* a value is to update the checkpoints in memory; a *commit* writes them to
+the disk. The *recovery point* is the offset below which the log is synced to the disk.
+
+The checkpoints must never claim that more is synced than the files contain. A higher recovery point
+is therefore saved only after the flush, and a lower recovery point before the truncation.
 """
 
 from __future__ import annotations
@@ -67,10 +71,12 @@ class Checkpointer:
         return log.segment_list.has_removed_files or log.recorder.has_start_marker
 
     def unlink_removed(self, now_ms: int) -> None:
-        """Unlink the removed files that are due. Blocks. Raises OSError if the disk fails.
+        """Unlink the removed files whose delay has passed. Blocks. Raises OSError if the disk
+        fails.
 
-        The files stay until the checkpoints have the new log start, which a log without a manifest
-        depends on. On a full disk, freeing space comes first.
+        The new log start offset is first committed to the checkpoints, because a log without a
+        manifest file depends on that value. If the disk is too full for the commit, the files are
+        unlinked anyway, and the commit is tried again.
         """
         log = self._log
         count, noted = log.segment_list.count_unlinkable(now_ms), self.noted

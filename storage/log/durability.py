@@ -1,13 +1,18 @@
 """Syncs a log, and raises the two points that say which part of it is durable (offsets.py).
 
-- The *recovery point*: everything below it is synced. A flush raises it. A truncation below it
-  first lowers it, and does so durably if the checkpoints may hold a higher one.
-- The *index point*: segments that end at or below it have their indexes saved and synced. It lags
-  behind the recovery point, and may lie within a segment: the entries below it are then saved.
+- The *recovery point*: everything below it is synced. A flush raises it. A truncation below the
+  recovery point first lowers the point. The lower value is written to the disk first if the
+  checkpoints may contain a higher value.
+- The *index point*: segments that end at or below it have their indexes saved and synced. The index
+  point lags behind the recovery point. If it lies within a segment, that segment's index entries
+  below it are saved.
 
 A flush syncs the files, then the folder, then the manifest, and then raises the points.
 
 `flush` runs in a worker thread, and all other methods run in the event loop's thread.
+
+The *checkpoints* are the broker's database of each log's offsets and leader epochs, outside the
+log's folder. The log's *manifest* is the file that lists its segments and its deliberate deletions.
 """
 
 from __future__ import annotations
@@ -29,7 +34,7 @@ from storage.vfs import OpenMode
 
 
 class Durability:
-    """Flushes one log, and tracks which of its files and names need a sync."""
+    """Flushes one log, and tracks which of its files and directory entries need a sync."""
 
     def __init__(self, log: SharedLogState, offsets: LogOffsets, snapshots: LogSnapshots) -> None:
         self._log: SharedLogState = weakref.proxy(log)
@@ -104,8 +109,8 @@ class Durability:
         log = self._log
         with self._flush_lock:
             truncations = log.truncations
-            # Read the log end first: a later append may go to a segment that the list does not
-            # have.
+            # Read the log end before the list of segments. In the other order, the log end could
+            # include an append to a new segment that this flush does not sync.
             log_end_offset = log.log_end_offset
             segments = log.segments
             log.write_queued()
@@ -131,7 +136,8 @@ class Durability:
     def _save_indexes(self, segment: Segment, entry: SegmentEntry, truncations: int) -> None:
         """Raise the index point to the end of `entry` in a growing segment, after a flush. Blocks.
 
-        `truncations` is the number of truncations at the time when the log ended there.
+        `truncations` is the number of truncations at the time when the log ended at
+        `entry.end_offset`.
         """
         log, end_offset = self._log, entry.end_offset
         with self._flush_lock:
@@ -152,11 +158,12 @@ class Durability:
 
         `tail` is the synced part of the last segment. The other segments are synced completely.
         """
-        has_file = segments[-1].files.is_created  # before the sync, which then covers its name
+        # Read before the folder's sync, so that the sync covers the file's name.
+        has_file = segments[-1].files.is_created
         self.names_dirty = True
         self._sync_folders()
         if not segments[-1].next_offset and not self._recorder.has_manifest:
-            return  # thousands of logs without records would slow down a stop
+            return  # writing manifests for thousands of empty logs would slow down a stop
         is_current = partial(self._offsets.is_untruncated_since, truncations)
         try:
             self._recorder.note_synced(segments, tail if has_file else None, is_current)

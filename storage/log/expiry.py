@@ -1,6 +1,10 @@
 """Rolls a log and deletes its segments as they age. retention.py decides which ones may be deleted.
 
-Retention commits the manifest, and then removes segments from the oldest on.
+Retention first records the deletion in the log's manifest, the file that lists its segments. Then
+it removes the segments, oldest first.
+
+The *archive* is the folder or bucket with the cluster's backups and tiered records. Its *hold* on a
+log is the records that retention must keep, because the archive still needs them.
 """
 
 from __future__ import annotations
@@ -45,11 +49,11 @@ def _newest_record_ms(log: Log, segment: Segment) -> int | None:
 
 
 def roll_deadline_ms(log: Log) -> int:
-    """Return the wall time after which the active segment is too old. Only its first batch sets
-    that time.
+    """Return the wall time after which the active segment is too old and must roll.
 
-    `segment.ms` counts from the arrival of the first batch, if this process saw it. Otherwise
-    a producer of old timestamps would get a new segment with each check.
+    Only the segment's first batch determines that time. `segment.ms` is measured from the arrival
+    of that batch if this process appended it, and from its timestamp otherwise. If the timestamp
+    were always used, a producer that sends old timestamps would cause a new segment at each check.
     """
     active, config = log.segment_list.active, log.config
     if not active.size:
@@ -71,8 +75,8 @@ def roll_if_old(log: Log) -> None:
 def retention_deadline_ms(log: Log, hold: ArchiveHold) -> int:
     """Return the wall time up to which retention deletes nothing, unless the log changes.
 
-    It is 0 if only the high watermark or the archive can prevent a deletion, since a log
-    does not report their changes.
+    Returns 0, which means "check every time", if the deletion depends only on the high watermark or
+    on the archive. The log does not report when those two change, so no deadline can be computed.
     """
     oldest, retention = log.segment_list.at(0), Retention.of(log.config, hold)
     if log.config.is_tiered or hold.is_suspended:
@@ -100,7 +104,8 @@ def delete_old_segments(
         SegmentAge(segment.size, segment.next_offset, _newest_record_ms(log, segment))
         for segment in log.segments
     ]
-    # An empty file that replaces removed segments is newer than they were.
+    # An empty first file stands in for segments that somebody removed. It is newer than their
+    # records were, so use the age of the next segment.
     if len(ages) > 1 and not ages[0].size:
         ages[0] = SegmentAge(0, ages[0].next_offset, ages[1].timestamp_ms)
     count = count_deletable_segments(

@@ -1,7 +1,8 @@
 """Updates the fields of a log's manifest other than its segments, such as its start offset.
 
-A field changes in memory at once. The change of the manifest is a step of the log's queue, so it
-reaches the disk in order with the appends.
+The log's *manifest* is the file that lists its segments and its deliberate deletions. Its other
+fields are called *facts* here. A fact changes in memory at once. The write of the manifest is added
+to the log's write queue, so it reaches the disk in order with the appends.
 """
 
 from __future__ import annotations
@@ -27,10 +28,16 @@ class ManifestFacts:
         self._log: SharedLogState = weakref.proxy(log)
         self.trust = manifest.trust
         self.is_refilling = manifest.is_refilling
-        """Whether the log may lack records that the archive has, however its broker stops."""
+        """Whether the log is being refilled from the archive (the cluster's backup storage).
+
+        Until that ends, the log may lack archived records, even after a clean stop.
+        """
 
     def open_deletions(self, recovered: RecoveredLog) -> Deletions:
-        """Return the recorded deletions, and commit what recovery has changed. Blocks."""
+        """Return the log's record of removed tombstones and transaction markers (deletions.py).
+
+        Also commit the manifest if recovery has changed it. Blocks.
+        """
         log, recorded = self._log, recovered.recorder.manifest.deletions
         deletions = Deletions(
             recorded or DeletionState(), log.key.encode(), log.clock, self._record_deletions
@@ -43,7 +50,10 @@ class ManifestFacts:
         return deletions
 
     def record(self, edit: ManifestEdit, *, is_hint: bool = False) -> None:
-        """Queue a change of the manifest. A hint is not synced, and does not wait for space."""
+        """Queue a change of the manifest.
+
+        With `is_hint`, the write is not synced, and is skipped if the disk is full.
+        """
         log = self._log
         if is_hint:
             log.queue_change(partial(log.recorder.try_change, edit, is_durable=False))
@@ -80,8 +90,10 @@ class ManifestFacts:
         self.record(partial(Manifest.without_content, base_offset=segment.base_offset))
 
     def note_compared(self) -> None:
-        """Mark the log as sound: it agrees with a leader's log, or it leads because no other
-        replica can.
+        """Mark the log as fully trusted again (`LogTrust.SOUND`).
+
+        Call this after the log was found to agree with a leader's log, or when this replica becomes
+        the leader because no other replica can.
         """
         if self.trust is not LogTrust.SOUND:
             self.trust = LogTrust.SOUND

@@ -1,6 +1,13 @@
 """Appends batches whose offsets and leader epochs another log has assigned.
 
-That log is the leader's, or the source of a move, a mirror or a restore.
+The other log is usually the leader's. It can also be the source of a replica move, of a mirror, or
+of a restore from a backup.
+
+A *run* is a sequence of batches of one leader epoch, which a checksum has already verified and
+which are appended together. A *gap* is a span of offsets that compaction has removed. The log's
+manifest file records where the last gap ends, so that recovery can distinguish a gap from a corrupt
+base offset. A *placeholder* is a deliberately invalid batch that reserves offsets which are damaged
+on the leader, until a repair supplies their records.
 """
 
 from __future__ import annotations
@@ -112,7 +119,8 @@ def append_runs(log: FollowerLog, data: memoryview, timestamp_ms: int) -> None:
         run, producer_batches = check_run(
             data, *expected, log.name, size_max=config.segment_bytes - size, gap=gap
         )
-        if run.last.last_offset - base_offset > RELATIVE_OFFSET_MAX:  # after vast gaps
+        # After very large gaps, the offsets do not fit into one segment's index.
+        if run.last.last_offset - base_offset > RELATIVE_OFFSET_MAX:
             append_batches(log, run.batches, timestamp_ms)
         else:
             _write_run(log, run, first, producer_batches, timestamp_ms)
@@ -177,9 +185,10 @@ def append_placeholder(log: FollowerLog, end_offset: int, leader_epoch: int) -> 
 def _prepare_empty_log(log: FollowerLog, header: BatchHeader) -> None:
     """Prepare a log without records for its first batch from the leader.
 
-    If a deletion of records cut into that batch, the batch and its segment begin below the log
-    start offset, which does not change. After an unclean election, the batch can also have an older
-    leader epoch than the deleted records. The files must not hold both.
+    If DeleteRecords has moved the log start offset into the middle of that batch, the batch and its
+    segment begin below the log start offset, which does not change. After an unclean election, the
+    batch can also have an older leader epoch than the deleted records. Leader epochs must not
+    decrease within the files, so the log is reset in both cases.
 
     Raises OFFSET_OUT_OF_RANGE if the batch ends at or below the log end offset.
     """

@@ -54,8 +54,9 @@ class LogHealth:
         return self.fault is None and self._directory.running and not self._directory.offline
 
     def compare(self) -> None:
-        """Compare the cached `usable` with a newly computed value. Only the checked mode calls
-        this.
+        """Check that the cached `usable` equals a newly computed value.
+
+        This runs only if the self-checks of cached values are enabled (`checked.is_on`).
         """
         with self._directory.health_lock:
             checked.compare(self._name, self.usable, self._is_healthy())
@@ -87,7 +88,8 @@ class LogHealth:
         """Raise the error that the caller of the log receives after a disk error."""
         if error.errno in DISK_FULL:
             raise self._directory.free_space.refused() from error
-        # Work that is under way may still open a file of a log that was set aside or deleted.
+        # A thread may still try to open a file after its log was renamed or deleted. That is no
+        # failure of the disk.
         has_left = self.fault is not None and isinstance(error, FileNotFoundError)
         if not (has_left or is_shortage(error)):
             self._directory.fail(error)

@@ -1,4 +1,4 @@
-"""The log of one partition: the batches that it accepts, its truncations, and its parts.
+"""The log of one partition: appends, reads and truncations. `Log` delegates to these *parts*:
 
     segment_list   the segments                                    segments/segment_list.py
     writes         the queued changes of the files                 segments/write_queue.py
@@ -15,23 +15,29 @@
 
 offsets.py owns the log's offsets and their order. state.py lists what the parts share. following.py
 appends another log's batches, and expiry.py removes old records. A part refers to its log weakly,
-or drops the reference in `abandon`: the collector never frees a cycle that existed at a
-`gc.freeze`.
+or drops the reference in `abandon`. Otherwise the log would leak, because the garbage collector
+never frees a reference cycle that existed at a `gc.freeze`.
 
-A method changes the memory at once, and queues the changes of the files. An append syncs nothing.
-Only what lies below `written_end_offset` survives the end of the process, so nothing above it may
-be acknowledged or sent to another broker.
+The log's *manifest* is the file that lists its segments and its deliberate deletions. The
+*checkpoints* are the broker's database of each log's offsets and leader epochs, outside the log's
+folder. A *damaged range* is a span of offsets whose bytes are corrupt or missing. *Housekeeping* is
+the background work on all logs, such as flushes and retention.
+
+A method changes the state in memory at once. It adds the matching file changes to a write queue,
+which the log directory's writer thread runs in order. An append syncs nothing. Only what lies below
+`written_end_offset` survives the end of the process, so nothing above it may be acknowledged or
+sent to another broker.
 
 Invariants:
 
 - Everything below `recovery_point` is synced.
-- Leader epochs and producers say exactly what the batches say, the queued ones included.
+- The leader epochs and the producer state reflect all batches, including the queued batches.
 
 All methods run on the event loop's thread, except these, which block and run in worker threads:
 `write_queued`, `flush`, `flush_sealed` and `close`.
 
-Errors: ProtocolError KAFKA_STORAGE_ERROR when the disk is full or far behind (then nothing was
-changed), and when the directory or this log is offline.
+Errors: ProtocolError KAFKA_STORAGE_ERROR when the disk is full or far behind with its writes (then
+nothing was changed), and when the directory or this log is offline.
 """
 
 from __future__ import annotations
@@ -153,7 +159,10 @@ class Log(LogOffsets):
         self.on_configured: Callable[[Log], object] = lambda _: None
         """Receives this log after its settings have changed."""
         self.appended: dict[Log, str] = {}
-        """Logs with new appends, and their files. Housekeeping reads it (manager/agenda.py)."""
+        """The logs with new appends, each with the path of its active file.
+
+        Housekeeping reads this dictionary (manager/agenda.py).
+        """
         self.high_watermarks: dict[Log, int] = {}
         """The high watermarks that the checkpoints lack, by log. The open logs share one
         dictionary.
@@ -179,7 +188,7 @@ class Log(LogOffsets):
         loaded, manifest = recovered.loaded, recovered.recorder.manifest
         self.recorder = recovered.recorder
         super().__init__(
-            # The manifest is stored data, so its order is no invariant.
+            # The manifest comes from the disk, so do not rely on `deleted_below <= start_offset`.
             deleted_below=min(manifest.deleted_below, manifest.start_offset),
             log_start_offset=manifest.start_offset,
             log_end_offset=loaded.segments[-1].next_offset,
@@ -206,8 +215,9 @@ class Log(LogOffsets):
         self.snapshots = LogSnapshots(self, ProducerSnapshots(checkpoints, self.key))
         self.durability = Durability(self, offsets=self, snapshots=self.snapshots)
         self.checkpointer = Checkpointer(self, checkpoints, self.snapshots, self.facts)
-        # Drop the snapshots that recovery did not trust. Otherwise they would be trusted later,
-        # when the recovery point has passed them.
+        # Drop the producer snapshots above the saved recovery point, which recovery has ignored.
+        # Otherwise a later recovery would use them, once the recovery point has passed their
+        # offsets.
         noted = self.checkpointer.noted
         self.snapshots.stored.drop_above(noted.recovery_point if noted else -1)
         self.rewrites = Rewrites(self, checkpoints)
@@ -219,7 +229,10 @@ class Log(LogOffsets):
         self.damage.has_snapshot_producers = loaded.has_snapshot_producers
         self.damage.open(loaded.unreplayed, loaded.replay_offset, loaded.suspects)
         self.skipped = load_skipped_offsets(loaded.segments, self.producers)
-        """The recent offsets that do not count as the lag of a group."""
+        """The recent offsets of transaction markers and aborted records.
+
+        Consumers skip them, so they are not reported as a group's lag.
+        """
         if loaded.scanned_bytes:
             self.snapshots.take()
         if noted and noted.log_start_offset > self.log_end_offset:
@@ -340,10 +353,12 @@ class Log(LogOffsets):
         self.epochs.assign(leader_epoch, start_offset)
 
     def reject_epochs_above(self, leader_epoch: int) -> None:
-        """Treat a last batch as damaged if it claims a higher epoch than the partition's
+        """Treat the last batches as damaged if they claim a higher epoch than the partition's
         `leader_epoch`.
 
-        A follower would otherwise truncate that batch, although it may be committed.
+        No CRC covers a batch's leader epoch, and no later batch confirms the epoch of the last
+        batch. If a flipped bit has raised that epoch, a follower would otherwise truncate the
+        batch, although it may be committed.
         """
         unconfirmed, self._unconfirmed_epochs = self._unconfirmed_epochs, []
         if not unconfirmed:
@@ -372,7 +387,8 @@ class Log(LogOffsets):
         internal: bool = False,
         prepared: PreparedBatch | None = None,
     ) -> Append:
-        """Append the one batch in `batch`, which is borrowed until the return and patched.
+        """Append the one batch in `batch`, which is modified in place and borrowed until the
+        return.
 
         `internal` marks a batch from one of this broker's coordinators, to which the topic's
         message rules do not apply. If `prepared` is given, the batch is already validated and the
@@ -445,8 +461,8 @@ class Log(LogOffsets):
         following.py. A caller with many appends reads the clock once, and passes `timestamp_ms`.
 
         Set `is_checked` if a checksum has proved that these are batches of a log. They are then
-        appended in runs, without a check of each batch (segments/runs.py). An error may follow the
-        first runs.
+        appended in large groups, without a check of each batch (segments/runs.py). If a later group
+        raises an error, the earlier groups stay appended.
 
         Raises OFFSET_OUT_OF_RANGE if a batch begins below the log end or overlaps the previous
         batch. Raises CORRUPT_MESSAGE for a torn batch, a wrong CRC, or a leader epoch that
@@ -517,7 +533,9 @@ class Log(LogOffsets):
     def _write_and_roll(
         self, data: memoryview, batches: Sequence[CheckedBatch], timestamp_ms: int
     ) -> None:
-        """Write as many batches at a time as a segment has room for, and compute its limits."""
+        """Write batches that may not fit into the active segment, and roll whenever a segment is
+        full. This also recomputes the segment's `limits`.
+        """
         first = 0
         while first < len(batches):
             start, header, _ = batches[first]
@@ -702,11 +720,14 @@ class Log(LogOffsets):
     def truncate_to(self, offset: int) -> None:
         """Drop everything from `offset` on, including all of a batch or damaged range that contains
         `offset`.
+
+        The log may therefore end below `offset`.
         """
         if offset >= self.log_end_offset:
             return
         oldest = self.segment_list.at(0)
-        # An empty file for removed segments begins far below the log start, so it is not kept.
+        # An empty first file stands in for segments that somebody removed. It begins far below the
+        # log start offset, so the log is reset instead of keeping that file.
         if offset <= oldest.base_offset or (offset < oldest.next_offset and not oldest.size):
             self.reset_to(offset if oldest.size else min(offset, self.log_start_offset))
             return

@@ -1,4 +1,4 @@
-"""Checks that a topic's settings require for a client's batch, beyond the batch format.
+"""Applies a topic's rules for timestamps, keys and compression to a produced batch.
 
 Kafka reads every record of every batch. In Ottla the batch header is enough for most topics, and
 the records are read only if the topic's settings require it (SAFETY.md, rule 19):
@@ -12,12 +12,12 @@ the records are read only if the topic's settings require it (SAFETY.md, rule 19
 
 The records are decompressed, up to `decompressed_bytes_max`, and each record costs about a
 microsecond. Compressing them again takes 4 to 30 ms per MB at the default levels, depending on the
-codec. The Produce handler therefore calls `prepare` before the append, where other
-requests may run meanwhile. If the result does not read back, the batch keeps its codec.
+codec. The Produce handler therefore calls `prepare` before the append, where other requests may run
+meanwhile. If the recompressed batch does not decompress correctly, the original batch is stored.
 
 Reading also checks what Kafka always checks: the number of records, the offset deltas 0, 1, 2 …,
-every length, and the header's max timestamp, which is corrected. For other topics the broker trusts
-the producer in these points, and consumers find the errors.
+every length, and the header's max timestamp, which is corrected. If no rule requires reading the
+records, the broker trusts the producer in these points, and only consumers notice such errors.
 
 If some records of a batch break a rule, the whole batch is refused. The response names these
 records (KIP-467).
@@ -67,8 +67,10 @@ _RATIO_BASE_BYTES_MIN = 1 << 20
 _RECORD_ERRORS_MAX = 1_000
 """The largest number of refused records that the response names for one batch."""
 _RECORDS_SEARCHED_MAX = 100_000
-"""The number of records in a refused batch that are searched for errors. Each one costs twice as
-much as in the walk."""
+"""The most records of a rejected batch that are searched for errors to report.
+
+This search costs twice as much for each record as the first pass (`walk_records`).
+"""
 
 
 @dataclass(slots=True)
@@ -81,8 +83,8 @@ class PreparedBatch:
     def result(self) -> memoryview:
         """Return the batch to append, or raise the error of the rules.
 
-        The log calls this after its check for duplicates, since a stored batch is never refused.
-        The timestamps of a duplicate may have become too old meanwhile.
+        The log calls this only after its check for duplicates. The retry of a stored batch must
+        succeed, even if its timestamps have become too old for the rules meanwhile.
         """
         if isinstance(self.outcome, ProtocolError):
             raise self.outcome

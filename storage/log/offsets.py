@@ -13,6 +13,10 @@ The offsets only rise, except in a truncation or a reset. No other order holds:
 
 During an append, the writer's thread may raise `written_end_offset` before the event loop raises
 `log_end_offset`. Only the event loop compares these two, between appends.
+
+The *recovery point* and the *index point* ("the two points") are the offsets below which the
+batches and the index entries are synced. The *checkpoints* are the broker's database of each log's
+offsets and leader epochs, outside the log's folder.
 """
 
 from __future__ import annotations
@@ -41,13 +45,18 @@ class LogOffsets:
         index_point: int,
     ) -> None:
         self.deleted_below = deleted_below
-        """Everything below this offset was deleted on purpose. Only this offset lets another
-        replica delete.
+        """Everything below this offset was deleted on purpose, by retention or DeleteRecords.
+
+        Other replicas may delete their records only up to this offset. `log_start_offset` can be
+        higher, if this replica merely lacks records.
         """
         self.log_start_offset = log_start_offset
         """The first offset that a client may read."""
         self.log_end_offset = log_end_offset
-        """The offset of the next record. The batches that wait in the write queue count."""
+        """The offset of the next record.
+
+        It includes the batches that still wait in the write queue.
+        """
         self.written_end_offset = log_end_offset
         """The files have all records below this offset."""
         self.recovery_point = recovery_point
@@ -66,7 +75,8 @@ class LogOffsets:
 
     def raise_log_end(self, offset: int) -> None:
         """Raise the log end offset, after batches were queued."""
-        if offset <= self.log_end_offset:  # `check` would cost each append a call
+        # Not `check`, which would add a function call to each append.
+        if offset <= self.log_end_offset:
             raise InvariantError(f"an append ends at {offset}, not above {self.log_end_offset}")
         self.log_end_offset = offset
 
@@ -92,13 +102,16 @@ class LogOffsets:
     # Flushes. Each one passes the value that `truncations` had before it read any offset.
 
     def is_untruncated_since(self, truncations: int) -> bool:
-        """Whether no truncation has begun or ended since then, and none is under way."""
+        """Whether no truncation is under way, and none has run since the counter had the value
+        `truncations`.
+        """
         return truncations == self.truncations and not self._is_truncating
 
     def raise_recovery_point(self, offset: int, *, index_point: int, truncations: int) -> None:
         """Raise both points in the thread of a flush, unless a truncation has overlapped it.
 
-        Such a flush would count records as synced that are removed or replaced.
+        An overlapping truncation may have removed or replaced the flushed records. Raising the
+        points would then mark unsynced records as synced.
         """
         with self._point_lock:
             if self.is_untruncated_since(truncations):

@@ -2,6 +2,10 @@
 
 Reads see the queued batches too. A read never changes a record, but it reports the damage and the
 disk errors that it finds (damage/, health.py).
+
+A *slice* is a byte range of a segment's file that contains whole batches. A slice is *fresh* if its
+batches were appended so recently that they may be sent without a CRC check. To estimate that age,
+the reader keeps two recent samples of the log end offset.
 """
 
 from __future__ import annotations
@@ -114,7 +118,9 @@ class LogReader:
                 self._segments.segments_with_aborts(offset), offset, end_offset
             )
         except DecodeError as error:
-            # Older releases left no checksum beside most segments. Few readers need to wait.
+            # A transaction index must be rebuilt first. That is common, because older releases
+            # wrote no checksum for most of these indexes. A reader whose range has no transactional
+            # batch need not wait for the rebuild.
             if not self._look_up(self._segments.may_be_transactional, offset, end_offset):
                 return []
             segments = self._segments.segments_with_aborts(offset)
@@ -140,7 +146,11 @@ class LogReader:
             self._health.raise_read_error(error)
 
     def report_decode_error(self, error: DecodeError) -> None:
-        """Take the log offline, unless the error names the offsets that are wrong."""
+        """Handle a failed decode.
+
+        If the error identifies the damaged offsets, only those are examined. Otherwise the whole
+        log is taken offline.
+        """
         if isinstance(error, SuspectedDamage):
             self._damage.suspect_failed_lookup(error.offset)
         elif not isinstance(error, KnownDamage):

@@ -1,16 +1,22 @@
 """Frees the space of deleted and expired records inside a segment, when the disk is full.
 
-Retention deletes whole segments below the high watermark. On a full disk that can be none: one
-segment holds everything, and its last records cannot be committed because the followers are full
-too. The oldest segment is then rewritten without its first part:
+Retention deletes whole segments below the high watermark. On a full disk there may be no such
+segment: one segment contains everything, and its last records cannot be committed because the
+followers are full too. The oldest segment is then rewritten without its first part:
 
     N.log before    [ expired or deleted ............ | kept | high watermark .... ]
     N.log after                                     [ | kept | high watermark .... ]
 
-The copy needs free space, which `ottla.log.min.free.bytes` has reserved. It replaces the segment as
-a compacted one does (segments/swap.py), so a crash leaves one of the two, and every release reads
-the result. It begins with the batch *before* the new log start offset. A truncation to that offset,
-which follows each change of the leader, then leaves a segment that still ends there.
+The copy needs free space, which `ottla.log.min.free.bytes` has reserved. The copy replaces the
+segment in the same way as the output of a compaction (segments/swap.py). A crash therefore leaves
+either the old segment or the copy, and every release can read the result.
+
+The copy begins with the batch *before* the new log start offset. A leader change may truncate the
+log to that offset. With the extra batch, the truncated segment still ends at that offset.
+
+The *archive* is the folder or bucket with the cluster's backups and tiered records. Its *hold* on a
+log is the records that retention must keep, because the archive still needs them. *Ballast* is
+filler files, which are removed when an essential write needs their space.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Chooses the error for a producer whose batch a log cannot accept through no fault of its own."""
+"""Chooses the error for a produced batch whose sequence gap is the broker's fault.
+
+A producer's sequence numbers can seem to skip for two reasons on the broker's side. The broker may
+have rejected the previous batch because its disk is full or slow. Or the previous batch may lie in
+an *unreplayed* range: damaged offsets that were skipped when the producer state was rebuilt.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +16,10 @@ from storage.log.state import SharedLogState
 def is_explained_by_damage(log: SharedLogState, header: BatchHeader, error: ProtocolError) -> bool:
     """Whether damage explains why the producer state has refused a batch with `error`.
 
-    On a full or slow disk, this raises the disk's error instead. A gap is then not the producer's
-    fault: the broker refused the previous batch. If the client received
-    OUT_OF_ORDER_SEQUENCE_NUMBER, it would begin a new epoch and send its unconfirmed batches twice.
+    If so, the caller accepts the batch. On a full or slow disk, this raises the disk's error
+    instead. A sequence gap is then not the producer's fault: the broker refused the previous batch.
+    If the client received OUT_OF_ORDER_SEQUENCE_NUMBER, it would begin a new epoch and send its
+    unconfirmed batches twice.
     """
     if error.code is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER:
         if log.directory.free_space.full:

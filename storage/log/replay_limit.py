@@ -1,8 +1,8 @@
 """Decides which logs are synced so that recovery after a crash has little to read. Pure.
 
-Recovery replays each log from its last *recovery snapshot*: a snapshot of the producers, up to
-which batches and indexes are synced. The work is counted in batches, and `BYTES_PER_BATCH` bytes
-cost as much as one more batch.
+After a crash, recovery *replays* (reads again) each log from its last *recovery snapshot*. That is
+a snapshot of the producer state, taken together with a sync of the batches and indexes. The *work*
+of a replay is the number of its batches, plus one for every `BYTES_PER_BATCH` bytes.
 """
 
 from __future__ import annotations
@@ -23,7 +23,8 @@ BYTES_PER_BATCH: Final = 8192
 AGE_MS_MAX: Final = 600_000
 """The longest time that an append waits for a recovery snapshot.
 
-Recovery cannot know when each replayed batch arrived, and this limit bounds its error.
+Recovery cannot know when each replayed batch arrived, so the times that it assumes for producers
+are wrong by at most this limit.
 """
 LOGS_PER_ROUND_MAX: Final = 50
 
@@ -40,8 +41,10 @@ class ReplayWork:
 def choose_logs_to_snapshot(
     replays: Mapping[T, ReplayWork], work_max: int, timestamp_ms: int
 ) -> list[T]:
-    """Choose the logs with the most work while the sum exceeds `work_max`, and then the overdue
-    logs.
+    """Choose the logs that should take a recovery snapshot, at most LOGS_PER_ROUND_MAX.
+
+    The logs with the most work come first, until the work of the remaining logs is within
+    `work_max`. Then follow the logs whose oldest append has waited for AGE_MS_MAX.
     """
     excess = sum(replay.work for replay in replays.values()) - work_max
     due: dict[T, None] = {}

@@ -1,4 +1,9 @@
-"""Decides which segments may be deleted: by age, by size, or below the log start. Pure."""
+"""Decides which segments may be deleted: by age, by size, or below the log start. Pure.
+
+The *archive* is the folder or bucket with the cluster's backups and tiered records. Its *hold* on a
+log is the records that retention must keep, because the archive still needs them. A *tiered* topic
+keeps its older records only in the archive.
+"""
 
 from __future__ import annotations
 
@@ -16,12 +21,14 @@ class ArchiveHold:
     end_offset: int = NEVER
     """Nothing at or above this offset is deleted or compacted."""
     is_suspended: bool = False
-    """Whether the topic is restored and not yet released. It then loses neither old records nor
-    tombstones.
+    """Whether the topic was restored from the archive, and an operator has not yet released it.
+
+    Until then, neither old records nor tombstones are deleted.
     """
     tiered_start_offset: int | None = None
-    """The start offset of a partition that the archive has as tiered. Local retention applies only
-    if this is set.
+    """The partition's start offset in the archive, if the archive stores the partition as tiered.
+
+    Local retention applies only if this is set.
     """
 
 
@@ -87,10 +94,10 @@ def count_deletable_segments(
 ) -> int:
     """Return how many segments may be deleted, counted from the oldest.
 
-    A segment may be deleted if it lies wholly below the log start offset. Below the `hold`, it
-    may also be deleted if its newest record is older than the `Retention`, or if the log still has
-    the retained size without it. No segment that reaches above the high watermark is deleted. The
-    last segment is deleted only if it holds records.
+    A segment may be deleted if it lies wholly below the log start offset. If it ends at or below
+    `hold.end_offset`, it may also be deleted if its newest record is older than the `Retention`, or
+    if the log still has the retained size without it. No segment that reaches above the high
+    watermark is deleted. The last segment is deleted only if it holds records.
     """
     retention, excess = Retention.of(config, hold), None
     if retention.size is not None:

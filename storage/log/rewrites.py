@@ -1,6 +1,10 @@
 """Replaces a log's segments with other files, after a compaction, a repair or reclaiming.py.
 
 All methods but `open_cleaned` run on the event loop's thread.
+
+The new files are first written with the ending `.cleaned`, and then renamed into place
+(segments/swap.py). The segments that they replace are the *sources*. The renames run later, in the
+log's write queue.
 """
 
 from __future__ import annotations
@@ -80,8 +84,7 @@ class Rewrites:
         return cleaned
 
     def replace_segments(self, sources: Sequence[Segment], cleaned: Segment) -> bool:
-        """Replace the sources with `cleaned`, whose files keep their ending until the queue has
-        run.
+        """Replace the sources with `cleaned`, whose files are renamed when the write queue runs.
 
         Returns False and changes nothing unless the sources are still consecutive sealed segments
         of this log. Raises KAFKA_STORAGE_ERROR if the disk fails. The next start then completes the
@@ -102,7 +105,7 @@ class Rewrites:
     # Repairs
 
     def replace_file(self, segment: Segment, copy: Segment) -> None:
-        """Replace a segment's file with a repaired copy. See `Segments.replace_file`."""
+        """Replace a segment's file with a repaired copy. See `SegmentList.replace_file`."""
         log = self._log
         log.health.check_usable()
         begin = partial(log.recorder.begin_swap, copy.entry, is_one_file=True)
@@ -112,7 +115,10 @@ class Rewrites:
         log.submit()
 
     def set_aside(self, segment: Segment, reason: str) -> None:
-        """Mark all offsets of a segment as damaged, because its file has other batches."""
+        """Rename a segment's file out of use, and mark all its offsets as damaged.
+
+        Call this if the file contains other batches than this log wrote.
+        """
         log = self._log
         log.seal(segment)
         log.segment_list.set_aside(segment, reason, log.clock.timestamp_ms())

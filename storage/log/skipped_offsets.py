@@ -1,4 +1,8 @@
-"""Finds the last markers and aborted records when a log opens. They are no consumer lag."""
+"""Finds the transaction markers and aborted records near the end of a log, when the log opens.
+
+Consumers skip these offsets and never receive them. The broker subtracts them from a group's lag,
+which would otherwise stay above zero for a group that has read everything.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +49,8 @@ def _has_transactions(active: Segment, producers: ProducerState) -> bool:
             return True
     if len(producers) or active.size < MARKER_BYTES:
         return False
-    # The producers of an idle log have expired.
+    # The producer state is empty, perhaps because the producers of an idle log have expired. Check
+    # whether the last batch is a transaction marker.
     header = read_header(active.file.pread(HEADER_SIZE, active.size - MARKER_BYTES))
     return header.is_control and header.next_offset == active.next_offset
 

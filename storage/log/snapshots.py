@@ -1,6 +1,10 @@
 """Takes the producer snapshots of an open log, and rebuilds its producer state from them.
 
 producers/snapshots.py stores the snapshots, and says when one is taken and how long it is kept.
+
+A *producer snapshot* is the state of all idempotent and transactional producers at one offset.
+While `damage.replay_offset` is set, the state may lack the batches of a damaged range. No snapshot
+is taken then, because the older snapshots are needed to rebuild the state after the repair.
 """
 
 from __future__ import annotations

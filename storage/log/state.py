@@ -1,6 +1,9 @@
-"""The interface through which the parts of a log use it.
+"""The interface through which the helper objects of a `Log` (its *parts*) access that log.
 
 `Log` and `LogOffsets` document the members. The offsets are read-only here.
+
+Examples of parts are `Durability`, `Checkpointer` and `Rewrites`. They depend on this protocol,
+because log.py imports them.
 """
 
 from __future__ import annotations

@@ -3,6 +3,10 @@
 The checks are Kafka's rules for message format 2 (SAFETY.md, rule 19). `message_rules` applies the
 topic's rules that the header cannot decide. The producer state checks duplicates and sequences,
 before any byte of the batch is changed.
+
+An *internal* batch is written by this broker's group or transaction coordinator. A *run* is a
+sequence of batches of one leader epoch, which a checksum has already verified and which are
+appended together.
 """
 
 from __future__ import annotations
@@ -97,15 +101,18 @@ def validate_batch(batch: memoryview, config: LogConfig, *, internal: bool) -> B
 
 
 def must_read_records(header: BatchHeader, config: LogConfig, timestamp_ms: int) -> bool:
-    """Whether the header leaves one of the topic's rules open, so that `apply_rules` must read the
-    records of a client's batch."""
+    """Whether `apply_rules` must read the records of a client's batch, because the header alone
+    cannot show that the batch follows the topic's rules.
+    """
     return header.max_timestamp - timestamp_ms > config.unread_ahead_ms_max or (
         config.codec is not None and config.codec != header.attributes & COMPRESSION_MASK
     )
 
 
 def needs_preparing(batch: memoryview, config: LogConfig, timestamp_ms: int) -> bool:
-    """Whether the append of a client's batch, which is not validated, may take long."""
+    """Whether appending a client's batch may take long, so that the caller should first run
+    `message_rules.prepare`. The batch need not be validated yet.
+    """
     if len(batch) < HEADER_SIZE:
         return False
     attributes, max_timestamp = _ATTRIBUTES_AND_MAX_TIMESTAMP.unpack_from(batch)
@@ -252,7 +259,8 @@ def check_run(
     try:
         run = read_run(batches, size_max, gap, BATCHES_KEPT)
         check_replicated(batches[: read_header(batches).size], expected_offset, leader_epoch, name)
-        if run.last.next_offset <= expected_offset:  # the sender's fault must not stop this log
+        # Reject bad input here, before it breaks an invariant of this log.
+        if run.last.next_offset <= expected_offset:
             raise DecodeError(f"a run from offset {expected_offset} on ends below its start")
         producer_batches: list[CheckedBatch] = []
         for position in run.producer_positions:

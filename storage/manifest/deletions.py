@@ -1,11 +1,15 @@
 """What a log remembers about its *deletions*: its tombstones and transaction markers.
 
-A deletion changes the meaning of earlier records. A replica that has those records and never
-receives the deletion disagrees with the others for ever. So a log notes which deletions it may
-lack, durably and before it removes one. Followers compare their logs with that note
-(broker/replication/compaction.py).
+A tombstone or marker changes the meaning of earlier records, and compaction eventually removes it.
+Suppose that a replica has the earlier records, but the leader removes the deletion before that
+replica copies it. The replica would then disagree with the others for ever. So before a log removes
+a deletion, it durably records the offset below which deletions may be missing. Followers compare
+their logs with that offset (broker/replication/compaction.py).
 
-The note cannot be rebuilt from the batches, so it is no checkpoint. The manifest holds it.
+This state cannot be rebuilt from the batches, so it is stored in the log's manifest file.
+
+A *pass* is one run of compaction over the log. A deletion's *horizon* is the time from which
+compaction may remove it; after that time the deletion is *expired*.
 """
 
 from __future__ import annotations
@@ -21,8 +25,8 @@ from storage.config import NEVER
 class RemovedDeletions(NamedTuple):
     """The offset below which a log may have removed tombstones and transaction markers.
 
-    The log also lacks the records that those concern. `version` changes with every removal. A copy
-    of the log inherits both fields.
+    The log also lacks the records that those tombstones deleted or those markers aborted. `version`
+    changes with every removal. A copy of the log inherits both fields.
     """
 
     end_offset: int = 0
@@ -41,9 +45,10 @@ class PendingDeletions(NamedTuple):
     last_horizon_ms: int = 0
 
     def due_offset(self, timestamp_ms: int) -> int:
-        """Return the offset below which deletions are worth a pass of their own, or 0.
+        """Return the offset below which expired deletions justify an extra compaction pass, or 0.
 
-        The last horizon counts. A busy log therefore leaves its deletions to its regular passes.
+        `end_offset` is returned only after the latest horizon has passed. In a busy log, new
+        deletions keep raising that horizon, so the regular passes remove the deletions instead.
         """
         return self.end_offset if timestamp_ms >= self.last_horizon_ms else self.expired_offset
 
@@ -82,8 +87,9 @@ class CompactionProgress(NamedTuple):
     def accepts(self, source: CompactionProgress, base_offset: int, end_offset: int) -> bool:
         """Whether the batches of `source` may replace this copy's [base_offset, end_offset).
 
-        They must not bring back records that this copy has removed. And they must not lack a
-        deletion that this copy has yet to apply.
+        `source` is the progress of the replica that supplies batches for a repair. Its batches must
+        not bring back records that this replica's compaction has removed. They also must not lack a
+        deletion that this replica's compaction has yet to apply.
         """
         reached = max(self)
         if reached > max(base_offset, source.clean_offset):

@@ -2,10 +2,11 @@
 
     slot    CRC-32C of the next two fields uint32 | length uint32 | a manifest | unused bytes
 
-The valid slot with the higher generation counts. A write goes to the other slot, so a crash leaves
-the old manifest or the new one. Both slots are written when the file is made, so later writes need
-no free space, or else use the ballast. A manifest that outgrows its slot gets a new file, which one
-rename puts in place.
+The manifest lists the log's segments (manifest.py). Its *generation* rises with every write. A read
+uses the valid slot with the higher generation. A write overwrites the other slot, so a crash leaves
+the old manifest or the new one. Both slots are written when the file is made, so later writes
+usually need no free space. If one does, it may free *ballast*: filler files that reserve space for
+essential writes. A manifest that outgrows its slot gets a new file, which one rename puts in place.
 """
 
 from __future__ import annotations
@@ -93,8 +94,9 @@ class ManifestFile:
     def write(self, manifest: Manifest, *, is_durable: bool) -> None:
         """Write the manifest. Without `is_durable`, it survives a process crash but no power cut.
 
-        If a full disk has no room for larger slots, the last segments are left out. They then count
-        as the tail. A failed write may be repeated, since it rewrites its whole slot.
+        If a full disk has no room for larger slots, the last segments are left out. Recovery then
+        treats them as segments that were created after the last write. A failed write may be
+        repeated, since it rewrites its whole slot.
         """
         slot = _encode_slot(manifest)
         if len(slot) <= self._slot_bytes and self._overwrite(slot, is_durable=is_durable):

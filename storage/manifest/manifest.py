@@ -17,6 +17,12 @@ The encoding is big endian. file.py adds the checksum.
 
 Version 1 is written for as long as no segment has such a digest, so release 0.5.0 reads the
 manifests of `metadata.version` 29.
+
+A *digest* is a checksum of a whole segment (segments/entries.py). A *swap* replaces segments with a
+rewritten one, whose files are first written as `*.cleaned`. A *damaged range* is a span of offsets
+whose bytes are corrupt or missing. `Removed` and `Pending` are the fields of `RemovedDeletions` and
+`PendingDeletions` (deletions.py). *Marker files* are the small files that replace the manifest
+below `metadata.version` 29; they are unrelated to transaction markers.
 """
 
 from __future__ import annotations
@@ -73,12 +79,16 @@ class Manifest:
     It is at most `start_offset`. The records between the two offsets may exist on other replicas.
     """
     resets: int = 0
-    """How often the log start was lowered or reset. That makes the start of older copies
-    invalid.
+    """How often the log start offset was lowered or reset.
+
+    If a copy of the manifest has a lower count, recovery ignores the start offset of that copy.
     """
     trust: LogTrust = LogTrust.SOUND
     is_refilling: bool = False
-    """Whether the log may lack records that the archive has, however its broker stops."""
+    """Whether the log is being refilled from the archive (the cluster's backup storage).
+
+    Until that ends, the log may lack archived records, even after a clean stop.
+    """
     gap_offset: int = 0
     """No append has skipped offsets at or above this offset.
 
@@ -87,7 +97,9 @@ class Manifest:
     undo a truncation.
     """
     replay_offset: int | None = None
-    """Producers and aborted transactions are provisional from this offset on."""
+    """The offset from which the producer state and the aborted transactions must be rebuilt,
+    because damaged batches were skipped. None if no rebuild is pending.
+    """
     damaged_offsets: tuple[int, ...] = ()
     """The base offsets of damaged ranges. A start only reads there, so a stale offset does no harm.
     """
@@ -151,7 +163,7 @@ class Manifest:
     def swapped(self, entry: SegmentEntry) -> Manifest:
         """Return the manifest after `entry` has replaced the segments in its range.
 
-        The tail stays unlisted.
+        If the replaced segments are not listed yet, the manifest is returned unchanged.
         """
         if not any(listed.base_offset == entry.base_offset for listed in self.segments):
             return self

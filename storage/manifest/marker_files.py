@@ -1,5 +1,9 @@
 """The files that replace the log manifest below `metadata.version` 29. Older releases read them.
 
+The log's *manifest* is the file that lists its segments and its deliberate deletions. The *marker
+files* below store the manifest's other fields, mostly in their names. They are unrelated to
+transaction markers. N is an offset.
+
     compaction.state    crc32c of the rest uint32 | Removed, 2 × int64 | Pending, 4 × int64
     N.txnsum            size of N.txnindex uint32 | its CRC-32C uint32; empty: it is damaged
     N.start.deleted     empty: the broker itself has removed the segments below N
@@ -8,11 +12,15 @@
     N.*.swap            the finished files of a compaction
 
 None of them lists the segments. `read` imports their facts as a manifest without segments, and
-`remove_all` ends the import once that manifest is durable. Nothing else knows these files.
+`remove_all` ends the import once that manifest is durable. No other module reads or writes these
+files.
 
-A compaction replaces its sources by renames without a sync, so a crash keeps a prefix of them:
-`*.cleaned` to `*.swap`, the sources to `*.deleted`, and `*.swap` to the final names. The .log file
-is the last of each step, so the cleaned segment counts while `N.log.swap` exists.
+A compaction replaces its sources by renames without a sync, so a crash may interrupt this sequence
+at any point: `*.cleaned` to `*.swap`, the sources to `*.deleted`, and `*.swap` to the final names.
+The .log file is the last of each step, so recovery completes the compaction if `N.log.swap` exists.
+
+The *checkpoints* are the broker's database of each log's offsets and leader epochs, outside the
+log's folder.
 """
 
 from __future__ import annotations
@@ -316,7 +324,7 @@ def has_unclean_marker(found: Collection[str]) -> bool:
 
 
 def is_transient(name: str) -> bool:
-    """Whether this marker stands in for the checkpoints, until they hold its fact."""
+    """Whether this marker is needed only until the checkpoints contain the same information."""
     return name == names.UNCLEAN_MARKER or name.endswith(names.DELETED_START_SUFFIX)
 
 

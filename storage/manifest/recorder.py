@@ -1,7 +1,11 @@
 """Tracks the log manifest of an open log in memory, and writes its changes.
 
-The event loop changes a log in memory first, and the files follow through the log's queue. The
-manifest describes the files. So it changes only in a step of that queue, or in a flush:
+The log's *manifest* is the file that lists its segments and its deliberate deletions. To *commit* a
+change is to write it to that file.
+
+The event loop changes a log in memory first, and the log's write queue changes the files later. The
+manifest must describe the files, and not the memory. So the manifest changes only in a step of that
+queue, or in a flush:
 
     change                      order
     retention                   commit, then remove the segments
@@ -10,10 +14,14 @@ manifest describes the files. So it changes only in a step of that queue, or in 
     repair with other batches   commit that the content is unknown, then write
     roll                        sync the segments and their names, then commit
 
-Below `metadata.version` 29 the same changes go to marker files (store.py). The first commit after
-that imports them: it writes the manifest, and then removes them.
+Below `metadata.version` 29 a log has no manifest, and the same changes are written to small *marker
+files* (store.py). The first commit at version 29 or above *imports* them: it writes the manifest,
+and then removes the marker files.
 
 All methods but `cached` and `close` block, may run in any thread, and raise OSError.
+
+The *checkpoints* are the broker's database of each log's offsets and leader epochs, outside the
+log's folder. They also keep a copy of the manifest.
 """
 
 from __future__ import annotations
@@ -42,8 +50,8 @@ class ManifestRecorder:
     """Keeps the manifest of one log, and commits its changes.
 
     `markers` is None if the folder has a manifest. `may_import` returns whether the folder may get
-    a manifest. `written` is what the folder holds. `manifest` may differ, and the next commit then
-    writes it.
+    a manifest. `written` is the manifest as it is stored on the disk. If `manifest` differs from
+    `written`, the next commit writes `manifest`.
     """
 
     def __init__(
@@ -153,7 +161,9 @@ class ManifestRecorder:
                 self.commit()
 
     def note_start(self, start_offset: int, deleted_below: int) -> None:
-        """Raise `start_offset` and `deleted_below` with the next commit. No step may be queued."""
+        """Raise `start_offset` and `deleted_below` with the next commit. The log's write queue must
+        be empty.
+        """
         with self._lock:
             self.manifest = self.manifest.started_at(start_offset, deleted_below)
 
@@ -162,8 +172,9 @@ class ManifestRecorder:
     ) -> None:
         """List the segments of a flush. Only the part `tail` of the last segment is synced.
 
-        Without `tail`, that segment keeps its entry. Nothing is listed if the log has been cut or
-        has lost a segment meanwhile. That change is followed by another flush.
+        Without `tail`, that segment keeps its entry. If the log was truncated or lost a segment
+        during the flush, the manifest is left unchanged. Another flush follows such a change, and
+        lists the segments then.
         """
         with self._lock:
             if not is_current() or any(segment.removed for segment in segments):

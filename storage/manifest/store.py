@@ -1,7 +1,13 @@
-"""Stores a log manifest: in the file `manifest`, or in the marker files of old metadata levels.
+"""Stores a log manifest: in the file `manifest`, or in the marker files of old metadata versions.
 
-`Recorder` (recorder.py) chooses the store, and calls it with its lock held. All methods block, and
-raise OSError.
+The manifest lists a log's segments and its deliberate deletions. *Marker files* are the small files
+that replace the manifest below `metadata.version` 29; they are unrelated to transaction markers. A
+*start marker* is the marker file that records a new log start offset, until the broker's checkpoint
+database has saved that offset. A *swap* replaces segments with a rewritten one, whose files are
+first written as `*.cleaned`.
+
+`ManifestRecorder` (recorder.py) chooses the store, and calls it with its lock held. All methods
+block, and raise OSError.
 """
 
 from __future__ import annotations
@@ -26,7 +32,10 @@ class ManifestStore(Protocol):
 
     @property
     def is_staging(self) -> bool:
-        """Whether the names of files describe a swap. Nothing may be written until it ends."""
+        """Whether a swap is under way that is recorded only by file names (`*.swap`).
+
+        The manifest must not be written until that swap ends.
+        """
 
     @property
     def has_pending_start_marker(self) -> bool:
@@ -45,7 +54,10 @@ class ManifestStore(Protocol):
         """Note the outcome of writing the log start `offset` to the checkpoints."""
 
     def begin_swap(self, entry: SegmentEntry, *, is_one_file: bool) -> ManifestEdit:
-        """Prepare the `*.cleaned` files of `entry`. They count once the result is committed."""
+        """Prepare the swap to the `*.cleaned` files of `entry`, and return the manifest's change.
+
+        The swap takes effect once the caller has committed that change.
+        """
 
     def finish_swap(self, base_offset: int) -> ManifestEdit | None:
         """Rename the `*.cleaned` files to their final names.

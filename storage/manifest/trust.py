@@ -1,4 +1,8 @@
-"""How far a log can be trusted after a start (tests/SAFETY.md, rule 49)."""
+"""How far a log can be trusted after a start (tests/SAFETY.md, rule 49).
+
+Recovery compares a log's files with its *manifest*, the file that lists the segments that should
+exist. The result tells replication whether the replica may still be treated as complete.
+"""
 
 from __future__ import annotations
 
@@ -9,13 +13,18 @@ class LogTrust(IntEnum):
     """How far a log can be trusted. A later member is worse. The value is stored in the manifest.
 
     A replica whose log is not SOUND leaves the ISR and the ELR, if the partition has other
-    replicas. `LogFacts.note_compared` makes the log SOUND again.
+    replicas. `ManifestFacts.note_compared` makes the log SOUND again.
     """
 
     SOUND = 0
-    """The log has what it recorded, or knows exactly which ranges are damaged."""
+    """The log contains all records that its manifest lists, except for exactly known damaged
+    ranges.
+    """
     SHORTENED = 1
-    """The log may lack acknowledged records at its start or end. What it has is right."""
+    """The log may lack acknowledged records at its start or end.
+
+    The remaining records are correct.
+    """
     START_UNPROVEN = 2
     """The log may lack acknowledged records, and nothing proves that the records below its first
     segment were deleted.

@@ -1,1 +1,1 @@
-"""Recovers a log at a start: reads its folder, judges the files, and applies the verdicts."""
+"""Recovers a log at a start: reads its folder, classifies each file, and repairs the folder."""

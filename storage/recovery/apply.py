@@ -1,6 +1,16 @@
 """Step 3 of recovery: changes a log's folder as the verdicts say, and loads the log.
 
 If a crash interrupts this, the next start repeats all three steps, and reaches the same verdicts.
+
+Step 1, the *survey*, reads the folder (survey.py). Step 2 gives each file a *verdict*, such as
+intact, missing or leftover (verdict.py). `recover_log` runs all three steps.
+
+The log's *manifest* is the file that lists its segments and its deliberate deletions. The
+*checkpoints* are the broker's database of each log's offsets and leader epochs, outside the log's
+folder. They also keep a *copy* of the manifest. *Marker files* are the small files that replace the
+manifest below `metadata.version` 29; they are unrelated to transaction markers. A *swap* replaces
+segments with a rewritten one, whose files are first written as `*.cleaned`. A *damaged range* is a
+span of offsets whose bytes are corrupt or missing.
 """
 
 from __future__ import annotations
@@ -120,7 +130,8 @@ def recover_log(
     except EndMissing as missing:
         if is_replicated or survey.source is ManifestSource.MARKERS or missing.offset in bases:
             raise
-        # The only replica serves the rest. A new segment makes the missing end a damaged range.
+        # No other replica can supply the missing end, so serve the remaining records. An empty
+        # segment at the synced offset turns the missing records into a damaged range.
         logger.error("%s", missing.what)
         _create_empty(vfs, folder, missing.offset)
         vfs.fsync_dir(folder)

@@ -1,4 +1,11 @@
-"""The leader epochs of a log that is being opened: from its checkpoint, then from its batches."""
+"""The leader epochs of a log that is being opened: from its checkpoint, then from its batches.
+
+The *checkpoint* is the broker's saved copy of the log's leader epochs. It is valid only below the
+*recovery point*, the offset below which the log was synced. Later epochs are read from the batches.
+
+No CRC covers a batch's leader epoch, so the epoch of a single batch may be corrupt. An epoch is
+*unconfirmed* until a second batch has the same epoch.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +30,7 @@ logger = logging.getLogger(__name__)
 class EpochCollector:
     """Collects a log's leader epochs during a start.
 
-    `entries` are the checkpoint's epochs. They count only below `recovery_point`.
+    `entries` are the checkpoint's epochs. They are used only below `recovery_point`.
     """
 
     def __init__(self, entries: Iterable[tuple[int, int]], recovery_point: int) -> None:
@@ -31,7 +38,7 @@ class EpochCollector:
         self.cache = LeaderEpochCache(entries)
         self.cache.truncate_to(recovery_point)
         self.unconfirmed: list[tuple[int, int]] = []
-        """The last entries, if only one batch supports each."""
+        """The newest (leader epoch, start offset) entries that were each seen in only one batch."""
         newest = self.cache.latest()
         self._latest_epoch = -1 if newest is None else newest
         self._first_read: BatchHeader | None = None
@@ -72,9 +79,12 @@ class EpochCollector:
         return -1 if last is None or cached_epoch is None else min(last.leader_epoch, cached_epoch)
 
     def check(self, segments: Sequence[Segment], log_start_offset: int) -> list[int]:
-        """Rebuild the epochs from the log if its first two or last two batches contradict them.
+        """Compare the epochs with the batches at both ends of the log, and return the offsets to
+        examine.
 
-        One batch that contradicts them is damaged. Returns the offsets of such batches.
+        If both of the first two batches, or both of the last two, contradict the epochs, the epochs
+        are rebuilt from the whole log. If only the outermost batch contradicts them, that batch is
+        probably damaged, and its offset is returned.
         """
         log_end_offset = segments[-1].next_offset
         self.cache.truncate_to(log_end_offset)

@@ -2,6 +2,15 @@
 
 Segments below the recovery point are accepted as they are. The rest is scanned (tail_scan.py),
 unless the stop was clean.
+
+This is the last part of recovery (apply.py). It uses the *survey*, which lists the folder's files,
+and the *judgement*, which says which of them belong to the log.
+
+The *recovery point* is the offset below which the log is synced to the disk. The *index point* is
+the offset below which the index entries are saved and synced. The log's *manifest* is the file that
+lists its segments and its deliberate deletions. To *replay* batches is to read them again, in order
+to rebuild the producer state and the aborted transactions. A damaged range is *unreplayed* if the
+producer state was rebuilt without the batches in that range.
 """
 
 from __future__ import annotations
@@ -48,7 +57,7 @@ class LoadedLog:
     index_point: int = 0
     scanned_bytes: int = 0
     is_shortened: bool = False
-    """Whether acknowledged records may have followed the end."""
+    """Whether the log may have lost acknowledged records at its end."""
     gap_offset: int = 0
     """The end of the last gap in the tail, or 0 if the manifest need not record a gap."""
     unreplayed: list[UnreplayedRange] = field(default_factory=list)
@@ -61,7 +70,7 @@ class LoadedLog:
     suspects: list[int] = field(default_factory=list)
     """Offsets whose batches are still to be examined."""
     unconfirmed_epochs: list[tuple[int, int]] = field(default_factory=list)
-    """The last entries of the leader epochs, if only one batch supports each."""
+    """The newest (leader epoch, start offset) entries that were each seen in only one batch."""
 
 
 class SegmentLoader:
@@ -83,7 +92,7 @@ class SegmentLoader:
         self._survey = survey
         self._judgement = judgement
         self._keeper = keeper
-        # The leader epochs follow when they are checked.
+        # `load` sets `_expected.epochs` later, after it has checked the leader epochs.
         self._expected = BatchExpectations(config, has_blocks=survey.circumstances.expects_blocks)
         self._entries = {entry.base_offset: entry for entry in judgement.manifest.segments}
         self._open_segments: list[Segment] = []
@@ -102,8 +111,9 @@ class SegmentLoader:
         provisional = [] if manifest.replay_offset is None else [manifest.replay_offset]
         # If the first segments were removed, only the snapshot knows their producers.
         uses_snapshot = not provisional or not self._size_of(first)
-        # A snapshot above the recovery point may belong to records that the log does not have. That
-        # also holds for one at the start of an emptied log, which lies above the stored point.
+        # Ignore producer snapshots above the saved recovery point, because they may describe
+        # records that the log has lost. This includes the snapshot at the start of a log that was
+        # reset, if that start lies above the saved recovery point.
         trusted = checkpoint.recovery_point if checkpoint else -1
         snapshot = snapshots.latest(first, trusted) if uses_snapshot else (NEVER, ProducerState())
         replayer = Replayer(*snapshot, self._clock.timestamp_ms())
@@ -128,8 +138,8 @@ class SegmentLoader:
             log_start_offset,
             epochs.cache,
             replayer.producers,
-            # Do not raise this to the first segment. The deletion of earlier segments may not be
-            # synced, so that a power cut could bring them back damaged.
+            # Do not raise the recovery point to the first segment's base offset. The deletion of
+            # earlier segments may not be synced, so a power cut could bring them back damaged.
             recovery_point=max(trusted, 0),
             index_point=checkpoint.index_point if checkpoint else 0,
             scanned_bytes=scan.scanned_bytes,
@@ -209,7 +219,8 @@ class SegmentLoader:
         elif segment.next_offset == segment.base_offset:
             segment.checksums.expect(NO_BATCHES, segment.base_offset)
         if not segment.sealed:
-            _ = segment.checksums.sums  # the first append must not read the disk for them
+            # Load the checksums here, so that the first append does not read the disk.
+            _ = segment.checksums.sums
 
     def _load_sealed(self, segment: Segment, following: int, recovery_point: int) -> None:
         """Load a segment below the recovery point, all of whose batches are synced."""

@@ -1,4 +1,9 @@
-"""Judges the bytes after the last intact batch of a log, where no neighbour names their offsets."""
+"""Measures the invalid bytes after the last intact batch of a log, for recovery (verdict.py).
+
+In the middle of a log, the next intact batch shows which offsets the damaged bytes had. At the end
+there is no such batch, so this module counts the offsets from the damaged headers themselves. It
+also detects a *torn* batch: one within which the file ends, because a crash interrupted the write.
+"""
 
 from __future__ import annotations
 
@@ -57,7 +62,8 @@ def complete_batches(batches: BatchWalker, damage: Damage) -> Damage:
 def _offset_count(batches: BatchWalker, position: int, size: int, header: BatchHeader) -> int:
     """Return the number of offsets in a damaged batch, or 0 if it is unknown.
 
-    The header states that number twice. If the two values differ, the CRC decides.
+    The header states that number twice: as the last offset delta and as the record count. If the
+    two values differ, the value with which the batch's CRC matches is returned.
     """
     stated, records = header.last_offset_delta + 1, header.record_count
     if stated == records:

@@ -1,7 +1,13 @@
 """Step 1 of recovery: collects what a log's folder holds, and what was recorded about it.
 
-A survey only reads, so `ottla log verify` takes one too. Of each listed segment it reads the first
-and the last batch header.
+The result is the *survey*. Taking it changes no file, so `ottla log verify` uses it too. For each
+segment that the manifest lists, the first and the last batch header are read.
+
+The log's *manifest* is the file that lists its segments and its deliberate deletions. The
+*checkpoints* are the broker's database of each log's offsets and leader epochs, outside the log's
+folder. They also keep a copy of the manifest. *Marker files* are the small files that replace the
+manifest below `metadata.version` 29; they are unrelated to transaction markers. A *swap* replaces
+segments with a rewritten one, whose files are first written as `*.cleaned`.
 """
 
 from __future__ import annotations
@@ -33,7 +39,7 @@ class RecoveryContext:
     topic_id: Uuid
     partition: int
     stop: StopState
-    """The worst stop since the log was last open."""
+    """The least clean way in which the broker has stopped since the log was last open."""
     checkpoint: LogCheckpoint | None = None
     cached: bytes | None = None
     """The copy of the manifest in the checkpoints."""
@@ -87,8 +93,8 @@ class FolderSurvey:
     record: Manifest
     source: ManifestSource
     copy: Manifest | None
-    """The manifest's copy in the checkpoints. Below level 29 it holds only the start offsets and
-    the trust level.
+    """The manifest's copy in the checkpoints. Below `metadata.version` 29 it holds only the start
+    offsets and the trust level.
     """
     names: Sequence[str]
     files: Mapping[int, SegmentFile]
@@ -109,8 +115,8 @@ def take_survey(
 ) -> FolderSurvey:
     """Read what a log's folder holds, and what was recorded about it.
 
-    A caller that will write afterwards passes its own `file` and `markers`, which then know what
-    the folder holds. Blocks. Raises NewerFormat and OSError.
+    A caller that will write afterwards passes its own `file` and `markers`, which remember the
+    stored state for those writes. Blocks. Raises NewerFormat and OSError.
     """
     found = vfs.listdir(folder) if found is None else found
     from_file = None
@@ -178,7 +184,8 @@ def _apply_pending_swap_to_paths(
     path, entry = os.path.join(folder, name), record.entry_at(base_offset)
     if not vfs.exists(path):
         return False
-    # If the newer slot of the manifest is damaged, the file may be that of a later compaction.
+    # If the manifest's newer slot is damaged, `record` is an older version. The `*.cleaned` file
+    # may then belong to a later compaction than the pending swap.
     if entry and entry.content and entry.content.size != vfs.open(path, OpenMode.READ).size():
         return False
     for source in [offset for offset in paths if base_offset <= offset < end_offset]:

@@ -1,6 +1,11 @@
 """Reads the segments from the recovery point on, checks each batch, and finds the end of the log.
 
-verdict.py judges the batches that fail. What is cut off is kept in a file (cut_files.py).
+The *recovery point* is the offset below which the log is synced to the disk. The *index point* is
+the offset below which the index entries are saved and synced.
+
+If a batch fails its checks, verdict.py decides what happens (the *verdict*). Either the batch stays
+as a *damaged range*, which is repaired later, or the log is truncated there. The truncated bytes
+are kept in a separate file (cut_files.py).
 
 If another program wrote the log, a segment may end before the next one begins. Kafka's compaction
 leaves such gaps. An empty batch closes the gap.
@@ -81,14 +86,16 @@ class TailScan:
 
     @property
     def gap_offset(self) -> int:
-        """The end of a gap whose record a power cut may have lost, or 0."""
+        """The end of a gap in the offsets that a power cut may have kept out of the manifest, or 0."""
         is_clean = self._survey.circumstances.stop is StopState.CLEAN
         return self._gap_end if self._gap_end > self.epochs.recovery_point and not is_clean else 0
 
     def run(self, segments: Sequence[Segment], later: Sequence[int], *, rewrites: bool) -> None:
         """Scan the last of `segments`. `later` are the base offsets of the following ones.
 
-        If the segment then ends below the next one, the log ends there, and they are set aside.
+        If the scanned segment ends below the next base offset, the log ends there, and the later
+        segments are renamed out of use. With `rewrites`, the scanned bytes are written again,
+        because a sync has failed.
         """
         segment, recovery_point = segments[-1], self.epochs.recovery_point
         size = segment.size
@@ -117,7 +124,9 @@ class TailScan:
         segment.seal()
 
     def _skip_indexed(self, segment: Segment) -> None:
-        """Empty the segment in memory, and then note its batches below the index point."""
+        """Reset the segment in memory, and then restore its state below the index point from the
+        saved indexes, so that the scan can skip those batches.
+        """
         checkpoint, size = self._survey.circumstances.checkpoint, segment.size
         recovery_point = self.epochs.recovery_point
         segment.begin_indexes()
@@ -185,13 +194,14 @@ class TailScan:
     ) -> BatchHeader | Damage:
         """Check the offset of a batch that follows a gap. Returns its header, or damage.
 
-        Nothing confirms the offset of a log's last batch. That batch is damaged if its offset is
-        wrong by one bit, and compaction cannot explain the gap.
+        No CRC covers a base offset, and no later batch confirms the offset of the log's last batch.
+        The last batch is therefore treated as damaged if its offset differs from the expected
+        offset in one bit, and compaction cannot explain the gap.
         """
         offset, position = segment.next_offset, segment.size
         after = batches.unchecked_header_at(position + header.size)
         is_last = batches.end_offset is None and (after is None or after.magic != header.magic)
-        # No gap spans the end of a sync, since a batch ended there.
+        # A batch ended exactly at the synced offset, so no gap or batch can span that offset.
         is_impossible = offset < self.synced_offset < header.next_offset
         is_one_bit = (header.base_offset ^ offset).bit_count() == 1
         is_unlikely = is_one_bit and not self._may_have_gap(offset, header)
@@ -203,10 +213,12 @@ class TailScan:
 
     def _may_have_gap(self, offset: int, last: BatchHeader) -> bool:
         """Whether compaction can explain a gap between `offset` and the last batch."""
-        # Without recovery points the scan covers old data, which had any cleanup.policy.
+        # Without recovery points, the scan includes old data, which may have been written under
+        # another cleanup.policy.
         if self._survey.circumstances.checkpoints_lost or is_from_another_program(self._survey):
             return True
-        # An earlier gap without a record shows that the log's writer did not record gaps.
+        # The manifest records where the last gap ends. If the scan has already accepted a later
+        # gap, the log's writer did not record gaps, so this gap is plausible too.
         recorded = self._manifest.gap_offset
         is_confirmed = last.next_offset == self.synced_offset
         return is_confirmed or offset < recorded or self._gap_end > recorded
@@ -247,7 +259,7 @@ class TailScan:
         if judged.kept is not None:
             self._record_damaged_range(segment, batches, judged.kept)
         if judged.verdict in (Verdict.TORN, Verdict.UNPROVEN):
-            # Even if the recovery points are lost, a clean mark proves that all data was synced.
+            # Even if the recovery points are lost, a clean stop proves that all data was synced.
             was_synced = circumstances.stop is StopState.CLEAN and circumstances.checkpoints_lost
             if was_synced and segment.size < batches.size:
                 raise LogDamaged(

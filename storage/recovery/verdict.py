@@ -11,6 +11,16 @@
     any                   begins above the recorded start         missing or unproven
 
 `judge` decides about whole files. `judge_bad_batches` decides while the tail is scanned.
+
+The log's *manifest* is the file that lists its segments and its deliberate deletions. The
+*checkpoints* are the broker's database of each log's offsets and leader epochs, outside the log's
+folder. They also keep a *copy* of the manifest. The *survey* is what step 1 has read from the
+folder (survey.py).
+
+A *verdict* classifies a file or a span of bytes; `Verdict` explains each one. The *tail* is the
+last segment that the manifest lists, and all later files. A *damaged range* is a span of offsets
+whose bytes are corrupt or missing. Such a range is later repaired from another copy. To *set aside*
+a file is to rename it out of use.
 """
 
 from __future__ import annotations
@@ -47,7 +57,10 @@ class Verdict(Enum):
     LEFTOVER = "leftover"
     """The file does not belong to the log. It is set aside."""
     UNPROVEN = "unproven"
-    """Nothing shows what should be there. Another replica has to decide."""
+    """No record shows which data should exist here.
+
+    The log must be compared with another replica.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,9 +134,9 @@ def _judge_files(survey: FolderSurvey) -> Judgement:
 def _stale_files_after_end(survey: FolderSurvey) -> list[int]:
     """Return the base offsets of the files beyond the log's end that predate its clean stop.
 
-    The record of a clean stop alone proves too little. Somebody may have put back the mark, the
-    checkpoints and the manifest of an earlier stop together, and the later files then hold
-    acknowledged records.
+    A clean stop alone does not prove that such files are stale. Somebody may have restored the
+    clean-stop file, the checkpoints and the manifest of an earlier stop together. The later files
+    would then contain acknowledged records. So a file must also be older than the recorded stop.
     """
     sealed_ms = survey.circumstances.clean_stop_timestamp_ms
     if sealed_ms is None or (last := _confirmed_last_segment(survey)) is None:
@@ -137,8 +150,9 @@ def _stale_files_after_end(survey: FolderSurvey) -> list[int]:
     def is_older(timestamp_ms: int | None) -> bool:
         return timestamp_ms is not None and 0 <= timestamp_ms < sealed_ms
 
-    # A copy may have lost the times of its files. Clients choose the timestamps of records, so
-    # those count only if no file continues the log.
+    # Copying a folder may reset the modification times, so record timestamps are used too. Clients
+    # can choose any timestamp, so the timestamps are trusted only if no file begins exactly at the
+    # log's end.
     has_gap = last.end_offset not in later
     if has_gap and all(is_older(file.first_timestamp_ms) for file in later.values()):
         return [*later]
@@ -176,7 +190,8 @@ def _with_recorded_start(survey: FolderSurvey) -> Manifest:
     """
     record, copy, checkpoint = survey.record, survey.copy, survey.circumstances.checkpoint
     start = checkpoint.log_start_offset if checkpoint else 0
-    # An older release moves the start without changing the copy.
+    # An older release changes the checkpoint's log start offset without updating the manifest's
+    # copy. Ignore such an outdated copy.
     copy = copy if copy is not None and copy.start_offset == start else None
     deleted_below = copy.deleted_below if copy else start
     if survey.source is not ManifestSource.MARKERS:
@@ -240,10 +255,11 @@ def _is_manifest_lost(survey: FolderSurvey, manifest: Manifest) -> bool:
         file.size for file in survey.files.values()
     ):
         return False
-    if names.MANIFEST in survey.names:  # a rename creates it, so no crash leaves a bad one
+    # The file is created by a rename, so a crash cannot explain an invalid manifest.
+    if names.MANIFEST in survey.names:
         return True
     if not circumstances.expects_manifest or (checkpoint and checkpoint.recovery_point):
-        return False  # it has not been imported yet
+        return False  # the log still uses the marker files of `metadata.version` below 29
     # A log gets its manifest with its first sync, about a second after its first record.
     may_be_young = circumstances.stop is not StopState.CLEAN and not circumstances.checkpoints_lost
     return not may_be_young or min(survey.files) > manifest.start_offset
@@ -275,7 +291,8 @@ def _judge_listed(
         return Verdict.FOREIGN, "the file has other batches than were written"
     size = f"the file has {file.size} bytes, not {content.size}"
     if file.size < content.size:
-        # An older copy may begin with the same batch, and would bring deleted keys back.
+        # The file may be a copy from before a compaction. Such a copy may begin with the same
+        # batch, and would bring deleted keys back.
         may_be_older = survey.circumstances.compacts and survey.circumstances.is_replicated
         return (Verdict.FOREIGN if may_be_older else Verdict.MISSING), size
     if file.size > content.size and file.last is not BatchMatch.SAME and not is_last:
@@ -302,7 +319,8 @@ def _trust_from_findings(
 
     A range in the middle is repaired while the replica serves. Other faults may also have lost the
     newest records or a newer log start, so the replica must first compare its log with a leader's.
-    That also applies if the checkpoint lacks the leader epochs of the range.
+    The replica must also compare its log if a range ends above the recovery point, because the
+    checkpoint then lacks the range's leader epochs.
     """
     if survey.source is ManifestSource.COPY:
         return LogTrust.SHORTENED
@@ -386,7 +404,9 @@ class TailJudgement:
     kept: Damage | None = None
     """What stays in the log as a damaged range."""
     is_shortened: bool = False
-    """Whether acknowledged records may follow, although the replica counts as complete."""
+    """Whether acknowledged records may be lost here, although the replica would otherwise be
+    treated as complete.
+    """
 
 
 def judge_bad_batches(
@@ -407,7 +427,7 @@ def judge_bad_batches(
             is_rest_unfinished, is_shortened = True, is_crash
     kept_damage = kept if kept.size and (offset < synced_offset or not may_lack_writes) else None
     if may_lack_writes:
-        # Without recovery points, what looks unsynced may be old.
+        # Without recovery points, bytes that look like an unsynced write may be old, synced data.
         return TailJudgement(Verdict.UNPROVEN if checkpoints_lost else Verdict.TORN, kept_damage)
     if is_rest_unfinished:
         return TailJudgement(Verdict.TORN, kept_damage, is_shortened)
